@@ -12,8 +12,8 @@ use crate::header::Header;
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
 /// The keys below it.
-pub(crate) const KEYS: [&str; 6] =
-    ["survives", "recovers_from", "serves_within_us", "serves_despite", "logs", "other_workloads"];
+pub(crate) const KEYS: [&str; 7] =
+    ["survives", "recovers_from", "memory_safe", "serves_within_us", "serves_despite", "logs", "other_workloads"];
 
 /// The guarantees of a real system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,9 @@ pub struct Guarantees {
     /// The errors of a disk after which a node has to serve again, once it is restarted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub recovers_from: Vec<String>,
+    /// Whether a memory error is a violation even after an I/O error.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub memory_safe: bool,
     /// The bound of `majority-serves`, us.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves_within_us: Option<u64>,

@@ -12,3 +12,8 @@ pub fn crash_signal(status: &str) -> Option<&'static str> {
     };
     CRASHES.iter().find(|(its, _)| *its == number).map(|(_, name)| *name)
 }
+
+/// Whether this status shows that the program has accessed invalid memory.
+pub fn is_segmentation_fault(status: &str) -> bool {
+    crash_signal(status) == Some("SIGSEGV")
+}

@@ -55,6 +55,7 @@ mod renderings;
 mod replay;
 mod same_on_executors;
 mod schemas;
+mod sensitivity;
 mod serve;
 mod starved;
 mod storms;

@@ -1,7 +1,7 @@
 //! The ends of nodes and daemons, and forbidden lines in their logs: which of them a fault excuses.
 //!
 //! A node may exit after SIGTERM, while it is no member, and while a daemon beside it is killed. It must not crash then. Only a
-//! fault of its disk excuses that too.
+//! fault of its disk excuses that too. If the system is `memory_safe`, an I/O error excuses no memory error.
 
 use serde_json::Value;
 
@@ -10,7 +10,7 @@ use super::hold_back::WaitingLine;
 use crate::ledger::nodes::{ExitCause, VersionChange};
 use crate::op::{Kind, Names, Node, Other};
 use crate::property::{Misbehaviour, ReportContent};
-use crate::status::crash_signal;
+use crate::status::{crash_signal, is_segmentation_fault};
 use crate::text::{quoted, shortened};
 
 /// How many lines of a log a witness shows.
@@ -23,6 +23,7 @@ impl Judge {
         let by_kill = self.ledger.faults.explains_exit(names.name(node), status);
         let (status, may_stop) = (status.unwrap_or("status unknown"), self.ledger.may_stop(node));
         let crash = self.crash(node, daemon.as_deref(), status);
+        let crash = crash.or_else(|| self.memory_error(node, daemon.as_deref(), status, value));
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // It was restarted after an error that the system claims to recover from, so `recovers` judges it.
@@ -50,6 +51,8 @@ impl Judge {
         if let Some(line) = value["crash"].as_str().filter(|_| !self.excuses_lines(node)) {
             let what = format!("crashed ({daemon}: {status}): {}", quoted(line));
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
+        } else if let Some(what) = self.memory_error(node, Some(&daemon), &status, value) {
+            self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
         }
         self.ledger.nodes.get_mut(node).crashed_life = None;
         let (error, steps_down) = (value["error"].as_str().map(quoted), value["steps_down"] == true);
@@ -69,6 +72,24 @@ impl Judge {
         Some(format!("{crashed} {when}"))
     }
 
+    /// An exit with this status and value in words, if it is a memory error that the node's I/O error does not excuse.
+    fn memory_error(&self, node: Node, daemon: Option<&str>, status: &str, value: &Value) -> Option<String> {
+        let fault = self.io_error_without_excuse(node)?;
+        if is_segmentation_fault(status) {
+            return Some(format!("{} after {fault}", crashed(daemon, status)?));
+        }
+        let daemon = daemon.map_or(String::new(), |daemon| format!("{daemon}: "));
+        Some(format!("crashed ({daemon}{status}) after {fault}: {}", quoted(value["memory_error"].as_str()?)))
+    }
+
+    /// The fault that gave a node an I/O error, if that is no excuse for a memory error.
+    fn io_error_without_excuse(&self, node: Node) -> Option<&str> {
+        let state = self.ledger.nodes.get(node);
+        let is_memory_safe = self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.memory_safe);
+        let impairment = state.impairment.as_ref().filter(|_| is_memory_safe && !state.has_damaged_files)?;
+        Some(&impairment.fault)
+    }
+
     /// Counts a crash of a joining node, and returns whether it is a further one. Some systems abort to give up an attempt to join.
     fn crashes_again(&mut self, node: Node) -> bool {
         let state = self.ledger.nodes.get_mut(node);
@@ -85,9 +106,11 @@ impl Judge {
         }
         let state = self.ledger.nodes.get_mut(node);
         state.is_terminating = kind == Kind::Invoke;
-        let statuses = value["statuses"].as_object().filter(|_| state.impairment.is_none());
-        for (daemon, status) in statuses.into_iter().flatten() {
-            if let Some(crashed) = crashed(Some(&shortened(daemon)), status.as_str().unwrap_or_default()) {
+        let is_impaired = state.impairment.is_some();
+        for (daemon, status) in value["statuses"].as_object().into_iter().flatten() {
+            let status = status.as_str().unwrap_or_default();
+            let counts = !is_impaired || is_segmentation_fault(status) && self.io_error_without_excuse(node).is_some();
+            if let Some(crashed) = crashed(Some(&shortened(daemon)), status).filter(|_| counts) {
                 self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, format!("{crashed} after SIGTERM")));
             }
         }
@@ -98,6 +121,10 @@ impl Judge {
         let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(LINES).map(quoted);
         let lines = Vec::from_iter(lines);
         let (daemon, members) = (shortened(value["process"].as_str().unwrap_or("a process")), &self.ledger.members);
+        if let Some(fault) = self.io_error_without_excuse(node).filter(|_| value["memory_error"] == true) {
+            let what = format!("has a memory error in the log of {daemon} after {fault}: {}", lines.first()?);
+            return Some(ReportContent::Logged(what, lines));
+        }
         let is_joining = members.is_changing(node) && !members.has_left(node);
         if is_joining && value["crash"] == true && !self.is_disturbed(node) {
             let what = format!("crashed ({daemon}) again while it was joining: {}", lines.first()?);

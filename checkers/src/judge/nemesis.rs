@@ -12,6 +12,9 @@ use crate::op::{Kind, Names, Node, Op, Other};
 use crate::property::Close;
 use crate::text::{quoted, shortened};
 
+/// The faults that make calls fail, and damage no file.
+const IO_ERRORS: [&str; 3] = ["disk-full", "fsync-error", "read-error"];
+
 impl Judge {
     /// Takes an op of the nemesis.
     pub(super) fn nemesis(&mut self, op: &Op, other: &Other, names: &Names) {
@@ -134,6 +137,7 @@ impl Judge {
             return;
         }
         let fault = id.and_then(|id| Some((id, ledger.faults.name(id)?)));
+        state.has_damaged_files |= fault.is_none_or(|(_, f)| !IO_ERRORS.contains(&f));
         let is_claimed = |f: &str| ledger.guarantees.iter().flat_map(|of| &of.recovers_from).any(|name| name == f);
         match fault.filter(|(_, f)| is_claimed(f)) {
             Some((id, _)) => state.passing_errors.push(id),

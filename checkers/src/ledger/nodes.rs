@@ -85,6 +85,8 @@ pub struct NodeState {
     pub impairment: Option<Impairment>,
     /// Whether such a fault excuses it for good.
     pub is_damaged: bool,
+    /// Whether such a fault was no I/O error, and so may have left anything in its files.
+    pub has_damaged_files: bool,
     /// The ids of such faults that the system claims to recover from. Each excuses the node until it starts after the fault's end.
     pub passing_errors: Vec<u64>,
     /// The exit with which it has stopped again after such a start, with its status.

@@ -6,6 +6,8 @@
 //! - Batches are atomic: a scan that shows a part of a batch lacks none of its writes.
 //! - Deletes stay: a scan lacks no delete of a certain batch.
 //! - Batches survive: it lacks no put of a certain batch, and has no value that nobody wrote to its key.
+//!
+//! Concurrent batches may take effect in any order. Once a scan has shown their order for a key, later scans have to keep to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,6 +57,8 @@ struct Misread<'a> {
     key: &'a str,
     /// The batch whose write it lacks, and another key at which the scan shows that batch. None: nobody wrote its value.
     lacks: Option<(u64, Option<&'a str>)>,
+    /// The line of an earlier scan, if only that shows that this batch came last.
+    seen_at: Option<u64>,
 }
 
 /// A checker of `batches-survive`.
@@ -105,9 +109,11 @@ impl Property for Batches {
             batch.writes.keys().for_each(|key| self.writers.entry(key.clone()).or_default().push(*line));
         }
         let (mut tally, mut tested) = (Tally::new(), BTreeSet::new());
-        for scan in std::mem::take(&mut self.scans).iter().filter(|_| self.unreadable.is_none()) {
+        let scans = std::mem::take(&mut self.scans);
+        for (at, scan) in scans.iter().enumerate().filter(|_| self.unreadable.is_none()) {
             let shown = self.shown(scan);
-            for misread in self.misreads(scan, &shown).iter().filter(|misread| misread.promise == self.promise) {
+            let previous = scans[..at].iter().rfind(|other| other.request.at.index < scan.request.asked.index);
+            for misread in self.misreads(scan, previous, &shown).iter().filter(|of| of.promise == self.promise) {
                 tally.add(None, Rank::First, scan.request.at.index, || self.proof(scan, misread, end));
             }
             tested.extend(self.tested_by(scan, &shown));
@@ -165,12 +171,32 @@ impl Batches {
         shown
     }
 
-    fn misreads<'a>(&'a self, scan: &'a Scan, shown: &'a BTreeMap<String, u64>) -> Vec<Misread<'a>> {
+    /// The batch that the previous scan showed at a key, if this scan has gone back to a batch that it had replaced.
+    fn reverted(&self, key: &str, scan: &Scan, previous: &Scan) -> Option<u64> {
+        let was_certain =
+            |line: u64| self.batches[&line].certain_at.is_some_and(|at| at < previous.request.asked.index);
+        if scan.entries.get(key) == previous.entries.get(key) || !self.explanations(key, scan, None).all(was_certain) {
+            return None;
+        }
+        // Otherwise the previous scan is the wrong one.
+        self.explanations(key, previous, Some(self.latest_certain(key, previous)?)).next()
+    }
+
+    fn misreads<'a>(
+        &'a self,
+        scan: &'a Scan,
+        previous: Option<&Scan>,
+        shown: &'a BTreeMap<String, u64>,
+    ) -> Vec<Misread<'a>> {
         let is_invented =
             |key: &&String| scan.entries[*key].is_null() || self.explanations(key, scan, None).next().is_none();
         let invented = BTreeSet::from_iter(scan.entries.keys().filter(is_invented));
-        let mut misreads =
-            Vec::from_iter(invented.iter().map(|key| Misread { promise: Promise::Survive, key, lacks: None }));
+        let mut misreads = Vec::from_iter(invented.iter().map(|key| Misread {
+            promise: Promise::Survive,
+            key,
+            lacks: None,
+            seen_at: None,
+        }));
         let mut known = BTreeSet::new();
         for (at, line) in shown.iter().filter(|(_, line)| known.insert(**line)) {
             // Two batches can't each have come after the other.
@@ -181,14 +207,21 @@ impl Batches {
                 self.explanations(key, scan, Some(*line)).next().is_none() || shown.get(*key).is_some_and(precedes)
             };
             let older = self.batches[line].writes.keys().filter(|key| !invented.contains(key)).filter(is_older);
-            misreads.extend(older.map(|key| Misread { promise: Promise::Atomic, key, lacks: Some((*line, Some(at))) }));
+            misreads.extend(older.map(|key| Misread {
+                promise: Promise::Atomic,
+                key,
+                lacks: Some((*line, Some(at))),
+                seen_at: None,
+            }));
         }
         for key in self.writers.keys().filter(|key| !invented.contains(key)) {
             let latest = self.latest_certain(key, scan);
-            if let Some(line) = latest.filter(|line| self.explanations(key, scan, Some(*line)).next().is_none()) {
+            let lacked = latest.filter(|line| self.explanations(key, scan, Some(*line)).next().is_none());
+            if let Some(line) = lacked.or_else(|| self.reverted(key, scan, previous?)) {
                 let is_delete = self.batches[&line].writes[key].is_null();
+                let seen_at = previous.filter(|_| lacked.is_none()).map(|previous| previous.request.at.index);
                 let promise = if is_delete { Promise::DeletesStay } else { Promise::Survive };
-                misreads.push(Misread { promise, key, lacks: Some((line, None)) });
+                misreads.push(Misread { promise, key, lacks: Some((line, None)), seen_at });
             }
         }
         misreads
@@ -208,7 +241,7 @@ impl Batches {
         }
     }
 
-    fn proof(&self, scan: &Scan, Misread { key, lacks, .. }: &Misread<'_>, end: &Ending<'_>) -> Proof {
+    fn proof(&self, scan: &Scan, Misread { key, lacks, seen_at, .. }: &Misread<'_>, end: &Ending<'_>) -> Proof {
         let (node, name) = (end.name(scan.request.node), shortened(key));
         let has = |key: &str| match scan.entries.get(key) {
             Some(value) => format!("has {} = {}", shortened(key), excerpt(value)),
@@ -228,7 +261,12 @@ impl Batches {
                     .extend(earlier.map(|older| Point::find(OpRef::Line(older), format!("the older write of {name}"))));
                 points.push(Point::find(OpRef::Line(line), format!("this batch {did}")));
                 let certain_at = batch.certain_at.filter(|at| *at < scan.request.at.index);
-                points.extend(certain_at.map(|at| Point::find(OpRef::Line(at), "so the batch has taken effect")));
+                points.extend(match seen_at {
+                    Some(at) => {
+                        Some(Point::find(OpRef::Line(*at), format!("so that batch was the last to write {name}")))
+                    }
+                    None => certain_at.map(|at| Point::find(OpRef::Line(at), "so the batch has taken effect")),
+                });
                 let though = if scan.entries.contains_key(*key) { "though a later" } else { "though a" };
                 match shown_at {
                     Some(other) => ("partial", format!("but {}, and the same batch {did}", has(other))),

@@ -4,7 +4,9 @@
 //! A write that no final read returns may be on a node that did not answer, or still on its way on a busy machine. Then it counts as
 //! lost only if a client had read it, and it has been absent far longer than the system needs to settle.
 //!
-//! The elements of a queue are judged in `queue/losses.rs`.
+//! The elements of a queue are judged in `queue/losses.rs`, and transactions in `durability/transactions.rs`.
+
+mod transactions;
 
 use serde_json::Value;
 
@@ -91,6 +93,9 @@ impl Property for Durability {
         if !end.promises.contains_key(NAME) {
             let unknown = has_writes.then(|| "this system does not promise it".to_owned());
             return Finding::of_safety(Tally::new(), 0).or_unknown(unknown);
+        }
+        if !has_writes && !end.ledger.transactions.transactions.is_empty() {
+            return transactions::losses(end);
         }
         let [(elements, of_sets), (messages, of_logs)] = [Object::Set, Object::Log].map(|object| absent(object, end));
         let correct = end.correct().len();

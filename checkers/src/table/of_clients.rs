@@ -186,11 +186,11 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
     Checker {
         name: "acknowledged-survives",
         kind: PropertyKind::Safety,
-        feed: Feed::Requests(&["add", "broadcast", "enqueue", "send"]),
-        definition: "in the end some correct node returns each acknowledged element of a set or a queue, or message \
-                     of a log, even if the node that acknowledged it is gone",
+        feed: Feed::Requests(&["add", "broadcast", "enqueue", "send", "txn"]),
+        definition: "in the end some correct node returns each acknowledged element of a set or a queue, message of \
+                     a log, or write of a transaction, even if the node that acknowledged it is gone",
         source: "Kingsbury, Jepsen's set-full and total-queue checkers (lost)",
-        exercise: "acknowledged elements and messages, if this is promised",
+        exercise: "acknowledged elements, messages and writes, if this is promised",
         start: |_| durability::acknowledged_survives(),
     },
     Checker {

@@ -7,6 +7,7 @@ mod bank;
 mod batches;
 pub mod cases;
 mod clients;
+mod commits;
 mod conditions;
 mod counters;
 mod limits;

@@ -13,7 +13,7 @@
 //! n1 appends 7 of 4 #5   n1 snapshots 7 of 4 #5 n1 truncates 7         n1 commits 7
 //! n1 starts              n1 exits signal 9    n1 silent                 n1 nonsense          n1 flood
 //! n1 ends store signal 6                      n1 logs panic: no such peer                    n1 quits             n1 panics
-//! n1 installed {"through":2,"hash":"..."}
+//! n1 installed {"through":2,"hash":"..."}     n1 info exit {"status":"code 2"}
 //! c1 invoke add n1 {"element":17}                   c1 ok read n1 {"value":[17]}
 //! nemesis invoke kill {"id":1,"class":"kill","node":"n2"}               nemesis ok drained
 //! nemesis kills n2 #1    n1 n2 n3 start
@@ -128,6 +128,7 @@ fn report(words: &[&str]) -> Option<Event> {
             let pos = words.get(3).and_then(|pos| pos.strip_prefix('@')?.parse().ok());
             Event::Deliver { message: number(words[2], 'm')?, pos }
         }
+        "info" => other(words[2], serde_json::from_str(&words[3..].join(" ")).ok()?),
         "asserts" => other("assertion", serde_json::from_str(&words[2..].join(" ")).ok()?),
         "claims" => other("leader", serde_json::from_str(words[2]).ok()?),
         "resigns" => other("steps-down", serde_json::json!({})),

@@ -14,8 +14,8 @@ const BOUND_US: u64 = 8_000;
 /// Holds a checker to its twin. Many of the runs have to violate the property, and many must not.
 fn agrees(name: &str, run: fn(&mut Dice) -> Vec<String>, twin: fn(&Past) -> usize) {
     let header = Header { crashes: Crashes::Recover, settle_us: Some(BOUND_US), ..header(3, &[name]) };
-    let first =
-        format!("nemesis info run {}\nn1 n2 n3 start", json!({ "guarantees": { "serves_within_us": BOUND_US } }));
+    let guarantees = json!({ "serves_within_us": BOUND_US, "memory_safe": true });
+    let first = format!("nemesis info run {}\nn1 n2 n3 start", json!({ "guarantees": guarantees }));
     let mut violated = 0;
     for seed in 0..SEEDS {
         let script = format!("{first}\n{}\nnemesis ok drained", run(&mut Dice(seed)).join("\n"));
@@ -127,6 +127,33 @@ fn crashes_and_forbidden_lines_are_judged_as_by_their_twin() {
         (1..7).map(line).collect()
     };
     agrees("survives", run, |past| survives::survives(past).len());
+}
+
+#[test]
+fn memory_errors_after_faults_of_disks_are_judged_as_by_their_twin() {
+    let run = |dice: &mut Dice| {
+        let mut lines = Vec::new();
+        for id in 1..6 {
+            let node = format!("n{}", id.min(1 + dice.below(2)));
+            let f = ["disk-full", "fsync-error", "read-error", "fsync-error", "bitflip"][dice.below(5) as usize];
+            lines.push(format!("nemesis invoke {f} {}", json!({ "id": id, "class": "disk", "node": node })));
+            lines.push(format!("nemesis info impaired {}", json!({ "of": id, "node": node })));
+            let status = ["signal 11", "code 139", "signal 7", "signal 6", "code 1", "code 2"][dice.below(6) as usize];
+            let report = dice.chance(10);
+            let (f, mut value) = match dice.below(3) {
+                0 => ("exit", json!({ "status": status })),
+                1 => ("process-exit", json!({ "process": "store", "status": status })),
+                _ => ("forbidden-line", json!({ "process": "store", "text": "panic: ", "lines": ["panic: nil"] })),
+            };
+            if report {
+                value["memory_error"] = if f == "forbidden-line" { true.into() } else { "nil".into() };
+            }
+            lines.push(format!("{node} info {f} {value}"));
+            lines.extend((f == "exit").then(|| format!("{node} starts")));
+        }
+        lines
+    };
+    agrees("survives", run, survives::memory_errors);
 }
 
 #[test]

@@ -29,6 +29,7 @@ use super::schedule::{Schedule, ScheduleEntry, position};
 use super::scripts::Scripts;
 use super::triggers::Triggers;
 use crate::run::client_op::Asked;
+use crate::store::excused_exits::Stop;
 use crate::systems::daemons::{Layout, MemberView};
 
 /// The settings of a run.
@@ -63,6 +64,8 @@ pub struct Conductor<'a> {
     pub(super) triggers: Triggers<'a>,
     pub(super) reached: Reached,
     pub(super) sightings: Sightings,
+    /// The exits and crashes that faults have excused.
+    pub(super) stops: Vec<Stop>,
     pub(super) scripts: Scripts,
     pub(super) offers: Offers,
     pub(super) job_timers: JobTimers,
@@ -113,6 +116,7 @@ impl<'a> Conductor<'a> {
             triggers: Triggers::default(),
             reached: Reached::default(),
             sightings: Sightings::default(),
+            stops: Vec::new(),
             scripts: Scripts::default(),
             offers: Offers::default(),
             job_timers: JobTimers::default(),

@@ -184,7 +184,8 @@ pub(crate) async fn execute_continued(
     let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *order;
     let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
-    let ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
+    let mut ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
+    ending.facts.find_errors_of_exits(folder.path());
     let judged = History::open(folder.path())?.judge_typed(options)?;
     Ok(ExecutedRun::new(folder, judged, ending))
 }
@@ -258,6 +259,7 @@ async fn execute_as_is(
         true => error,
         false => error.context(format!("the run in {} failed", folder.path().display())),
     })?;
+    ended.facts.find_errors_of_exits(folder.path());
     // The facts are written now, in case judging fails or is killed.
     file.run = Some(ended.facts.clone());
     file.notes = Some(ended.notes.clone());

@@ -1,5 +1,6 @@
 //! What a node said when it crashed or did not come back. The judge reads no logs, so a witness seldom has that.
 
+use std::ops::Range;
 use std::path::Path;
 
 use temblor_checkers::status::crash_signal;
@@ -71,8 +72,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
             (None, None) => format!("{node}."),
         };
         let logs = logs_between(run, &prefix, start.map_or(0, |start| start.time_ns), time_ns);
-        let found = logs.iter().filter_map(|log| reason(log, status.as_deref())).max_by_key(|found| found.severity);
-        match found {
+        match most_severe(&logs, status.as_deref()) {
             Some(found) => Some(found.message),
             None if property.property == "recovers" => refusal(events, node, &logs),
             None => None,
@@ -81,6 +81,22 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         Some(error_line::read(&forbidden_lines, 0).message)
     };
     Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error })
+}
+
+/// The line that explains why a daemon or an adapter ended with this status, in the logs of the run in this folder.
+pub(super) fn error_at_exit(
+    run: &Path,
+    node: &str,
+    daemon: Option<&str>,
+    life_ns: &Range<u64>,
+    status: Option<&str>,
+) -> Option<ErrorLine> {
+    let prefix = daemon.map_or(format!("{node}.stderr"), |daemon| format!("{node}.{daemon}.log"));
+    most_severe(&logs_between(run, &prefix, life_ns.start, life_ns.end), status)
+}
+
+fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
+    logs.iter().filter_map(|log| reason(log, status)).max_by_key(|found| found.severity)
 }
 
 /// The exit that ended the current life of a node with these events.

@@ -30,7 +30,7 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
 /// crashes, recovery, searches, versions and own tests have them; those of images have the first thirteen.
-const OF_COMMANDS: [&str; 37] = [
+const OF_COMMANDS: [&str; 38] = [
     "localhost",
     "tmpfs",
     "init",
@@ -57,6 +57,7 @@ const OF_COMMANDS: [&str; 37] = [
     "after",
     "joined",
     "recovers-from",
+    "memory-safe",
     "lock",
     "majority",
     "forbidden",

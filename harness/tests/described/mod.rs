@@ -5,6 +5,7 @@ mod application;
 mod archives;
 mod calls;
 mod crashes;
+mod evidence;
 mod keys;
 mod membership;
 mod network;
@@ -43,7 +44,7 @@ pub fn trials() -> Vec<Trial> {
             restarts::trials(),
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
-        .chain([worklists::trials(), screening::trials(), calls::trials()])
+        .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials()])
         .flatten()
         .collect()
 }

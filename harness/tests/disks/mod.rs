@@ -1,5 +1,6 @@
 //! Disks that temblor serves: small stores with one mistake each are caught by written plans, and their correct twins pass.
 
+mod excuses;
 mod explore;
 mod explore_causes;
 mod faults;
@@ -46,7 +47,8 @@ pub fn trials() -> Vec<Trial> {
     let passing = TWINS.map(|(way, flags)| trial(format!("{way} passes {flags}"), move || passes(way, flags)));
     let others =
         faults::CASES.into_iter().chain(limits::CASES).chain(recovery::CASES).map(|(name, case)| trial(name, case));
-    caught.into_iter().chain(passing).chain(others).chain(explore::trials()).chain(explore_causes::trials()).collect()
+    let of_modules = [excuses::trials(), explore::trials(), explore_causes::trials()].into_iter().flatten();
+    caught.into_iter().chain(passing).chain(others).chain(of_modules).collect()
 }
 
 fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial {

@@ -59,6 +59,7 @@ pub(super) const BATCHES: Workload = Workload {
         reads_all: true,
         substitutes_max: SUBSTITUTES_MAX,
         has_named_keys: true,
+        has_blind_writes: true,
         ..Storage::cumulative(|key| SCAN.with(0, key))
     }),
     ..BASE
@@ -98,7 +99,8 @@ fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
         return vec![(0, Access::Read)];
     }
     let hash = |write: &Value| of_bytes(write[0].as_str().unwrap_or_default().as_bytes());
-    items(&fields(plan, body.number, 0)["writes"]).iter().map(|write| (hash(write), Access::Overwrite)).collect()
+    let access = |write: &Value| if write[1].is_null() { Access::Delete } else { Access::Overwrite };
+    items(&fields(plan, body.number, 0)["writes"]).iter().map(|write| (hash(write), access(write))).collect()
 }
 
 /// The second substitute of `k03` is `k03.2`.

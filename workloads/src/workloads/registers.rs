@@ -41,7 +41,8 @@ pub(super) const LIN_KV: Workload = Workload {
 fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     match asked {
         Asked::Read(key) => vec![(key, Access::Read)],
-        Asked::Write { key, .. } | Asked::Cas { key, .. } | Asked::Delete(key) => vec![(key, Access::Overwrite)],
+        Asked::Write { key, .. } | Asked::Cas { key, .. } => vec![(key, Access::Overwrite)],
+        Asked::Delete(key) => vec![(key, Access::Delete)],
         _ => Vec::new(),
     }
 }

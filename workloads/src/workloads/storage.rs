@@ -35,6 +35,14 @@ pub(super) enum Access {
     /// It adds to the key, so earlier writes remain visible.
     Append,
     Overwrite,
+    Delete,
+}
+
+impl Access {
+    /// Whether it hides the earlier writes of its key.
+    pub fn replaces(self) -> bool {
+        matches!(self, Self::Overwrite | Self::Delete)
+    }
 }
 
 /// Which substitute stands for each key of a request's body.

@@ -72,7 +72,8 @@ pub(super) const WATCHES: Workload = Workload {
 fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     match asked {
         Asked::List => vec![(0, Access::Read)],
-        Asked::Put { key, .. } | Asked::Remove(key) => vec![(key, Access::Overwrite)],
+        Asked::Put { key, .. } => vec![(key, Access::Overwrite)],
+        Asked::Remove(key) => vec![(key, Access::Delete)],
         _ => Vec::new(),
     }
 }

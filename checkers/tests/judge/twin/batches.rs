@@ -85,12 +85,22 @@ impl<'a> Story<'a> {
     /// Whether a scan lacks a delete, or else a put, of a batch that was done.
     fn loses(&self, is_delete: bool) -> bool {
         (0..self.scans.len()).any(|scan| {
-            self.writes().into_iter().any(|(batch, key)| {
-                self.last_done(scan, key) == Some(batch)
-                    && (written(&self.batches[batch], key) == Some(&Value::Null)) == is_delete
-                    && self.lacks(scan, batch, key)
+            self.writes().into_iter().any(|(batch, key)| match self.last_done(scan, key) {
+                Some(last) if self.lacks(scan, last, key) => {
+                    last == batch && (written(&self.batches[batch], key) == Some(&Value::Null)) == is_delete
+                }
+                _ => self.goes_back(scan, key).is_some_and(|lost| lost.is_null() == is_delete),
             })
         })
+    }
+
+    /// What the scan before this one rightly had at a key, if no batch can have changed that to what this one has.
+    fn goes_back(&self, scan: usize, key: &str) -> Option<&Value> {
+        let previous = (0..scan).rfind(|other| self.scans[*other].1 < self.scans[scan].0.asked)?;
+        let (begin, had) = (self.scans[previous].0.asked, &self.scans[previous].2[key]);
+        let was_right = !self.causes(previous, key, self.batches[self.last_done(previous, key)?].asked).is_empty();
+        let is_unexplained = !self.is_invented(scan, key) && self.causes(scan, key, begin).is_empty();
+        (was_right && is_unexplained && *had != self.scans[scan].2[key]).then_some(had)
     }
 }
 

@@ -52,3 +52,22 @@ pub fn crashes_in_join(past: &Past) -> usize {
     let lives = past.ops.split(|op| matches!(op.event, Event::Start { .. }) || f(op) == "process-exit");
     lives.filter(|life| life.iter().any(is_crash)).count().saturating_sub(1)
 }
+
+/// The memory errors of nodes whose disks have given them I/O errors, and nothing worse, in a history of such faults and errors.
+pub fn memory_errors(past: &Past) -> usize {
+    let value = |at: usize| if let Event::Other(other) = &past.ops[at].event { other.value.clone() } else { ().into() };
+    let is_io_error = |impaired: &usize| {
+        let fault =
+            past.at(|op| op.kind == Kind::Invoke).into_iter().find(|at| value(*at)["id"] == value(*impaired)["of"]);
+        fault.is_some_and(|at| ["disk-full", "fsync-error", "read-error"].contains(&f(&past.ops[at])))
+    };
+    let counts = |at: &usize| {
+        let name = format!("n{}", node(&past.ops[*at]).unwrap() + 1);
+        let mut faults = past.at(|op| f(op) == "impaired");
+        faults.retain(|impaired| impaired < at && value(*impaired)["node"] == name);
+        let is_memory_error = !value(*at)["memory_error"].is_null()
+            || ["signal 11", "code 139"].iter().any(|it| value(*at)["status"] == *it);
+        is_memory_error && faults.iter().all(is_io_error)
+    };
+    past.at(|op| ["exit", "process-exit", "forbidden-line"].contains(&f(op))).into_iter().filter(counts).count()
+}

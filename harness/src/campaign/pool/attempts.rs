@@ -23,6 +23,7 @@ use crate::runner::expected::sort;
 use crate::runner::pace::was_late;
 use crate::runner::sources::feedback::observed_in;
 use crate::runner::trial::{Trials, TypedTrial};
+use crate::store::excused_exits::KEPT_EXITS_MAX;
 use crate::store::free_space::DiskFull;
 use crate::store::history::History;
 use crate::systems::Subject;
@@ -127,7 +128,7 @@ impl WorkerPool<'_> {
         line.find_causes(cell, record);
         let has_started = !RunOutcome::of(&record.judged).never_started();
         let observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
-        if keep_all || is_kept(line.mark) && !self.repeats_expected(&line) {
+        if keep_all || is_kept(line.mark) && !self.repeats_expected(&line) || self.has_new_exit(&line) {
             line.folder = Some(CampaignFolder::run(k));
         } else {
             self.context.folder.remove(&CampaignFolder::run(k))?;
@@ -144,6 +145,12 @@ impl WorkerPool<'_> {
         let met = line.reached.iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
         let mut board = self.board();
         line.is_expected() && met.filter(|(label, _)| board.examples.insert((*label).clone())).count() == 0
+    }
+
+    /// Whether a run has an excused exit of which no run is kept yet.
+    pub(super) fn has_new_exit(&self, line: &RunLine) -> bool {
+        let board = self.board();
+        line.excused_exits().any(|key| !board.kept_exits.contains(&key)) && board.kept_exits.len() < KEPT_EXITS_MAX
     }
 
     /// Makes a run with all its files.

@@ -123,7 +123,10 @@ impl Quota {
                 && kinds.insert((run.system.clone(), run.mark, failure, needs, place))
         };
         let first: BTreeSet<u64> = self.kept.values().filter(is_first).map(|kept| kept.run.k).collect();
-        first.into_iter().chain(shown).collect()
+        let mut exits = BTreeSet::new();
+        let has_new_exit = |run: &&&RunLine| run.excused_exits().filter(|key| exits.insert(key.clone())).count() > 0;
+        let with_exits = Vec::from_iter(runs.iter().filter(has_new_exit).map(|run| run.k));
+        first.into_iter().chain(shown).chain(with_exits).collect()
     }
 
     fn remove(&mut self, dropped: &DroppedLine) -> Result<()> {

@@ -18,7 +18,7 @@ use crate::campaign::settings::cells::Cell;
 use crate::executor::processes::Interrupts;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::Doubt;
-use crate::runner::sources::explore::{Explorer, Kept, KeptFor, Part};
+use crate::runner::sources::explore::{Explorer, FailureGroup, Kept, KeptFor, Part};
 
 /// A part ends after this time, or after so many states, so that other combinations get their turns.
 const PART_TIME: Duration = Duration::from_secs(10);
@@ -77,7 +77,12 @@ impl<'a> WorkerPool<'a> {
 }
 
 /// The journal line for a part of an exploration. `plan` stands in if the part has kept no run.
-fn line(k: u64, cell: &Cell, plan: &Plan, Part { counts, exercised, expected, kept }: Part) -> RunLine {
+fn line(
+    k: u64,
+    cell: &Cell,
+    plan: &Plan,
+    Part { counts, exercised, expected, mut excused_exits, kept }: Part,
+) -> RunLine {
     let mut line = RunLine::failed(k, cell, kept.as_ref().map_or(plan, |kept| &kept.plan), "");
     let mut all_expected: BTreeMap<_, _> =
         cell.system.expected_failures().iter().map(|entry| (entry.label(), 0)).collect();
@@ -93,14 +98,31 @@ fn line(k: u64, cell: &Cell, plan: &Plan, Part { counts, exercised, expected, ke
         exercised.iter().any(|(name, count)| !["survives", "recovers"].contains(&name.as_str()) && *count > 0);
     line.exercised = exercised;
     line.bites = [("io".to_owned(), counts.reopened)].into();
-    line.reached = Some(Reached { expected: all_expected, faults, explored: Some(counts), ..Reached::default() });
+    if let Some(kept) = &kept {
+        line.folder = Some(CampaignFolder::run(k));
+        if let KeptFor::ExcusedExits(exits) = &kept.reason {
+            let mut exits = exits.clone();
+            exits.set_run(&CampaignFolder::run(k));
+            excused_exits.add_all(&exits);
+        }
+    }
+    let explored = Some(counts);
+    line.reached = Some(Reached { expected: all_expected, faults, excused_exits, explored, ..Reached::default() });
     match kept {
-        Some(kept) => add_kept_run(&mut line, kept),
-        None if states == 0 => line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state was tried"),
-        None if !has_checked_data => {
+        Some(Kept { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
+            let reason = if doubt == Doubt::NeverStarted { MarkReason::NeverStarted } else { MarkReason::Other };
+            line.ops = verdict.counts.ops;
+            line.set_unproven(RunMark::Undecided, reason, why);
+        }
+        Some(Kept { verdict, reason: KeptFor::Failure(group), .. }) => {
+            line.ops = verdict.counts.ops;
+            add_failure(&mut line, group);
+        }
+        _ if states == 0 => line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state was tried"),
+        _ if !has_checked_data => {
             line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state had acknowledged data to check");
         }
-        None => {
+        _ => {
             line.mark = RunMark::Held;
             line.why = format!("{states} crash states");
         }
@@ -108,25 +130,15 @@ fn line(k: u64, cell: &Cell, plan: &Plan, Part { counts, exercised, expected, ke
     line
 }
 
-/// Gives a line the mark and the failure of the run that its part has kept.
-fn add_kept_run(line: &mut RunLine, Kept { verdict, reason, .. }: Kept) {
-    line.ops = verdict.counts.ops;
-    line.folder = Some(CampaignFolder::run(line.k));
-    match reason {
-        KeptFor::NoVerdict { doubt, why } => {
-            let reason = if doubt == Doubt::NeverStarted { MarkReason::NeverStarted } else { MarkReason::Other };
-            line.set_unproven(RunMark::Undecided, reason, why);
-        }
-        KeptFor::Failure(group) => {
-            line.mark = RunMark::Violation;
-            line.why.clone_from(&group.name);
-            let reached = line.reached.get_or_insert_default();
-            reached.causes.extend(group.violation.clone());
-            reached.explored.get_or_insert_default().cause = Some(group.name);
-            line.failure = group.violation.map(|Cause { property, shape, sentence, .. }| {
-                let symptoms = [Symptom { property: property.clone(), shape: shape.clone() }].into();
-                FailureLine { property, shape, sentence, symptoms }
-            });
-        }
-    }
+/// Gives a line the failure of the run that its part has kept.
+fn add_failure(line: &mut RunLine, group: FailureGroup) {
+    line.mark = RunMark::Violation;
+    line.why.clone_from(&group.name);
+    let reached = line.reached.get_or_insert_default();
+    reached.causes.extend(group.violation.clone());
+    reached.explored.get_or_insert_default().cause = Some(group.name);
+    line.failure = group.violation.map(|Cause { property, shape, sentence, .. }| {
+        let symptoms = [Symptom { property: property.clone(), shape: shape.clone() }].into();
+        FailureLine { property, shape, sentence, symptoms }
+    });
 }

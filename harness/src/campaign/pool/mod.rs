@@ -91,6 +91,8 @@ struct Board {
     tallies: Vec<CellProgress>,
     /// The expected failures of which a run is kept.
     examples: BTreeSet<String>,
+    /// The same for the excused exits, by their keys.
+    kept_exits: BTreeSet<String>,
 }
 
 impl Board {
@@ -143,6 +145,7 @@ impl<'a> WorkerPool<'a> {
             tallies,
             status,
             examples: BTreeSet::new(),
+            kept_exits: BTreeSet::new(),
             journal,
             quota: None,
             done: done(lines),
@@ -320,7 +323,7 @@ impl<'a> WorkerPool<'a> {
             let (round, seed) =
                 (schedule::round(k, cells.len()) + attempt, schedule::seed(self.context.seed, k, attempt));
             line = self.attempts(k, cell, &cell.plan(round, seed)?, None)?.map(|attempt| attempt.line);
-            if line.as_ref().is_none_or(|line| line.mark != RunMark::Idle) || !self.has_time(k, &self.board()) {
+            if line.as_ref().is_none_or(|line| !is_replaceable(line)) || !self.has_time(k, &self.board()) {
                 break;
             }
         }
@@ -335,8 +338,14 @@ impl<'a> WorkerPool<'a> {
     }
 
     /// Records and reports the result of a run.
-    fn book(&self, line: RunLine) -> Result<()> {
+    fn book(&self, mut line: RunLine) -> Result<()> {
         let mut board = self.board();
+        // A part of an exploration has the exits of many runs, and names the folder itself.
+        if let (Some(folder), Some(reached)) = (&line.folder, line.reached.as_mut().filter(|of| of.explored.is_none()))
+        {
+            reached.excused_exits.set_run(folder);
+            board.kept_exits.extend(reached.excused_exits.keys());
+        }
         board.append(&Entry::plain(Line::Run(Box::new(line.clone()))))?;
         board.finished += 1;
         let (tally, took) = (
@@ -400,6 +409,11 @@ pub fn done(lines: &[Line]) -> BTreeSet<u64> {
         _ => None,
     });
     runs.collect()
+}
+
+/// Whether another plan may take the place of a run, because it has shown nothing.
+fn is_replaceable(line: &RunLine) -> bool {
+    line.mark == RunMark::Idle && line.excused_exits().next().is_none()
 }
 
 /// Whether to keep the files of a run.

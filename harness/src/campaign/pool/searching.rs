@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::attempts::Attempt;
-use super::{Board, LOOK, PATIENCE, SCRATCH, SEEDS, WorkerPool};
+use super::{Board, LOOK, PATIENCE, SCRATCH, SEEDS, WorkerPool, is_replaceable};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
@@ -123,7 +123,7 @@ impl WorkerPool<'_> {
                 let new = idle.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
                 line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|own| *own += new);
             }
-            if last.insert(line).mark != RunMark::Idle || chosen.items.is_some() || !self.has_time(k, &self.board()) {
+            if !is_replaceable(last.insert(line)) || chosen.items.is_some() || !self.has_time(k, &self.board()) {
                 break;
             }
         }
@@ -181,8 +181,11 @@ impl WorkerPool<'_> {
             // ending, and more requests than the system can serve.
             let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
             if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates) {
-                (line.mark, line.folder) = (RunMark::Idle, None);
-                self.context.folder.remove(&CampaignFolder::run(k))?;
+                line.mark = RunMark::Idle;
+                if !self.has_new_exit(line) {
+                    line.folder = None;
+                    self.context.folder.remove(&CampaignFolder::run(k))?;
+                }
             }
             let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
             if line.mark != RunMark::Undecided || !is_repeatable || !self.make_room(k, chosen.expected) {

@@ -10,6 +10,7 @@ use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::sources::explore::{Explored, add_all};
+use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
 use crate::store::record::facts::{ReachedFacts, RunFacts};
 
@@ -43,6 +44,8 @@ pub struct Reached {
     pub(crate) always_evaluated: Option<u64>,
     #[serde(skip_serializing_if = "LoadFailures::is_empty")]
     pub(crate) load_failures: LoadFailures,
+    #[serde(skip_serializing_if = "ExcusedExits::is_empty")]
+    pub(crate) excused_exits: ExcusedExits,
     /// The planned faults that were skipped.
     pub skipped_faults: u64,
     /// In a search: the behaviours that no run had shown before.
@@ -138,8 +141,17 @@ pub struct Unreached {
 impl Reached {
     /// The counts of one run; `None` if it recorded none.
     pub(crate) fn of_run(facts: &RunFacts) -> Option<Self> {
-        let ReachedFacts { restarts, actions, events, assertions, always_evaluated, load_failures, exits, elections } =
-            facts.reached.clone()?;
+        let ReachedFacts {
+            restarts,
+            actions,
+            events,
+            assertions,
+            always_evaluated,
+            load_failures,
+            excused_exits,
+            exits,
+            elections,
+        } = facts.reached.clone()?;
         Some(Self {
             elections,
             restarts,
@@ -149,6 +161,7 @@ impl Reached {
             assertions,
             always_evaluated,
             load_failures,
+            excused_exits,
             skipped_faults: facts.skipped_faults,
             ..Self::default()
         })
@@ -168,6 +181,7 @@ impl Reached {
         self.always_evaluated =
             self.always_evaluated.into_iter().chain(other.always_evaluated).reduce(u64::saturating_add);
         self.load_failures.add_all(&other.load_failures);
+        self.excused_exits.add_all(&other.excused_exits);
         let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
         let counts = [&other.actions, &other.events, &other.faults, &other.expected, &other.assertions];
         sums.into_iter().zip(counts).for_each(|(sums, counts)| add_all(sums, counts));

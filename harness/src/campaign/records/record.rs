@@ -294,6 +294,11 @@ impl RunLine {
         }
     }
 
+    /// A key for each different exit that a fault has excused.
+    pub(crate) fn excused_exits(&self) -> impl Iterator<Item = String> {
+        self.reached.iter().flat_map(|reached| reached.excused_exits.keys())
+    }
+
     /// The record of a run that failed to start or could not be judged.
     pub fn failed(k: u64, cell: &Cell, plan: &Plan, why: &str) -> Self {
         Self {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
+use crate::store::excused_exits::ExcusedExits;
 
 /// Of more cells, the terminal lists only those with actions or events, and sums up the others.
 const LISTED: usize = 24;
@@ -17,6 +18,11 @@ pub(super) fn expected_in(summary: &Summary) -> Vec<String> {
 /// The failures of load in a campaign.
 pub(super) fn load_failures(summary: &Summary) -> String {
     Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().load_failures.text()
+}
+
+/// The exits that faults have excused in a campaign.
+pub(super) fn excused_exits(summary: &Summary) -> ExcusedExits {
+    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().excused_exits
 }
 
 /// A reason for each system whose assertions have checked nothing.

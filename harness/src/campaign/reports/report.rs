@@ -23,6 +23,7 @@ use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::sources::explore::{ACCOUNT, DATA};
+use crate::store::excused_exits;
 use crate::store::history::History;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -47,9 +48,8 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
     text.push_str(&explored::text(summary));
-    text.extend(
-        Some(coverage::load_failures(summary)).filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")),
-    );
+    let lists = [coverage::load_failures(summary), coverage::excused_exits(summary).text(folder)];
+    text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
     text.extend(coverage::expected_in(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     for (at, failure) in summary.failures.iter().enumerate() {
         text.push_str(&in_brief(failure));
@@ -411,12 +411,23 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
     text
 }
 
-/// What became of the failures of earlier campaigns.
+/// What became of the failures of earlier campaigns, the expected failures, and the excused exits.
 pub fn earlier(summary: &Summary) -> String {
     let lines = earlier::lines(&summary.regressions, &summary.failures);
     let items: String =
         lines.iter().chain(&coverage::expected_in(summary)).map(|line| format!("- {}\n", plain(line))).collect();
-    if items.is_empty() { items } else { format!("{items}\n") }
+    let items = if items.is_empty() { items } else { format!("{items}\n") };
+    items + &excused_exits(summary)
+}
+
+/// The exits that faults have excused, with the folders of their runs below that of the campaign.
+fn excused_exits(summary: &Summary) -> String {
+    let mut items = String::new();
+    for (words, run) in coverage::excused_exits(summary).listed(Path::new("")) {
+        let run = run.map(|run| format!(" ({})", code(&run)));
+        let _ = writeln!(items, "- {}{}", plain(&words), run.unwrap_or_default());
+    }
+    if items.is_empty() { items } else { format!("{}\n\n{items}\n", excused_exits::HEADING) }
 }
 
 /// A failure as a diagram for GitHub and GitLab.

@@ -84,6 +84,7 @@ impl Conductor<'_> {
             leaders_at_faults: self.sightings.leaders.clone(),
             unsent_requests: self.requests.waiting().shed as u64,
             skipped_faults: self.nemesis.skipped_faults(),
+            stops: self.excused_stops(),
             ..RunFacts::default()
         }
     }

@@ -98,7 +98,7 @@ impl Conductor<'_> {
         }
         let note =
             format!("{name} stopped ({status}) after {f} #{cause}; a node may do so, and is faulty while it is down");
-        if !self.report.notes.contains(&note) {
+        if !self.report.notes.contains(&note) && !self.nodes[node].has_memory_error {
             self.report.notes.push(note);
         }
         let mut is_awaited = false;

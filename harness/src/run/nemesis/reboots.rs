@@ -137,6 +137,7 @@ impl Conductor<'_> {
         if let Some(active) = self.stopped_by(node).and_then(|id| self.faults.get_mut(&id)) {
             active.value["statuses"][daemon] = json!(status);
         }
+        self.note_termination(node, daemon, status);
     }
 
     /// Ends the shutdown of a node that has exited meanwhile.
@@ -260,6 +261,7 @@ impl Conductor<'_> {
         reboot.dying.remove(&node);
         reboot.down.extend((!reboot.were_down.contains(&node)).then_some(node));
         if impairs {
+            self.nodes[node].has_damaged_files = true;
             self.impair(id, node);
         }
         self.go_on(id);

@@ -11,21 +11,39 @@ use crate::systems::daemons::Hit;
 const LINES_MAX: u32 = 10;
 
 impl Conductor<'_> {
-    /// Names the daemon whose end is the node's next exit, if it is one.
-    pub(in crate::run) fn blame_daemon(&mut self, node: usize, daemon: Option<String>) {
-        self.nodes[node].ended_daemon = daemon;
+    /// Names the daemon whose end is the node's next exit, if it is one, and the memory error that has caused it.
+    pub(in crate::run) fn note_exit_cause(
+        &mut self,
+        node: usize,
+        daemon: Option<String>,
+        memory_error: Option<String>,
+    ) {
+        (self.nodes[node].ended_daemon, self.nodes[node].fatal_memory_error) = (daemon, memory_error);
     }
 
     /// Takes a line of a log that is forbidden, or that would be if the description had the key.
-    pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, hit: Hit) {
+    pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, mut hit: Hit) {
         self.set_time(now_ns);
+        let is_memory_error = hit.is_memory_error && self.note_memory_error(node);
+        hit.is_forbidden |= is_memory_error;
+        hit.is_of_connection &= !is_memory_error;
+        let is_crash = hit.is_crash() || is_memory_error;
+        let is_excused_crash = (is_crash || hit.is_memory_error) && !is_memory_error && !hit.is_of_connection;
+        if let Some(fault) = self.disk_excuse(node).filter(|_| is_excused_crash) {
+            self.list_crash(node, fault, &hit.lines);
+        }
+        if !is_crash && !hit.is_forbidden {
+            return;
+        }
         if hit.is_of_connection || hit.is_of_thread() && (!hit.is_forbidden || self.stopped_by(node).is_some()) {
             return self.note_dead_thread(node, &hit);
         }
-        let is_crash = hit.is_crash();
         let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
         let is_member = self.is_member(node);
-        let is_excused = !is_member || self.nodes[node].impaired_by.is_some() || self.stopped_by(node).is_some();
+        let is_excused = match self.nodes[node].impaired_by {
+            Some(_) => !is_memory_error,
+            None => !is_member || self.stopped_by(node).is_some(),
+        };
         if is_forbidden && is_crash && self.counts_crashes(node) && self.stopped_by(node).is_none() {
             self.crashed_in_join(node, &format!("{process}: {}", lines[0]));
         } else if !is_forbidden || is_excused {
@@ -49,6 +67,9 @@ impl Conductor<'_> {
             let mut value = json!({ "process": process, "text": text, "lines": lines });
             if is_crash {
                 value["crash"] = true.into();
+            }
+            if is_memory_error {
+                value["memory_error"] = true.into();
             }
             self.recorder.node(name, "forbidden-line", &value);
         }

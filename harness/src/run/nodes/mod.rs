@@ -2,6 +2,7 @@
 
 mod cluster;
 mod crashes;
+mod excuses;
 mod lifecycle;
 pub(super) mod offers;
 mod outputs;

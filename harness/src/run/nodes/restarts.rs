@@ -20,6 +20,8 @@ pub(crate) struct DaemonExit {
     pub error: Option<String>,
     /// Whether the claims of its node to lead are this daemon's.
     pub steps_down: bool,
+    /// The memory error in its log that has ended it.
+    pub memory_error: Option<String>,
 }
 
 /// One daemon of one node.
@@ -32,7 +34,7 @@ pub(in crate::run) struct Supervised {
     how: String,
     exited_ns: u64,
     /// When it last started, and how long the life before that was, in ns.
-    started_ns: u64,
+    pub(super) started_ns: u64,
     lived_ns: u64,
     is_down: bool,
     /// Whether it has exited after the start of the cluster.
@@ -48,7 +50,7 @@ impl Supervised {
 impl Conductor<'_> {
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
-        let (DaemonExit { daemon, status, error, steps_down }, name) = (exit, self.name(node));
+        let (DaemonExit { daemon, status, error, memory_error, steps_down }, name) = (exit, self.name(node));
         let (booted_ns, is_scripted) = (self.nodes[node].started_ns, self.is_scripted());
         let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();
         state.lived_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
@@ -67,6 +69,10 @@ impl Conductor<'_> {
             value["crash"] = crash.into();
             // That note says that it is no violation.
             self.report.notes.retain(|note| !note.starts_with(&format!("the log of {daemon} shows a crash on ")));
+        }
+        self.note_end_by_itself(node, &status, memory_error, &mut value);
+        if let Some(fault) = self.disk_excuse(node) {
+            self.list_exit(node, fault, Some(&daemon), &status);
         }
         self.recorder.node(name, "process-exit", &value);
         self.note_disruption();

@@ -28,7 +28,15 @@ pub struct ClusterNode {
     pub stopped_by: Option<u32>,
     /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file.
     pub impaired_by: Option<u32>,
-    /// The last such fault after which it stopped.
+    /// Whether a fault has damaged one of its files.
+    pub(in crate::run) has_damaged_files: bool,
+    /// Whether this life has had a memory error that is a violation.
+    pub(in crate::run) has_memory_error: bool,
+    /// The position among the excused stops of the crash in this life's log.
+    pub(in crate::run) logged_crash: Option<usize>,
+    /// The memory error in the log of the program whose end is ending this life.
+    pub(in crate::run) fatal_memory_error: Option<String>,
+    /// The last fault of its disk after which it stopped.
     pub stopped_after: Option<u32>,
     /// When the last error of its disk ended, in ns, if the system claims to recover from that.
     pub restored_ns: Option<u64>,
@@ -103,7 +111,7 @@ impl ClusterNode {
         self.incarnation += 1;
         (self.stage, self.started_ns) = (Stage::Starting, now_ns);
         (self.refusal, self.error, self.forbidden_lines) = (None, None, [0; 2]);
-        self.failed_check = None;
+        (self.failed_check, self.logged_crash, self.has_memory_error) = (None, None, false);
         self.supervised.values_mut().for_each(|daemon| daemon.begin(now_ns));
         self.ignored.clear();
         self.timed_out.clear();

@@ -13,6 +13,7 @@ use temblor_checkers::reason::Reason;
 use temblor_workloads::plan::Fault;
 
 use crate::host::files::read_within;
+use crate::store::excused_exits::{ExcusedExits, Stop};
 use crate::store::folder::RunFolder;
 use crate::store::load_failures::LoadFailures;
 
@@ -143,6 +144,9 @@ pub(crate) struct RunFacts {
     /// The outages of a real system, the longest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outages: Option<Vec<Outage>>,
+    /// The excused exits, until their errors have been looked up for `reached`.
+    #[serde(skip)]
+    pub stops: Vec<Stop>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -206,6 +210,8 @@ pub(crate) struct ReachedFacts {
     pub always_evaluated: Option<u64>,
     #[serde(skip_serializing_if = "LoadFailures::is_empty")]
     pub load_failures: LoadFailures,
+    #[serde(skip_serializing_if = "ExcusedExits::is_empty")]
+    pub excused_exits: ExcusedExits,
     /// The exits of daemons under their restart policies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exits: Option<u64>,
@@ -244,6 +250,12 @@ impl RunFile {
 }
 
 impl RunFacts {
+    /// Lists the excused exits with their errors, from the logs of the run in this folder.
+    pub fn find_errors_of_exits(&mut self, run: &Path) {
+        let stops = std::mem::take(&mut self.stops);
+        self.reached.iter_mut().for_each(|reached| reached.excused_exits = ExcusedExits::of(&stops, run));
+    }
+
     /// `None` if the run did not count its traffic.
     pub fn traffic(&self) -> Option<Traffic> {
         Some(match &self.network {

@@ -72,6 +72,7 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
          {}format = 1\n\
          about = \"{name}\"\n\
          nemesis = [{partition}\"kill\", \"pause\"]\n\
+         memory-safe = true   # an I/O error excuses no segfault or nil dereference\n\
          # survives = [\"power-failure\", \"clock\"]   # disk and clock faults that `--nemesis all` includes\n\
          {localhost}{tables}{MODEL}",
         remarks.comments()

@@ -151,6 +151,9 @@ pub struct Description {
     /// The errors of a disk after which a restarted node has to serve again.
     #[serde(default)]
     pub(super) recovers_from: Vec<DiskError>,
+    /// Whether a memory error is a violation even after an I/O error.
+    #[serde(default)]
+    pub(super) memory_safe: bool,
     /// The lease of the system's locks.
     pub(super) lock: Option<Lock>,
     /// How soon a healthy majority of the nodes must serve requests.

@@ -8,6 +8,7 @@ use toml::Spanned;
 use super::dead_threads::{HEADING, Trace};
 use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
+use crate::store::memory_errors;
 
 /// The placeholder in `forbidden` that stands for [`CRASHES`].
 const WORD: &str = "<crashes>";
@@ -43,7 +44,7 @@ const WIDTH: usize = 300;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forbidden {
     process: String,
-    /// The description's own texts, followed by [`CRASHES`]. The first rule that matches a line applies.
+    /// The description's own texts, followed by [`CRASHES`] and the reports of memory errors. The first rule that matches a line applies.
     rules: Vec<Rule>,
     /// Texts that exempt a line from the rules.
     allowed: Vec<String>,
@@ -87,6 +88,8 @@ pub(crate) struct Hit {
     pub is_forbidden: bool,
     /// Whether the line shows a thread that ended with its connection, which is not a crash.
     pub is_of_connection: bool,
+    /// Whether the line reports a memory error.
+    pub is_memory_error: bool,
 }
 
 impl Hit {
@@ -120,6 +123,9 @@ impl Forbidden {
         }
         for (text, position) in CRASHES {
             rules.push(Rule { text: text.to_owned(), position, is_forbidden: forbids_crashes });
+        }
+        for text in memory_errors::REPORTS {
+            rules.push(Rule { text: text.to_owned(), position: Position::Anywhere, is_forbidden: false });
         }
         let allowed = allowed.iter().map(|text| values.fill(text.get_ref())).collect();
         Self { process: process.to_owned(), rules, allowed }
@@ -167,7 +173,11 @@ impl Forbidden {
         if excerpt.iter().take(message_lines).any(|line| self.is_allowed(line)) {
             return None;
         }
+        // Go names the signal in the line after a fatal panic. If that is not there yet, the exit decides.
+        let is_complete = lines.len() > 1 || !line.starts_with("panic: ");
+        let message = &excerpt[usize::from(is_continued && !is_dead_thread && excerpt.len() > 1)..];
         Some(Hit {
+            is_memory_error: is_complete && memory_errors::is_reported(message, is_dead_thread),
             process: self.process.clone(),
             text: rule.text.clone(),
             lines: excerpt.iter().map(|line| printable(line)).collect(),

@@ -1,4 +1,4 @@
-//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `survives` and `recovers-from`.
+//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `survives`, `recovers-from` and `memory-safe`.
 //!
 //! This file checks that the promises have the keys that they need, and builds the [`Guarantees`] that the judge gets.
 
@@ -68,6 +68,7 @@ impl Description {
             |error| self.recovers_from.contains(&error) || (error == DiskError::DiskFull && survives_full_disk);
         guarantees.recovers_from =
             errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
+        guarantees.memory_safe = self.memory_safe;
         guarantees.serves_within_us = self.majority.as_ref().map(|majority| majority.serves_within);
         guarantees.serves_despite = self.majority.iter().flat_map(|majority| majority.despite.clone()).collect();
         guarantees

@@ -8,6 +8,7 @@ use temblor_workloads::plan::Plan;
 use super::store::Store;
 use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
+use crate::run::coverage::behaviours::Observed;
 use crate::run::inputs::Input;
 use crate::run::node_output::{Answer, NodeOutput, Reply};
 use crate::run::order::{Event, Lateness, Order, Outcome, OutgoingRequest};
@@ -18,8 +19,8 @@ use crate::systems::System;
 /// How long everything takes: a start, a request, a test. In ns.
 const LATENCY_NS: u64 = 1_000_000;
 
-/// The history of a plan.
-pub fn history(system: &System, plan: &Plan, mut store: Store<'_>) -> Vec<u8> {
+/// The history of a plan, and what its run has shown to a search.
+pub fn run(system: &System, plan: &Plan, mut store: Store<'_>) -> (Vec<u8>, Observed) {
     let (header, description) = (system.header(plan).unwrap(), &system.real().unwrap().description);
     let recorder = Recorder::begin_with(None, 0, &description.guarantees().header_with_checksum(&header)).unwrap();
     let task =
@@ -45,7 +46,8 @@ pub fn history(system: &System, plan: &Plan, mut store: Store<'_>) -> Vec<u8> {
             conductor.look(now_ns);
         }
     }
-    conductor.into_parts().0.finish().unwrap()
+    let observed = conductor.observed();
+    (conductor.into_parts().0.finish().unwrap(), observed)
 }
 
 fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {

@@ -44,7 +44,7 @@ fn serving(workload: &str) -> (System, Plan) {
 /// The exit code and the history of a run with this fault.
 fn run((system, plan): &(System, Plan), fault: &Value, flaw: &str) -> (u8, String) {
     let plan = Plan { faults: vec![serde_json::from_value(fault.clone()).unwrap()], ..plan.clone() };
-    let history = executor::history(system, &plan, Store::new(&plan.workload, flaw));
+    let (history, _) = executor::run(system, &plan, Store::new(&plan.workload, flaw));
     let verdict = check(|| Ok(history.as_slice()), &Options::default()).unwrap();
     (Exit::from(&verdict).code(), String::from_utf8(history).unwrap())
 }
@@ -101,6 +101,23 @@ fn a_store_that_refuses_requests_is_inconclusive_or_has_nothing_to_judge() {
         appends: all 4, read 3, add 4
     "#]]
     .assert_eq(&String::from_iter(WORKLOADS.iter().map(|workload| line(workload.name))));
+}
+
+#[test]
+fn a_search_learns_whether_the_writes_before_a_fault_were_read() {
+    let mut unread = Vec::new();
+    for (workload, keeps_evidence) in WORKLOADS.iter().flat_map(|of| [(of.name, true), (of.name, false)]) {
+        let (system, mut plan) = serving(workload);
+        plan.surroundings.keeps_evidence &= keeps_evidence;
+        let kills = [300_000, 600_000, 900_000].into_iter().zip(1..).map(|(at_us, id)| {
+            json!({ "id": id, "when": { "at_us": at_us }, "for_us": 1_000, "fault": { "kill": { "node": "n1" } } })
+        });
+        plan.faults = serde_json::from_value(kills.collect()).unwrap();
+        let (_, observed) = executor::run(&system, &plan, Store::new(workload, "none"));
+        unread.extend(observed.has_unread_writes.then_some((workload, keeps_evidence)));
+    }
+    let overwriting = ["lin-kv", "kafka", "watch", "txn-rw-register", "batches"];
+    assert_eq!(unread, overwriting.map(|workload| (workload, false)));
 }
 
 #[test]

@@ -1,4 +1,6 @@
 //! A store in memory that serves every workload, and may have one flaw. `tests/described/store.py` is its counterpart on real machines.
+//!
+//! The benchmark `sensitivity` builds its replicas from it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,6 +24,7 @@ pub struct Store<'a> {
 
 #[derive(Default)]
 struct Data {
+    /// The latest id or token.
     count: i64,
     items: VecDeque<Value>,
     values: Map<String, Value>,
@@ -51,18 +54,27 @@ impl<'a> Store<'a> {
         }
     }
 
+    #[allow(dead_code, reason = "only the benchmark needs it")]
+    pub fn has_same_data(&self, other: &Self) -> bool {
+        fn stored(data: &Data) -> impl PartialEq {
+            let values = BTreeMap::from_iter(data.values.iter().filter(|(_, value)| !value.is_null()));
+            (values, data.count, &data.items, &data.logs, &data.changes, data.transferred)
+        }
+        let is_counter = self.workload.ends_with("counter");
+        if is_counter { self.contents() == other.contents() } else { stored(&self.data) == stored(&other.data) }
+    }
+
     pub fn serve(&mut self, kind: &str, body: &Value, now_ms: u64) -> Served {
         if self.refuses(kind, body) {
             return Err(UNAVAILABLE);
         }
-        self.data.count += 1;
-        let (key, id) = (body["key"].to_string().replace('"', ""), if self.invents() { 1 } else { self.data.count });
+        let key = body["key"].to_string().replace('"', "");
         match self.workload {
             "echo" => Ok(json!({ "echo": self.shown(&body["echo"]) })),
-            "unique-ids" => Ok(json!({ "id": id })),
+            "unique-ids" => Ok(json!({ "id": self.next_id() })),
             "lin-kv" => self.register(kind, key, body),
             "kafka" => Ok(self.log(kind, key, body)),
-            "lock" => self.lock(kind, key, body, (id, now_ms)),
+            "lock" => self.lock(kind, key, body, now_ms),
             "watch" => Ok(self.watch(kind, body)),
             "txn-list-append" | "txn-rw-register" => Ok(self.transact(body)),
             "bank" => self.bank(kind, body),
@@ -88,6 +100,11 @@ impl<'a> Store<'a> {
         }
     }
 
+    fn next_id(&mut self) -> i64 {
+        self.data.count += 1;
+        if self.invents() { 1 } else { self.data.count }
+    }
+
     fn invents(&self) -> bool {
         self.flaw == "invents"
     }
@@ -111,7 +128,9 @@ impl<'a> Store<'a> {
             "read" => return self.contents(),
             "dequeue" => return json!({ "value": self.data.items.pop_front() }),
             "enqueue" => self.shown(&body["value"]),
-            "charge" => json!({ "key": self.data.count.to_string(), "card": body["card"], "amount": body["amount"] }),
+            "charge" => {
+                json!({ "key": self.data.items.len().to_string(), "card": body["card"], "amount": body["amount"] })
+            }
             _ => body.get("message").or(body.get("element")).unwrap_or(&body["delta"]).clone(),
         };
         self.data.items.push_back(item);
@@ -121,7 +140,7 @@ impl<'a> Store<'a> {
     /// The flaws are those of a retry that takes its own first attempt for another writer's.
     fn append(&mut self, body: &Value) -> Served {
         let reply = self.collection("add", body);
-        match (self.flaw, self.data.count % 10) {
+        match (self.flaw, self.data.items.len() % 10) {
             ("adds-twice", 0) => Ok(self.collection("add", body)),
             ("adds-refused", 0) => Err(MISMATCH),
             _ => Ok(reply),
@@ -157,7 +176,10 @@ impl<'a> Store<'a> {
                 json!({ "msgs": Map::from_iter(offsets.iter().map(|(key, at)| (key.clone(), tail(key, at)))) })
             }
             "commit_offsets" => {
-                committed.extend(offsets);
+                for (key, offset) in offsets {
+                    let highest = committed.get(&key).map_or(0, number).max(number(&offset));
+                    committed.insert(key, highest.into());
+                }
                 json!({})
             }
             _ => {
@@ -167,15 +189,16 @@ impl<'a> Store<'a> {
         }
     }
 
-    fn lock(&mut self, kind: &str, key: String, body: &Value, (token, now_ms): (i64, u64)) -> Served {
-        let held = self.data.locks.entry(key).or_default();
-        *held = match kind {
-            "acquire" if held.1 > now_ms => return Err(UNAVAILABLE),
-            "acquire" => (token, now_ms + number(&body["lease_ms"])),
-            _ if body["token"] != held.0 => return Err(MISMATCH),
+    fn lock(&mut self, kind: &str, key: String, body: &Value, now_ms: u64) -> Served {
+        let (token, until_ms) = self.data.locks.get(&key).copied().unwrap_or_default();
+        let held = match kind {
+            "acquire" if until_ms > now_ms => return Err(UNAVAILABLE),
+            "acquire" => (self.next_id(), now_ms + number(&body["lease_ms"])),
+            _ if body["token"] != token => return Err(MISMATCH),
             _ => (0, 0),
         };
-        Ok(json!({ "token": token }))
+        self.data.locks.insert(key, held);
+        Ok(json!({ "token": held.0 }))
     }
 
     fn watch(&mut self, kind: &str, body: &Value) -> Value {

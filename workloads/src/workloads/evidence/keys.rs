@@ -16,13 +16,15 @@ pub(super) struct KeyState {
     /// Whether a write was acknowledged or had an unknown outcome.
     pub has_data: bool,
     pub is_acknowledged: bool,
+    /// Whether its last acknowledged write gave it a value.
+    pub has_value: bool,
     /// Whether its writes replace each other.
     pub is_overwritten: bool,
     /// Whether writes have overlapped since it last had no open write.
     pub has_overlap: bool,
     /// The latest read that succeeded.
     pub last_read: u64,
-    /// Whether it is never written again, because it had the last acknowledged write before a disruption.
+    /// Whether it is never written again, because it had the last acknowledged put or delete before a disruption.
     pub is_retired: bool,
 }
 

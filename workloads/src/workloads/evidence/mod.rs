@@ -5,8 +5,8 @@
 //! `keeps_evidence`:
 //!
 //! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to a *substitute* key.
-//! - The keys of the last acknowledged write are *retired*: they are never written again. A replica that has lost this write still
-//!   lacks it when it becomes the leader.
+//! - The keys with the last acknowledged put and the last delete are *retired*: they are never written again. A replica that has lost
+//!   these writes still lacks them when it becomes the leader.
 //! - A key is read after concurrent writes, because otherwise either of them may count as the last one.
 
 mod keys;
@@ -38,8 +38,11 @@ pub struct Evidence {
     /// The open requests by their numbers, with their nodes, and the number of the latest one.
     open: BTreeMap<u64, (usize, Vec<(Key, Access)>)>,
     latest: u64,
-    /// The keys of the last write that was acknowledged.
-    last_written: Vec<Key>,
+    /// The keys that acknowledged writes have changed since the latest disruption, each with the count of all such changes by then.
+    changed: BTreeMap<Key, u64>,
+    changes: u64,
+    /// The keys whose concurrent writes have ended in an unknown order.
+    ambiguous: Vec<Key>,
     /// The reads that each node has got since the latest disruption, and those of them that failed.
     reads: BTreeSet<(usize, Key)>,
     failed_reads: BTreeSet<(usize, Key)>,
@@ -116,7 +119,9 @@ impl Evidence {
             keys: Keys::new(stride.map_or(0, |_| storage.substitutes_max)),
             open: BTreeMap::new(),
             latest: 0,
-            last_written: Vec::new(),
+            changed: BTreeMap::new(),
+            changes: 0,
+            ambiguous: Vec::new(),
             reads: BTreeSet::new(),
             failed_reads: BTreeSet::new(),
             due: Vec::new(),
@@ -151,13 +156,13 @@ impl Evidence {
         let asked = Asked::of(ask, number, key, &RequestContext { value: Some(0), offset: 1, ..NOTHING });
         let accesses = self.accesses(plan, asked);
         let Some(stride) = self.stride else {
-            let is_blocked = |(key, access): &(Key, Access)| *access == Access::Overwrite && self.keys.is_unread(*key);
+            let is_blocked = |(key, access): &(Key, Access)| access.replaces() && self.keys.is_unread(*key);
             route.ask = self.storage.read_instead.filter(|_| accesses.iter().any(is_blocked)).unwrap_or(ask);
             return route;
         };
         route.substitutes.stride = stride;
         for (((key, _), access), generation) in accesses.into_iter().zip(&mut route.substitutes.generations) {
-            *generation = if access == Access::Overwrite { self.keys.writable(key) } else { self.keys.current(key) };
+            *generation = if access.replaces() { self.keys.writable(key) } else { self.keys.current(key) };
             self.due.extend(self.keys.worth_reading(key).into_iter().map(|key| (node, key)));
         }
         if ask.is_keyed() && !matches!(asked, Asked::Body(_)) {
@@ -177,7 +182,7 @@ impl Evidence {
             let is_last_unread = self.keys.is_unread(*key) && self.keys.current(key.0) == key.1;
             self.keys.begin_write(*key, request);
             let state = self.keys.state(*key);
-            state.is_overwritten = *access == Access::Overwrite;
+            state.is_overwritten = access.replaces();
             self.has_overwritten_unread |= state.is_overwritten && state.is_acknowledged && is_last_unread;
         }
         self.latest = request;
@@ -195,7 +200,15 @@ impl Evidence {
         for (key, access) in accesses {
             match access {
                 Access::Read => self.end_read(request, node, key, end),
-                Access::Append | Access::Overwrite => self.end_write(node, key, end),
+                Access::Append | Access::Overwrite | Access::Delete => self.end_write(key, end),
+            }
+        }
+        // A scan is costly, so one serves for all writes that were open together.
+        let is_writing = |(_, accesses): &(usize, Vec<(Key, Access)>)| accesses.iter().any(|(_, of)| of.replaces());
+        if !self.ambiguous.is_empty() && !(self.storage.reads_all && self.open.values().any(is_writing)) {
+            for key in std::mem::take(&mut self.ambiguous) {
+                self.reads.remove(&(node, self.read_key(key)));
+                self.due.push((node, key));
             }
         }
     }
@@ -233,17 +246,23 @@ impl Evidence {
         self.keys.disrupted_at = self.latest;
         self.reads.clear();
         self.failed_reads.clear();
-        for key in std::mem::take(&mut self.last_written) {
-            self.keys.retire(key);
+        let changed = std::mem::take(&mut self.changed);
+        for has_value in [true, false] {
+            let alike = changed.iter().filter(|(key, _)| self.keys.state(**key).has_value == has_value);
+            if let Some((last, _)) = alike.max_by_key(|(_, nth)| **nth) {
+                self.keys.retire(*last);
+            }
         }
     }
 
     fn note_success(&mut self, node: usize, accesses: &[(Key, Access)]) {
-        let writes = accesses.iter().filter(|(_, access)| *access != Access::Read);
-        let written = Vec::from_iter(writes.map(|(key, _)| *key));
-        if !written.is_empty() {
-            self.last_written = written;
+        for (key, access) in accesses.iter().filter(|(_, access)| *access != Access::Read) {
             self.serving.insert(node);
+            let had_value = std::mem::replace(&mut self.keys.state(*key).has_value, *access != Access::Delete);
+            if had_value || *access != Access::Delete {
+                self.changes += 1;
+                self.changed.insert(*key, self.changes);
+            }
         }
         // The node serves again, so its failed reads are worth another try.
         for read in Vec::from_iter(self.failed_reads.iter().copied().filter(|(at, _)| *at == node)) {
@@ -262,17 +281,15 @@ impl Evidence {
         *last = request.max(*last);
     }
 
-    fn end_write(&mut self, node: usize, key: Key, end: RequestEnd) {
+    fn end_write(&mut self, key: Key, end: RequestEnd) {
         let state = self.keys.state(key);
         state.open_writes -= 1;
         state.is_acknowledged |= end == RequestEnd::Served;
         state.has_data |= matches!(end, RequestEnd::Served | RequestEnd::Unknown);
         let is_ambiguous = state.open_writes == 0 && std::mem::take(&mut state.has_overlap) && state.is_acknowledged;
         let has_answered = matches!(end, RequestEnd::Served | RequestEnd::Refused);
-        if is_ambiguous && has_answered && self.is_active && self.storage.has_blind_writes {
-            self.reads.remove(&(node, key));
-            self.due.push((node, key));
-        }
+        let is_wanted = self.is_active && self.storage.has_blind_writes && !self.ambiguous.contains(&key);
+        self.ambiguous.extend((is_ambiguous && has_answered && is_wanted).then_some(key));
     }
 
     /// The keys of a request as it is sent.

@@ -226,13 +226,13 @@ impl Worklist {
     }
 
     /// What became of the item at this position in a run.
-    fn outcome(chosen: &Chosen, at: usize, line: &RunLine, observed: &Observed) -> Outcome {
+    fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Outcome {
         let (items, drawn) = chosen.items.as_ref().expect("the run has items");
         let has_effect = |id: &u32| {
             observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
         let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
-        match line.mark {
+        match mark {
             _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
             RunMark::Violation => Outcome::Failed,
             _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
@@ -362,7 +362,7 @@ impl Source for Worklist {
             return;
         }
         for (at, item) in items.iter().enumerate() {
-            let mut outcome = Self::outcome(chosen, at, line, observed);
+            let mut outcome = Self::outcome(chosen, at, line.mark, observed);
             let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(known, item, drawn, observed);
@@ -402,5 +402,34 @@ impl Source for Worklist {
             }
         };
         self.items.iter().map(row).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use temblor_workloads::draw::Wishes;
+
+    use super::{Choice, Chosen, ItemPlanner, Observed, Outcome, RunMark, Worklist};
+    use crate::config::options::SystemArgs;
+    use crate::systems::System;
+
+    #[test]
+    fn an_item_is_held_only_if_the_writes_before_its_fault_were_read() {
+        let args = SystemArgs { algorithm: "toy".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["kill".to_owned()], ..Wishes::default() };
+        let planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        let items = Vec::from_iter(planner.list(&Default::default()).into_iter().find(|item| item.is_sweep()));
+        let drawn = planner.draw(&items, 0, 1).unwrap();
+        assert!(drawn.plan.surroundings.keeps_evidence);
+        let mut observed =
+            Observed { effective: drawn.faults[0].clone(), scenes: drawn.plan.scenes.len(), ..Observed::default() };
+        let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
+        let chosen = Chosen { items: Some((items, drawn)), ..chosen };
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::Held);
+        observed.has_unread_writes = true;
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::NotMet);
     }
 }

@@ -136,6 +136,7 @@ pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
         note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
     }
     reached.iter().for_each(|reached| reached.load_failures.text().lines().for_each(note));
+    reached.iter().for_each(|reached| reached.excused_exits.text(Path::new("")).lines().for_each(note));
 }
 
 /// A note within the width of a terminal. A path or a command stays in one line, so that it can be pasted.

@@ -129,7 +129,11 @@ impl<'a> Runs<'a> {
             .iter_mut()
             .for_each(|of| of.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence)));
         run.notes.extend(undecided.clone());
-        run.reached.get_or_insert_default().expected = met;
+        let reached = run.reached.get_or_insert_default();
+        reached.expected = met;
+        if args.runs > 1 {
+            reached.excused_exits.set_run(&run.record.path().display().to_string());
+        }
         let is_violation = run.exit == Exit::Violation && !is_expected;
         if self.is_brief() {
             answer(&brief(plan, &run))?;
@@ -151,7 +155,9 @@ impl<'a> Runs<'a> {
         self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.never_starts();
         if !is_expected && self.shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
             // The sum has them.
-            run.reached.iter_mut().for_each(|reached| reached.load_failures = Default::default());
+            if let Some(reached) = &mut run.reached {
+                (reached.load_failures, reached.excused_exits) = Default::default();
+            }
             self.shown = Some(run);
         }
         linked

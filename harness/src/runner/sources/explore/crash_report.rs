@@ -157,6 +157,7 @@ fn add_conclusion(text: &mut String, reason: &KeptFor, scene: &Scene<'_>) {
     let problem = match reason {
         KeptFor::Failure(group) => group.violation.as_ref().map_or(&group.name, |cause| &cause.sentence),
         KeptFor::NoVerdict { why, .. } => why,
+        KeptFor::ExcusedExits(_) => "the store exited after the error, which is allowed",
     };
     let problem = wrap(&harmless(problem), 2);
     let when = if scene.is_crash { "as the crash left it" } else { "at the end of the run" };

@@ -5,7 +5,7 @@
 //! need confirming. A suspect is *approximate* if its simulated kill may lack pages of mapped files. Only real kills
 //! can confirm or refute its failure.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -22,6 +22,7 @@ use super::{Kept, KeptFor, Worker, crash_report};
 use crate::run::inputs::Input;
 use crate::runner::engine::outcome::Doubt;
 use crate::runner::sources::worklist::Outcome;
+use crate::store::excused_exits::KEPT_EXITS_MAX;
 use crate::store::ranking::violations;
 
 /// The most states that are tried for a smaller example.
@@ -44,6 +45,8 @@ pub(super) struct FailureGroups {
     known: BTreeMap<String, Known>,
     /// How many runs had no verdict.
     undecided: u32,
+    /// The excused exits of which a run is kept, by their keys.
+    kept_exits: BTreeSet<String>,
     /// How many real kills have held, by [`refutation_key`].
     refutations: BTreeMap<String, u32>,
     /// Why writes were lost, by the kind of the crash point and what its files lost.
@@ -201,10 +204,14 @@ impl<'w> Worker<'w, '_> {
         match run.finding.clone() {
             Finding::Held => {
                 self.count_exercised(run.execution.record.verdict());
+                self.count_exits(suspect, run)?;
                 return Ok(Outcome::Held);
             }
-            Finding::Stopped => self.count(&Explored { stopped: 1, ..Explored::default() }),
-            Finding::Untested => {}
+            Finding::Stopped => {
+                self.count(&Explored { stopped: 1, ..Explored::default() });
+                self.count_exits(suspect, run)?;
+            }
+            Finding::Untested => self.count_exits(suspect, run)?,
             Finding::Undecided { doubt, why } => {
                 self.count(&Explored { undecided: 1, ..Explored::default() });
                 let mut groups = self.groups();
@@ -217,6 +224,20 @@ impl<'w> Worker<'w, '_> {
             Finding::Failed(_) | Finding::Aborted => return Ok(Outcome::NotTried),
         }
         Ok(Outcome::NotMet)
+    }
+
+    /// Counts the excused exits of a recording, and keeps it if one of them is new. Its states only repeat them.
+    fn count_exits(&mut self, suspect: &Suspect, run: Run<'w>) -> Result<()> {
+        let reached = run.execution.record.facts().reached.as_ref();
+        let Some(reached) = reached.filter(|_| matches!(suspect, Suspect::Recording(..))) else { return Ok(()) };
+        let (exits, mut groups) = (reached.excused_exits.clone(), self.groups());
+        if groups.kept_exits.len() < KEPT_EXITS_MAX && exits.keys().any(|key| !groups.kept_exits.contains(&key)) {
+            groups.kept_exits.extend(exits.keys());
+            drop(groups);
+            return self.keep(suspect, run, KeptFor::ExcusedExits(exits));
+        }
+        self.part.excused_exits.add_all(&exits);
+        Ok(())
     }
 
     /// Groups a failure, and confirms it if its group is new or it is a much smaller example.

@@ -44,6 +44,7 @@ use crate::executor::processes::{Continuation, Interrupts};
 use crate::host::exit::usage;
 use crate::runner::engine::outcome::Doubt;
 use crate::runner::sources::worklist::Outcome;
+use crate::store::excused_exits::ExcusedExits;
 use crate::systems::System;
 use crate::systems::launch::Launch;
 pub(crate) use counts::{Explored, Items, add_all};
@@ -106,6 +107,8 @@ pub(crate) struct Part {
     pub exercised: BTreeMap<String, u64>,
     /// How often each expected failure was met.
     pub expected: BTreeMap<String, u64>,
+    /// The exits that errors have excused, except for those of the kept run.
+    pub excused_exits: ExcusedExits,
     pub kept: Option<Kept>,
 }
 
@@ -124,6 +127,8 @@ pub(crate) enum KeptFor {
     Failure(FailureGroup),
     /// The run could not be judged.
     NoVerdict { doubt: Doubt, why: String },
+    /// The run is the first with one of these exits.
+    ExcusedExits(ExcusedExits),
 }
 
 /// The work of one thread on a part.

@@ -1,0 +1,97 @@
+//! What a fault of a disk excuses. A node may then exit or crash, and the run lists that. A memory error may still be a violation.
+
+use serde_json::Value;
+use temblor_checkers::status::{crash_signal, is_segmentation_fault};
+use temblor_workloads::faults::name_of;
+
+use crate::run::conductor::Conductor;
+use crate::store::excused_exits::Stop;
+
+/// The most stops that a run lists. A daemon under a restart policy may exit for ever.
+const STOPS_MAX: usize = 1_000;
+
+impl Conductor<'_> {
+    /// Whether the description forbids memory errors.
+    pub(crate) fn is_memory_safe(&self) -> bool {
+        self.guarantees.memory_safe
+    }
+
+    /// Takes a memory error of a node. Returns whether that is a violation even after an I/O error.
+    pub(super) fn note_memory_error(&mut self, node: usize) -> bool {
+        let is_violation = self.is_memory_safe() && !self.nodes[node].has_damaged_files;
+        self.nodes[node].has_memory_error |= is_violation;
+        is_violation
+    }
+
+    /// Takes the end of a program that nobody killed. `report` is the memory error in its log, which is added to the op's value.
+    pub(super) fn note_end_by_itself(&mut self, node: usize, status: &str, report: Option<String>, value: &mut Value) {
+        if report.is_some() || is_segmentation_fault(status) {
+            self.note_memory_error(node);
+        }
+        if let Some(report) = report {
+            value["memory_error"] = report.into();
+        }
+    }
+
+    /// Takes the status of a daemon that got SIGTERM.
+    pub(in crate::run) fn note_termination(&mut self, node: usize, daemon: &str, status: &str) {
+        if is_segmentation_fault(status) {
+            self.note_memory_error(node);
+        }
+        if let Some(fault) = self.disk_excuse(node).filter(|_| crash_signal(status).is_some()) {
+            self.list_exit(node, fault, Some(daemon), status);
+        }
+    }
+
+    /// The name of the fault of its disk that lets a node stop now.
+    pub(super) fn disk_excuse(&self, node: usize) -> Option<&'static str> {
+        let state = &self.nodes[node];
+        let had_to_recover = state.restored_ns.is_some_and(|restored_ns| state.started_ns >= restored_ns);
+        let cause = state.impaired_by.filter(|_| !had_to_recover)?;
+        Some(self.planned(cause).map_or("a fault of its disk", |fault| name_of(&fault.fault)))
+    }
+
+    /// Lists the exit of a node or of one of its daemons, which this fault excuses.
+    pub(super) fn list_exit(&mut self, node: usize, fault: &'static str, daemon: Option<&str>, status: &str) {
+        // The crash in its log belongs to this exit.
+        let logged = self.nodes[node].logged_crash.take().filter(|at| self.stops[*at].status.is_none());
+        let crash_lines = logged.map(|at| std::mem::take(&mut self.stops[at].crash_lines)).unwrap_or_default();
+        if !self.nodes[node].has_memory_error {
+            let stop = self.stop_now(node, fault, daemon);
+            self.add_stop(Stop { status: Some(status.to_owned()), crash_lines, ..stop });
+        }
+    }
+
+    /// Lists the first crash in the log of a node's life, which this fault excuses.
+    pub(super) fn list_crash(&mut self, node: usize, fault: &'static str, lines: &[String]) {
+        if self.nodes[node].logged_crash.is_none() {
+            let stop = self.stop_now(node, fault, None);
+            self.nodes[node].logged_crash = self.add_stop(Stop { crash_lines: lines.to_vec(), ..stop });
+        }
+    }
+
+    /// All that were listed. A crash that has moved to its exit is empty.
+    pub(in crate::run) fn excused_stops(&self) -> Vec<Stop> {
+        self.stops.iter().filter(|stop| stop.status.is_some() || !stop.crash_lines.is_empty()).cloned().collect()
+    }
+
+    fn stop_now(&self, node: usize, fault: &'static str, daemon: Option<&str>) -> Stop {
+        let state = &self.nodes[node];
+        let restarted_ns = daemon.and_then(|daemon| state.supervised.get(daemon)).map_or(0, |of| of.started_ns);
+        Stop {
+            node: self.name(node).to_owned(),
+            daemon: daemon.map(str::to_owned),
+            fault,
+            life_ns: state.started_ns.max(restarted_ns)..self.now_ns,
+            status: None,
+            crash_lines: Vec::new(),
+        }
+    }
+
+    /// Returns its position, if there is room.
+    fn add_stop(&mut self, stop: Stop) -> Option<usize> {
+        let position = Some(self.stops.len()).filter(|count| *count < STOPS_MAX)?;
+        self.stops.push(stop);
+        Some(position)
+    }
+}

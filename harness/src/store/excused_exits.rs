@@ -1,0 +1,194 @@
+//! The exits and crashes that a fault has excused. They are no violations, but one of them may be a bug in an error path.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use temblor_checkers::status::crash_signal;
+
+use super::crashes;
+use super::error_line::{self, Severity};
+use crate::host::pattern::template;
+use crate::host::sort::SortCold;
+use crate::host::text::{clipped, counted, harmless, wrap};
+
+/// The line above the list.
+pub(crate) const HEADING: &str = "Exits that a fault excused (no violation, but check the crashes):";
+/// How many different crashes are listed, and how many different other exits.
+const KEPT: usize = 20;
+/// The most different exits for which a run is kept. An error with random words is new each time.
+pub(crate) const KEPT_EXITS_MAX: usize = 100;
+/// How much of an error is kept, in columns.
+const ERROR_MAX: usize = 300;
+
+/// One such end of a program, as the conductor has seen it.
+#[derive(Clone, Debug)]
+pub(crate) struct Stop {
+    pub node: String,
+    /// The daemon; `None` for the adapter, or the node as a whole.
+    pub daemon: Option<String>,
+    /// The name of the fault that excuses it.
+    pub fault: &'static str,
+    /// The program's life, in ns.
+    pub life_ns: Range<u64>,
+    /// `None` if only its log shows a crash, as when a server restarts a child.
+    pub status: Option<String>,
+    /// The first lines of its log that show a crash.
+    pub crash_lines: Vec<String>,
+}
+
+/// Those of one run or of many, by their errors. Crashes come first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExcusedExits(Vec<ExcusedExit>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct ExcusedExit {
+    /// Whether it was a panic, a failed assertion or a fatal signal.
+    is_crash: bool,
+    /// The entry that counts all those for which there is no room has neither a status nor an error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    faults: BTreeSet<String>,
+    count: u64,
+    /// The folder of a kept run that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    run: Option<String>,
+}
+
+impl ExcusedExit {
+    /// What tells it apart from others. Numbers in its error make no difference.
+    fn key(&self) -> String {
+        format!("{} {:?} {:?}", self.is_crash, self.status, self.error.as_deref().map(template))
+    }
+
+    fn is_overflow(&self) -> bool {
+        self.status.is_none() && self.error.is_none()
+    }
+
+    fn in_words(&self) -> String {
+        let count = match self.is_crash {
+            true => counted(self.count, "crash", "crashes"),
+            false => counted(self.count, "exit", "exits"),
+        };
+        if self.is_overflow() {
+            return format!("{count} with other errors");
+        }
+        let signal = self.status.as_deref().and_then(crash_signal).map(|signal| format!(", {signal}"));
+        let status = self.status.as_ref().map(|status| format!(" ({status}{})", signal.unwrap_or_default()));
+        let faults = Vec::from_iter(self.faults.iter().map(String::as_str)).join(" or ");
+        let error = self.error.as_deref().unwrap_or("its log shows no error");
+        harmless(&format!("{count}{} after {faults}: {error}", status.unwrap_or_default())).to_string()
+    }
+}
+
+impl ExcusedExits {
+    /// Looks up the errors of these stops in the logs of the run in this folder.
+    pub fn of(stops: &[Stop], run: &Path) -> Self {
+        let mut all = Self::default();
+        for Stop { node, daemon, fault, life_ns, status, crash_lines } in stops {
+            let lines = Vec::from_iter(crash_lines.iter().map(String::as_str));
+            let error = match lines.is_empty() {
+                true => crashes::error_at_exit(run, node, daemon.as_deref(), life_ns, status.as_deref()),
+                false => Some(error_line::read(&lines, 0)),
+            };
+            let is_crash = !lines.is_empty()
+                || status.as_deref().and_then(crash_signal).is_some()
+                || error.as_ref().is_some_and(|error| error.severity == Severity::Panic);
+            let error = error.map(|error| clipped(&error.message, ERROR_MAX));
+            let faults = [(*fault).to_owned()].into();
+            all.add(ExcusedExit { is_crash, status: status.clone(), error, faults, count: 1, run: None });
+        }
+        all
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A key for each different exit, so that one run of each can be kept.
+    pub fn keys(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(ExcusedExit::key)
+    }
+
+    /// Notes that the run with these exits is kept in this folder.
+    pub fn set_run(&mut self, folder: &str) {
+        self.0.iter_mut().for_each(|exit| exit.run = Some(folder.to_owned()));
+    }
+
+    pub fn add_all(&mut self, others: &Self) {
+        others.0.iter().cloned().for_each(|exit| self.add(exit));
+    }
+
+    fn add(&mut self, new: ExcusedExit) {
+        let (key, known) = (new.key(), self.0.iter().filter(|exit| exit.is_crash == new.is_crash).count());
+        match self.0.iter_mut().find(|exit| exit.key() == key) {
+            Some(same) => {
+                same.count = same.count.saturating_add(new.count);
+                same.faults.extend(new.faults);
+                same.run = same.run.take().or(new.run);
+            }
+            None if known < KEPT || new.is_overflow() => {
+                self.0.push(new);
+                self.0.sort_cold_by_key(|exit| (!exit.is_crash, exit.is_overflow()));
+            }
+            None => self.add(ExcusedExit { status: None, error: None, run: None, ..new }),
+        }
+    }
+
+    /// Each in words, with the folder of its run. A relative folder is below `base`.
+    pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
+        let folder = |run: &String| harmless(&base.join(run).display().to_string()).to_string();
+        self.0.iter().map(|exit| (exit.in_words(), exit.run.as_ref().map(folder))).collect()
+    }
+
+    /// The list for a terminal; empty if there are none.
+    pub fn text(&self, base: &Path) -> String {
+        let mut text = String::from_iter((!self.is_empty()).then(|| format!("{HEADING}\n")));
+        for (words, run) in self.listed(base) {
+            text += &format!("  {}\n", wrap(&words, 4));
+            text.extend(run.map(|run| format!("    run: {run}\n")));
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::{ExcusedExits, KEPT, Stop};
+
+    fn stop(status: &str, line: Option<String>) -> Stop {
+        let (node, status, crash_lines) = ("n1".to_owned(), Some(status.to_owned()), Vec::from_iter(line));
+        Stop { node, daemon: None, fault: "fsync-error", life_ns: 0..1, status, crash_lines }
+    }
+
+    #[test]
+    fn exits_are_counted_by_their_error_with_crashes_first() {
+        let panic = |page: u32| stop("code 2", Some(format!("panic: page {page} is gone")));
+        let mut all = ExcusedExits::of(&[stop("code 1", None), panic(7)], Path::new("none"));
+        let mut kept = ExcusedExits::of(&[panic(8)], Path::new("none"));
+        kept.set_run("runs/4");
+        all.add_all(&kept);
+        expect_test::expect![[r#"
+            Exits that a fault excused (no violation, but check the crashes):
+              2 crashes (code 2) after fsync-error: panic: page 7 is gone
+                run: results/runs/4
+              1 exit (code 1) after fsync-error: its log shows no error
+        "#]]
+        .assert_eq(&all.text(Path::new("results")));
+    }
+
+    #[test]
+    fn many_different_exits_leave_room_for_a_crash() {
+        let mut stops = Vec::from_iter((0..KEPT + 5).map(|code| stop(&format!("code {code}"), None)));
+        stops.push(stop("signal 6", None));
+        let listed = ExcusedExits::of(&stops, Path::new("none")).listed(Path::new(""));
+        assert!(listed[0].0.starts_with("1 crash (signal 6, SIGABRT)"), "{listed:?}");
+        assert_eq!((listed.len(), &*listed[KEPT + 1].0), (KEPT + 2, "5 exits with other errors"));
+    }
+}
