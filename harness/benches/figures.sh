@@ -12,6 +12,7 @@ measurements=(
   "planted-bugs planted_bugs 1"
   "false-alarms sweep --seed 2 --frames 20000 --seconds 10 --runs 500"
   "storms storms"
+  "sensitivity sensitivity"
   "executors lockstep"
   "machines machines"
   "check-broadcast judge 2000000"

@@ -133,7 +133,10 @@ impl Judge {
         if self.excuses_lines(node) {
             return None;
         }
-        Some(ReportContent::Logged(format!("has a forbidden line in the log of {daemon}: {}", lines.first()?), lines))
+        // With `crash`, the description forbids the line too.
+        let is_only_memory_error = value["memory_error"] == true && value["crash"] != true;
+        let what = if is_only_memory_error { "a memory error" } else { "a forbidden line" };
+        Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines))
     }
 
     fn excuses_lines(&self, node: Node) -> bool {

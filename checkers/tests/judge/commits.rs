@@ -31,7 +31,9 @@ fn is_lost(writes: &[Write], finals: &[(u32, Value)], is_list: bool) -> bool {
         }
         let Some(source) = writes.iter().find(|source| *found == source.value) else { return false };
         let is_earlier = source.is_acknowledged && source.lines.1 < write.lines.0;
-        !is_earlier && write.base.as_ref() != Some(found)
+        let has_read = |other: &Write| other.is_acknowledged && other.base.as_ref() == Some(found);
+        let was_read = writes.iter().any(|other| has_read(other) && other.lines.1 < write.lines.0);
+        !is_earlier && !was_read && write.base.as_ref() != Some(found)
     };
     let is_shown = |write: &Write| finals.iter().any(|(key, found)| *key == write.key && shows(found, write));
     writes.iter().any(|write| write.is_acknowledged && !is_shown(write))

@@ -259,7 +259,8 @@ where
 }
 
 fn profile_named(text: &str) -> Option<Profile> {
-    Profile::KNOWN.iter().copied().find(|profile| profile.option_name() == text)
+    let as_in_plans = (text == Profile::USUAL.name()).then_some(Profile::USUAL);
+    Profile::KNOWN.iter().copied().find(|profile| profile.option_name() == text).or(as_in_plans)
 }
 
 fn profile_names() -> String {

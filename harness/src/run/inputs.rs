@@ -83,11 +83,10 @@ pub(crate) enum Input {
         path: String,
         times: u64,
     },
-    /// The daemon that caused the node's next exit, if one did, and the memory error in the log.
+    /// The daemon that caused the node's next exit, if one did.
     ExitCause {
         node: usize,
         daemon: Option<String>,
-        memory_error: Option<String>,
     },
     /// A daemon has exited under its restart policy, or runs again.
     DaemonExited {
@@ -220,7 +219,7 @@ impl Conductor<'_> {
             Input::LastError { node, error } => self.set_error(node, error),
             Input::SdkLine { node, process, line } => self.sdk_wrote(now_ns, node, &process, &line),
             Input::DiskCalls { node, call, path, times } => self.called(now_ns, node, (call, &path), times),
-            Input::ExitCause { node, daemon, memory_error } => self.note_exit_cause(node, daemon, memory_error),
+            Input::ExitCause { node, daemon } => self.blame_daemon(node, daemon),
             Input::DaemonExited { node, exit } => self.daemon_exited(now_ns, node, exit),
             Input::DaemonRestarted { node, daemon } => self.daemon_restarted(now_ns, node, daemon),
             Input::CheckFailed { node, how, is_unhealthy: false } => self.check_failed(now_ns, node, how),

@@ -60,9 +60,10 @@ struct ExcusedExit {
 }
 
 impl ExcusedExit {
-    /// What tells it apart from others. Numbers in its error make no difference.
+    /// What tells it apart from others: its error without numbers, or else its status.
     fn key(&self) -> String {
-        format!("{} {:?} {:?}", self.is_crash, self.status, self.error.as_deref().map(template))
+        let error = self.error.as_deref().map(template);
+        format!("{} {:?}", self.is_crash, error.as_ref().or(self.status.as_ref()))
     }
 
     fn is_overflow(&self) -> bool {
@@ -129,6 +130,7 @@ impl ExcusedExits {
             Some(same) => {
                 same.count = same.count.saturating_add(new.count);
                 same.faults.extend(new.faults);
+                same.status = same.status.take().or(new.status);
                 same.run = same.run.take().or(new.run);
             }
             None if known < KEPT || new.is_overflow() => {

@@ -16,7 +16,6 @@ pub(crate) mod late_replies;
 pub(crate) mod load_failures;
 pub mod logs;
 pub(crate) mod manifest;
-pub(crate) mod memory_errors;
 pub mod ranking;
 pub(crate) mod record;
 pub(crate) mod roster;

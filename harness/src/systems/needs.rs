@@ -27,7 +27,7 @@ impl System {
             None if matches!(kind, Kind::PowerFailure { .. }) => self.is_foreign() && executor == Executor::Processes,
             None => kind.needs_disk(),
         };
-        let usual = || plan.faults.iter().any(|fault| is_needed(&fault.fault)).then(|| self.disk_without_profile());
+        let usual = || plan.faults.iter().any(|fault| is_needed(&fault.fault)).then(|| self.unnamed_disk(plan));
         let mut disk = plan.surroundings.disk.or_else(usual)?;
         disk.limit_bytes = disk.limit_bytes.or(self.real().and_then(|real| real.description.disk.limit));
         Some(disk)
@@ -41,11 +41,12 @@ impl System {
     }
 
     /// The disk of a plan that names none. Saved plans keep their meaning, so there ext4 has the rule of the first releases.
-    fn disk_without_profile(&self) -> Disk {
+    fn unnamed_disk(&self, plan: &Plan) -> Disk {
         let mut disk = self.described_disk(Disk::default());
         if disk.profile.is_ext4() {
             disk.profile = Profile::Ext4;
         }
+        disk.profile = plan.surroundings.disk_profile.unwrap_or(disk.profile);
         disk
     }
 

@@ -12,6 +12,7 @@ pub fn trials() -> Vec<Trial> {
         trial("screening: it finds what the list of power losses finds", unsynced_rename),
         trial("screening: a correct node that exits without peers is screened, and stays OK", without_peers),
         trial("screening: a search and an exploration tear a record at a page boundary", torn_record),
+        trial("screening: random plans tear a record too", torn_at_random),
         trial("screening: a store that trims a torn record holds, and a tear of nothing has no effect", trimmed_record),
         trial("screening: each kind of file gets each damage that is allowed", damage),
         trial("screening: a search says that a system is stuck", || {
@@ -103,6 +104,13 @@ fn torn_record() {
         assert_says(&ended, "JSONDecodeError");
     }
     assert!(!items(&temblor, "torn write", "held").contains(&"torn write before sync log".to_owned()));
+}
+
+fn torn_at_random() {
+    let temblor = records("appends");
+    describe(&temblor, "disk.profile = 'ext4-dioread-lock'");
+    let ended = temblor.run("run store.toml --nemesis power-failure,io --rate 200 --time-limit 5s --runs 24 --seed 1");
+    assert_says(&ended.expect(1), "JSONDecodeError");
 }
 
 fn trimmed_record() {

@@ -25,8 +25,11 @@ ENDS = {
     "nil-panic": (f"panic: {NIL}\n", 2),
     "mapped-panic": (f"panic: {NIL}\n[signal SIGBUS: bus error code=0x2 addr=0x7f3a10]\n", 2),
     "nil-in-handler": (f"http: panic serving 127.0.0.1:1: {NIL}\n", None),
+    "caught-earlier": ("", 1),
     "exits": ("error: failed to sync the log\n", 1),
 }
+if way == "caught-earlier" and os.fstat(log).st_size == 0:
+    print("Traceback (most recent call last):\nAttributeError: 'NoneType' object has no attribute 'a'", file=sys.stderr)
 if way in ENDS:
     # A full disk may have left a part of a record.
     os.ftruncate(log, os.fstat(log).st_size // RECORD * RECORD)

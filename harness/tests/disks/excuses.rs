@@ -11,7 +11,7 @@ const SAFE: &str = "memory-safe = true";
 const ASSERTION: &str = "Assertion failed: the log is closed twice";
 
 /// How `errors.py` ends after an error, the exit code if the store is `memory-safe`, and what the run says.
-const ENDS: [(&str, i32, &str); 8] = [
+const ENDS: [(&str, i32, &str); 9] = [
     ("segfaults", 1, "n1 crashed (code 139, SIGSEGV) after disk-full #1"),
     ("nil-panic", 1, "after disk-full #1: \"panic: runtime error: invalid memory address or nil pointer"),
     ("nil-in-handler", 1, "n1 has a memory error in the log of adapter after disk-full #1"),
@@ -19,6 +19,7 @@ const ENDS: [(&str, i32, &str); 8] = [
     ("asserts", 0, "1 crash (code 134, SIGABRT) after disk-full: Assertion failed"),
     ("bus-error", 0, "1 crash (code 135, SIGBUS) after disk-full"),
     ("mapped-panic", 0, "1 crash (code 2) after disk-full: panic: runtime error"),
+    ("caught-earlier", 0, "1 exit (code 1) after disk-full"),
     ("exits", 0, "1 exit (code 1) after disk-full: failed to sync the log"),
 ];
 

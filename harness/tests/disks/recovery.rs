@@ -6,8 +6,12 @@ use super::{assert_says, link, run, store};
 use crate::command::Temblor;
 use crate::described::describe;
 
-pub const CASES: [(&str, fn()); 8] = [
+pub const CASES: [(&str, fn()); 9] = [
     ("linux: the plan that a script leaves has the profile of its disk", profile_of_a_script),
+    (
+        "linux: a power failure of a user's node has today's profile, and its plan still runs in lockstep",
+        profile_of_a_node,
+    ),
     ("a store that refuses writes after a full disk is restarted, and one that goes on is not", restarted),
     ("a store that never opens after a full disk violates recovers", never_opens),
     ("after EIO a store has to open only if it says so", after_eio),
@@ -103,6 +107,17 @@ fn profile_of_a_script() {
     temblor.run("up store.toml -- sh steps.sh");
     let plan = temblor.read("results/latest/plan.json");
     assert!(plan.contains("power-failure") && plan.contains(r#""profile":"ext4-dioread-nolock""#), "{plan}");
+}
+
+fn profile_of_a_node() {
+    let temblor = Temblor::new();
+    temblor.run("new node --lang python node").expect(0);
+    // This node keeps nothing on its disk, so the verdicts are of no interest.
+    temblor.run("run kv --bin node/node.py --nodes 3 --nemesis power-failure --time-limit 1s --seed 1 --settle 1s");
+    assert_eq!(temblor.json_lines("results/latest/history.jsonl")[0]["value"]["disk"], "ext4");
+    temblor.write("plan.json", temblor.read("results/latest/plan.json"));
+    temblor.run("run kv --plan plan.json -x lockstep").expect(0);
+    temblor.run("plan sqlite --disk ext4-dioread-nolock").expect(0);
 }
 
 fn no_effect() {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Disk, Kind, Link};
+use super::{Disk, Kind, Link, Profile};
 
 /// How clients and services treat the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +21,9 @@ pub struct Surroundings {
     /// The disks of the nodes, if temblor serves them. Absent: it serves the usual ones if a fault needs them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<Disk>,
+    /// Their profile if `disk` is absent. Absent: that of the description, with the rule of the first releases for ext4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_profile: Option<Profile>,
     /// The lease that clients ask for with a lock, ms. Absent: that of the system's description, or else a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,

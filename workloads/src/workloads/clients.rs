@@ -37,6 +37,9 @@ pub trait Clients: Debug {
         None
     }
 
+    /// The system promises to keep acknowledged writes, so the tasks after the heal wait until reads show them.
+    fn await_acknowledged_writes(&mut self) {}
+
     /// Begins the tasks that follow the heal. Returns their numbers.
     fn healed(&mut self, _run: &RunState<'_>) -> Vec<u64> {
         Vec::new()

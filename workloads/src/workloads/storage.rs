@@ -7,7 +7,7 @@ use crate::plan::{Ask, Plan};
 /// The most keys of one request that can get a substitute.
 const POSITIONS: usize = 10;
 /// The usual limit of substitute keys in a run. Each costs reads at the end.
-pub(super) const SUBSTITUTES_MAX: usize = 300;
+pub(super) const SUBSTITUTES_MAX: usize = 150;
 
 /// The data model of a workload that stores data.
 #[derive(Clone, Copy, Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct Storage {
     pub(super) read: fn(u64) -> Asked,
     /// Whether each read returns all keys.
     pub(super) reads_all: bool,
-    /// How many substitute keys a run may create. Beyond that, it reuses them. 0 if the workload has none.
+    /// How many keys a run may retire, and after how many substitutes it reuses them. 0 if the workload has none.
     pub(super) substitutes_max: usize,
     /// Whether keys are strings, whose hashes stand for them here.
     pub(super) has_named_keys: bool,

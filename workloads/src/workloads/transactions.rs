@@ -2,9 +2,11 @@
 //!
 //! A few keys are live at a time, so that transactions meet. A key is replaced after some writes, so that reads stay short.
 
+mod sessions;
+
 use serde_json::{Value, json};
 
-use super::clients::{Clients, Turn};
+use self::sessions::Sessions;
 use super::request::{Effect, Record, RequestType, are_rows, column, items, request};
 use super::storage::{Access, SUBSTITUTES_MAX, Storage, Substitutes};
 use super::{Asked, BASE, Bodies, Finals, Pattern, Workload};
@@ -47,7 +49,7 @@ pub(super) const LIST_APPEND: Workload = Workload {
     requests: &[&TXN],
     properties: &["strict-serializable"],
     finals: Finals::Keys(|key| FINAL.with(0, key)),
-    clients: |_| Box::new(Sessions),
+    clients: |_| Box::<Sessions>::default(),
     pattern: Pattern::Contended,
     read: Some(Ask::Query),
     bodies: Some(Bodies {
@@ -74,17 +76,6 @@ const BODIES: Bodies = Bodies {
     keys: |body| items(&body["txn"]).iter().filter_map(|op| op[1].as_u64()).collect(),
     smaller,
 };
-
-#[derive(Debug)]
-struct Sessions;
-
-impl Clients for Sessions {
-    /// Whatever the plan calls it, only a transaction that writes shows that the system accepts writes.
-    fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
-        let is_query = plan.bodies.get(&turn.number).is_some_and(|body| written(body).next().is_none());
-        if is_query { &QUERY } else { &TXN }.with(turn.number, turn.key)
-    }
-}
 
 /// The writes and appends of a body.
 fn written(body: &Value) -> impl Iterator<Item = &Value> {

@@ -1,8 +1,8 @@
-//! Acknowledged survives, for transactions: after the heal, some read of each key shows every acknowledged write to it.
+//! Acknowledged survives, for transactions: after the heal, some read of each key shows every write that was acknowledged before.
 //!
 //! Most isolation levels allow a read to be stale, so they alone accept a database that forgets its last commits. A list shows an
 //! append by containing it. A register shows a write unless it has the initial value, or one that this write must have replaced:
-//! the write's transaction had read that value, or began after the value was acknowledged.
+//! the write's transaction had read that value, or began after the value was acknowledged or read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +20,8 @@ struct KeyHistory {
     writes: BTreeMap<Scalar, Vec<u32>>,
     /// The acknowledged writes, each with the value that its transaction had read before.
     acknowledged: Vec<(u32, Option<Scalar>)>,
+    /// The line of the first reply with each value.
+    first_read: BTreeMap<Scalar, u64>,
     /// The reads that began after the heal.
     final_reads: Vec<u32>,
 }
@@ -33,8 +35,7 @@ pub(super) fn losses(end: &Ending<'_>) -> Finding {
     let mut unread = None;
     for (key, mut ops) in history.keys.iter().zip(by_key(history, healed.index)) {
         ops.drop_reads_of_late_writes(history, healed.index);
-        let first_read = ops.final_reads.iter().map(|read| transaction_of(history, *read).called.index).min();
-        let is_owed = |write: u32| transaction_of(history, write).ended.index < first_read.unwrap_or(healed.index);
+        let is_owed = |write: u32| transaction_of(history, write).ended.index < healed.index;
         let owed = Vec::from_iter(ops.acknowledged.iter().copied().filter(|(write, _)| is_owed(*write)));
         let Some(&last_read) = ops.final_reads.last() else {
             unread = unread.or(owed.first().map(|_| history.scalars.text(key.name)));
@@ -73,6 +74,7 @@ fn by_key(history: &History, healed: u64) -> Vec<KeyHistory> {
                 ops.acknowledged.extend((transaction.outcome == Kind::Ok).then(|| (op, bases.get(&key).copied())));
             } else if !written.contains(&key) {
                 bases.insert(key, value_of(history, op));
+                ops.first_read.entry(value_of(history, op)).or_insert(transaction.ended.index);
                 ops.final_reads.extend((transaction.called.index > healed).then_some(op));
             }
         }
@@ -100,7 +102,8 @@ impl KeyHistory {
             earlier.outcome == Kind::Ok && earlier.ended.index < writer.called.index
         };
         // If several writes have the value, nobody knows which of them was read.
-        sources.iter().all(is_replaced) || base == Some(value) && sources.len() == 1 && sources[0] != write
+        let was_read = base == Some(value) || self.first_read.get(&value).is_some_and(|at| *at < writer.called.index);
+        sources.iter().all(is_replaced) || was_read && sources.len() == 1 && sources[0] != write
     }
 }
 

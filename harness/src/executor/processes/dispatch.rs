@@ -60,9 +60,7 @@ impl ProcessExecutor<'_> {
                 // The machine passes a daemon's status on as well as an exit code can.
                 let of_daemon = self.node_handles[node].ended_daemon.clone().filter(|_| status.code().is_some());
                 let status = of_daemon.as_ref().map_or_else(|| status_text(status), |(_, status)| status.clone());
-                let daemon = of_daemon.map(|(daemon, _)| daemon);
-                let memory_error = self.memory_error(node, daemon.as_deref());
-                self.apply(Input::ExitCause { node, daemon, memory_error });
+                self.apply(Input::ExitCause { node, daemon: of_daemon.map(|(daemon, _)| daemon) });
                 self.notify(order::Event::Exited { node, status, why: None });
             }
             ControllerEvent::Unplaced { node } => {

@@ -7,7 +7,6 @@ use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
 use crate::store::logs::last_error;
-use crate::store::memory_errors;
 use crate::systems::daemons::{Claims, Extent, Membership, Sign};
 
 /// The interval for that.
@@ -75,14 +74,6 @@ impl ProcessExecutor<'_> {
     pub(super) fn read_last_lines(&mut self, node: usize) {
         self.read_logs(node, Extent::Lines);
         self.node_handles[node].is_dying = true;
-    }
-
-    /// The memory error that has ended a daemon or else the adapter, if the description forbids such errors.
-    pub(super) fn memory_error(&self, node: usize, daemon: Option<&str>) -> Option<String> {
-        let name = &self.setup.plan.nodes[node];
-        let stderr = self.setup.folder.stderr(name);
-        let log = daemon.map_or(stderr.clone(), |daemon| stderr.with_file_name(format!("{name}.{daemon}.log")));
-        self.conductor.is_memory_safe().then(|| memory_errors::at_exit(&log)).flatten()
     }
 
     /// Gives the conductor the latest error of each node that is not ready.

@@ -25,10 +25,9 @@ impl ProcessExecutor<'_> {
         let node_handle = &mut self.node_handles[node];
         let start = node_handle.log_starts.entry(daemon.clone()).or_default();
         let error = streams.first().and_then(|stream| last_words(node_handle.logs[*stream].1.path(), start));
-        let memory_error = self.memory_error(node, Some(&daemon));
         self.apply(Input::DaemonExited {
             node,
-            exit: DaemonExit { daemon: daemon.clone(), status, error, memory_error, steps_down },
+            exit: DaemonExit { daemon: daemon.clone(), status, error, steps_down },
         });
         // A machine that takes no requests is ending.
         let _ = self.node_handles[node].life.as_ref().map(|life| life.request(&Request::Release { daemon }));

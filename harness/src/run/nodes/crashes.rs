@@ -5,33 +5,28 @@ use temblor_checkers::status::crash_signal;
 
 use super::state::{MemberState, Stage};
 use crate::run::conductor::Conductor;
-use crate::systems::daemons::Hit;
+use crate::systems::daemons::{Hit, MemoryReport};
 
 /// How many forbidden lines of one life are recorded.
 const LINES_MAX: u32 = 10;
 
 impl Conductor<'_> {
-    /// Names the daemon whose end is the node's next exit, if it is one, and the memory error that has caused it.
-    pub(in crate::run) fn note_exit_cause(
-        &mut self,
-        node: usize,
-        daemon: Option<String>,
-        memory_error: Option<String>,
-    ) {
-        (self.nodes[node].ended_daemon, self.nodes[node].fatal_memory_error) = (daemon, memory_error);
+    /// Names the daemon whose end is the node's next exit, if it is one.
+    pub(in crate::run) fn blame_daemon(&mut self, node: usize, daemon: Option<String>) {
+        self.nodes[node].ended_daemon = daemon;
     }
 
     /// Takes a line of a log that is forbidden, or that would be if the description had the key.
     pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, mut hit: Hit) {
         self.set_time(now_ns);
-        let is_memory_error = hit.is_memory_error && self.note_memory_error(node);
-        hit.is_forbidden |= is_memory_error;
-        hit.is_of_connection &= !is_memory_error;
-        let is_crash = hit.is_crash() || is_memory_error;
-        let is_excused_crash = (is_crash || hit.is_memory_error) && !is_memory_error && !hit.is_of_connection;
-        if let Some(fault) = self.disk_excuse(node).filter(|_| is_excused_crash) {
+        let (is_memory_error, is_crash) = (self.take_memory_report(node, &hit), hit.is_crash());
+        let shows_crash = (is_crash || hit.memory == Some(MemoryReport::Error)) && !hit.is_of_connection;
+        if let Some(fault) = self.disk_excuse(node).filter(|_| shows_crash && !is_memory_error) {
             self.list_crash(node, fault, &hit.lines);
         }
+        let is_forbidden_crash = is_crash && hit.is_forbidden;
+        hit.is_forbidden |= is_memory_error;
+        hit.is_of_connection &= !is_memory_error;
         if !is_crash && !hit.is_forbidden {
             return;
         }
@@ -44,7 +39,7 @@ impl Conductor<'_> {
             Some(_) => !is_memory_error,
             None => !is_member || self.stopped_by(node).is_some(),
         };
-        if is_forbidden && is_crash && self.counts_crashes(node) && self.stopped_by(node).is_none() {
+        if is_forbidden_crash && self.counts_crashes(node) && self.stopped_by(node).is_none() {
             self.crashed_in_join(node, &format!("{process}: {}", lines[0]));
         } else if !is_forbidden || is_excused {
             let advice = match is_forbidden {
@@ -65,7 +60,7 @@ impl Conductor<'_> {
         if is_forbidden && *count < LINES_MAX {
             *count += 1;
             let mut value = json!({ "process": process, "text": text, "lines": lines });
-            if is_crash {
+            if is_forbidden_crash {
                 value["crash"] = true.into();
             }
             if is_memory_error {

@@ -6,30 +6,56 @@ use temblor_workloads::faults::name_of;
 
 use crate::run::conductor::Conductor;
 use crate::store::excused_exits::Stop;
+use crate::systems::daemons::{Hit, MemoryReport};
 
 /// The most stops that a run lists. A daemon under a restart policy may exit for ever.
 const STOPS_MAX: usize = 1_000;
 
+/// A program that exits within so many ns after it has logged a dereference of null has died of it.
+const FATAL_WITHIN_NS: u64 = 3_000_000_000;
+
+/// A logged dereference of nil or null, which its program may have caught.
+#[derive(Debug)]
+pub(in crate::run) struct Dereference {
+    process: String,
+    line: String,
+    at_ns: u64,
+}
+
 impl Conductor<'_> {
-    /// Whether the description forbids memory errors.
-    pub(crate) fn is_memory_safe(&self) -> bool {
-        self.guarantees.memory_safe
+    /// Takes a line of a log. Returns whether it is a memory error that even an I/O error does not excuse.
+    pub(super) fn take_memory_report(&mut self, node: usize, hit: &Hit) -> bool {
+        let state = &mut self.nodes[node];
+        match hit.memory {
+            Some(MemoryReport::Error) => return self.note_memory_error(node),
+            Some(MemoryReport::ErrorIfFatal) if state.impaired_by.is_some() => {
+                let (process, line) = (hit.process.clone(), hit.lines[0].clone());
+                state.dereference = Some(Dereference { process, line, at_ns: self.now_ns });
+            }
+            Some(MemoryReport::BusError) => state.dereference = None,
+            _ => {}
+        }
+        false
     }
 
     /// Takes a memory error of a node. Returns whether that is a violation even after an I/O error.
-    pub(super) fn note_memory_error(&mut self, node: usize) -> bool {
-        let is_violation = self.is_memory_safe() && !self.nodes[node].has_damaged_files;
+    fn note_memory_error(&mut self, node: usize) -> bool {
+        let is_violation = self.guarantees.memory_safe && !self.nodes[node].has_damaged_files;
         self.nodes[node].has_memory_error |= is_violation;
         is_violation
     }
 
-    /// Takes the end of a program that nobody killed. `report` is the memory error in its log, which is added to the op's value.
-    pub(super) fn note_end_by_itself(&mut self, node: usize, status: &str, report: Option<String>, value: &mut Value) {
-        if report.is_some() || is_segmentation_fault(status) {
-            self.note_memory_error(node);
-        }
-        if let Some(report) = report {
-            value["memory_error"] = report.into();
+    /// Takes the end of a daemon or an adapter that nobody killed. A memory error that has caused it is added to the op's value.
+    pub(super) fn note_end_by_itself(&mut self, node: usize, daemon: Option<&str>, status: &str, value: &mut Value) {
+        let is_cause = |logged: &mut Dereference| {
+            logged.process == daemon.unwrap_or(Hit::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
+        };
+        let logged = self.nodes[node].dereference.take_if(is_cause).filter(|_| status != "code 0");
+        let is_violation = (logged.is_some() || is_segmentation_fault(status)) && self.note_memory_error(node);
+        match (logged, self.disk_excuse(node)) {
+            (Some(logged), _) if is_violation => value["memory_error"] = logged.line.into(),
+            (Some(logged), Some(fault)) => self.list_crash(node, fault, &[logged.line]),
+            _ => {}
         }
     }
 

@@ -74,9 +74,8 @@ impl Conductor<'_> {
             self.cut_short_for_exit(node);
         }
         self.note_crash_in_join(node, status, &how);
-        let memory_error = self.nodes[node].fatal_memory_error.take();
         if killed_by.is_none() {
-            self.note_end_by_itself(node, status, memory_error, &mut value);
+            self.note_end_by_itself(node, daemon.as_deref(), status, &mut value);
             if let Some(fault) = self.disk_excuse(node).or(of_daemon.map(|_| "kill-process")) {
                 self.list_exit(node, fault, daemon.as_deref(), status);
             }

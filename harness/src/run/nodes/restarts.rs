@@ -20,8 +20,6 @@ pub(crate) struct DaemonExit {
     pub error: Option<String>,
     /// Whether the claims of its node to lead are this daemon's.
     pub steps_down: bool,
-    /// The memory error in its log that has ended it.
-    pub memory_error: Option<String>,
 }
 
 /// One daemon of one node.
@@ -50,7 +48,7 @@ impl Supervised {
 impl Conductor<'_> {
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
-        let (DaemonExit { daemon, status, error, memory_error, steps_down }, name) = (exit, self.name(node));
+        let (DaemonExit { daemon, status, error, steps_down }, name) = (exit, self.name(node));
         let (booted_ns, is_scripted) = (self.nodes[node].started_ns, self.is_scripted());
         let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();
         state.lived_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
@@ -70,7 +68,7 @@ impl Conductor<'_> {
             // That note says that it is no violation.
             self.report.notes.retain(|note| !note.starts_with(&format!("the log of {daemon} shows a crash on ")));
         }
-        self.note_end_by_itself(node, &status, memory_error, &mut value);
+        self.note_end_by_itself(node, Some(&daemon), &status, &mut value);
         if let Some(fault) = self.disk_excuse(node) {
             self.list_exit(node, fault, Some(&daemon), &status);
         }

@@ -34,8 +34,8 @@ pub struct ClusterNode {
     pub(in crate::run) has_memory_error: bool,
     /// The position among the excused stops of the crash in this life's log.
     pub(in crate::run) logged_crash: Option<usize>,
-    /// The memory error in the log of the program whose end is ending this life.
-    pub(in crate::run) fatal_memory_error: Option<String>,
+    /// The latest line since an error of its disk that is a memory error if its program now ends.
+    pub(in crate::run) dereference: Option<super::excuses::Dereference>,
     /// The last fault of its disk after which it stopped.
     pub stopped_after: Option<u32>,
     /// When the last error of its disk ended, in ns, if the system claims to recover from that.
@@ -112,6 +112,7 @@ impl ClusterNode {
         (self.stage, self.started_ns) = (Stage::Starting, now_ns);
         (self.refusal, self.error, self.forbidden_lines) = (None, None, [0; 2]);
         (self.failed_check, self.logged_crash, self.has_memory_error) = (None, None, false);
+        self.dereference = None;
         self.supervised.values_mut().for_each(|daemon| daemon.begin(now_ns));
         self.ignored.clear();
         self.timed_out.clear();

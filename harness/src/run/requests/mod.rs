@@ -69,9 +69,14 @@ pub(super) struct Requests {
 
 impl Requests {
     pub fn new(task: &Task<'_>, workload: &'static Workload) -> Self {
+        let mut workload_clients = (workload.clients)(task.plan);
+        let mut judged = task.header.promises.keys().chain(task.header.require.iter().flatten());
+        if judged.any(|name| name == "acknowledged-survives") {
+            workload_clients.await_acknowledged_writes();
+        }
         Self {
             clients: Clients::default(),
-            workload_clients: Some((workload.clients)(task.plan)),
+            workload_clients: Some(workload_clients),
             waiting: Waiting::default(),
             closed_loop: ClosedLoop::default(),
             evidence: evidence::of(task, workload),

@@ -106,6 +106,9 @@ fn setting_for(system: &System, nodes: Vec<String>, wishes: &Wishes) -> Result<S
 /// Adds what the planner doesn't know of the system and the executor.
 fn fitted(mut plan: Plan, executor: Executor, system: &System) -> Plan {
     plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
+    // A user's node gets a disk for a power failure only in real time. With `disk`, virtual time would refuse the plan.
+    let needs_disk = plan.surroundings.disk.is_none() && system.disk(&plan, Executor::Processes).is_some();
+    plan.surroundings.disk_profile = needs_disk.then(|| system.described_disk(Default::default()).profile);
     if executor != Executor::Processes {
         // Virtual time can crash a node between two outputs of one step, so some kills are moved there.
         to_points(&mut plan);

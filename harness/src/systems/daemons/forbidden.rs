@@ -6,9 +6,9 @@
 use toml::Spanned;
 
 use super::dead_threads::{HEADING, Trace};
+use super::memory_errors::{self, MemoryReport};
 use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
-use crate::store::memory_errors;
 
 /// The placeholder in `forbidden` that stands for [`CRASHES`].
 const WORD: &str = "<crashes>";
@@ -88,11 +88,14 @@ pub(crate) struct Hit {
     pub is_forbidden: bool,
     /// Whether the line shows a thread that ended with its connection, which is not a crash.
     pub is_of_connection: bool,
-    /// Whether the line reports a memory error.
-    pub is_memory_error: bool,
+    /// What the line says about a memory error.
+    pub memory: Option<MemoryReport>,
 }
 
 impl Hit {
+    /// The `process` of a line in the adapter's log.
+    pub const ADAPTER: &str = "adapter";
+
     /// Whether a thread has died of an exception.
     pub fn is_of_thread(&self) -> bool {
         self.text == HEADING
@@ -124,7 +127,7 @@ impl Forbidden {
         for (text, position) in CRASHES {
             rules.push(Rule { text: text.to_owned(), position, is_forbidden: forbids_crashes });
         }
-        for text in memory_errors::REPORTS {
+        for text in memory_errors::texts() {
             rules.push(Rule { text: text.to_owned(), position: Position::Anywhere, is_forbidden: false });
         }
         let allowed = allowed.iter().map(|text| values.fill(text.get_ref())).collect();
@@ -173,11 +176,9 @@ impl Forbidden {
         if excerpt.iter().take(message_lines).any(|line| self.is_allowed(line)) {
             return None;
         }
-        // Go names the signal in the line after a fatal panic. If that is not there yet, the exit decides.
-        let is_complete = lines.len() > 1 || !line.starts_with("panic: ");
         let message = &excerpt[usize::from(is_continued && !is_dead_thread && excerpt.len() > 1)..];
         Some(Hit {
-            is_memory_error: is_complete && memory_errors::is_reported(message, is_dead_thread),
+            memory: memory_errors::report(message, is_dead_thread),
             process: self.process.clone(),
             text: rule.text.clone(),
             lines: excerpt.iter().map(|line| printable(line)).collect(),

@@ -368,7 +368,7 @@ impl Real {
         let here = self.folder.clone().unwrap_or_default();
         let words = self.words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &here));
         let adapter_watcher = self.role(node).adapter.as_ref().map(|adapter| {
-            let forbidden = Forbidden::new("adapter", &adapter.forbidden, &adapter.allowed, &words);
+            let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &words);
             // After it reports that a daemon exited, the machine quotes that daemon's log, which is not the adapter's output.
             Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED)
         });

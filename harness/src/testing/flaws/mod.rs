@@ -104,6 +104,15 @@ fn a_store_that_refuses_requests_is_inconclusive_or_has_nothing_to_judge() {
 }
 
 #[test]
+fn a_database_whose_reads_lag_has_the_time_to_settle_to_show_its_commits() {
+    for workload in ["txn-list-append", "txn-rw-register"] {
+        let promises = format!("promises.{workload} = ['serializable', 'acknowledged-survives']");
+        let store = described(&format!("{promises}\nadapter = {{ asks = ['{workload}'], command = ['true'] }}"), 2);
+        assert_eq!(["lags", "forgets"].map(|flaw| run(&store, &kill(1_700_000), flaw).0), [0, 1], "{workload}");
+    }
+}
+
+#[test]
 fn a_search_learns_whether_the_writes_before_a_fault_were_read() {
     let mut unread = Vec::new();
     for (workload, keeps_evidence) in WORKLOADS.iter().flat_map(|of| [(of.name, true), (of.name, false)]) {

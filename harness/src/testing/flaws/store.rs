@@ -8,6 +8,8 @@ use serde_json::{Map, Value, json};
 
 /// A value that no client wrote.
 const STRANGE: i64 = 987_654_321;
+/// The age of the snapshots that a lagging store reads, in ms.
+const LAG_MS: u64 = 1_500;
 /// Maelstrom's error codes.
 const UNAVAILABLE: i64 = 11;
 const MISMATCH: i64 = 22;
@@ -35,6 +37,8 @@ struct Data {
     changes: Vec<(u64, Value)>,
     streams: BTreeMap<u64, usize>,
     transferred: [i64; 8],
+    /// The values after each transaction that wrote, with its time in ms.
+    snapshots: Vec<(u64, Map<String, Value>)>,
 }
 
 fn number(value: &Value) -> u64 {
@@ -76,6 +80,7 @@ impl<'a> Store<'a> {
             "kafka" => Ok(self.log(kind, key, body)),
             "lock" => self.lock(kind, key, body, now_ms),
             "watch" => Ok(self.watch(kind, body)),
+            "txn-list-append" | "txn-rw-register" if self.flaw == "lags" => Ok(self.transact_with_lag(body, now_ms)),
             "txn-list-append" | "txn-rw-register" => Ok(self.transact(body)),
             "bank" => self.bank(kind, body),
             "appends" if kind == "add" => self.append(body),
@@ -235,6 +240,20 @@ impl<'a> Store<'a> {
             }
         }
         json!({ "txn": txn })
+    }
+
+    /// A transaction that only reads gets an old snapshot.
+    fn transact_with_lag(&mut self, body: &Value, now_ms: u64) -> Value {
+        if body["txn"].as_array().into_iter().flatten().any(|step| step[0] != "r") {
+            let reply = self.transact(body);
+            self.data.snapshots.push((now_ms, self.data.values.clone()));
+            return reply;
+        }
+        let old = self.data.snapshots.iter().rfind(|(at_ms, _)| at_ms + LAG_MS <= now_ms);
+        let current = std::mem::replace(&mut self.data.values, old.cloned().unwrap_or_default().1);
+        let reply = self.transact(body);
+        self.data.values = current;
+        reply
     }
 
     fn bank(&mut self, kind: &str, body: &Value) -> Served {

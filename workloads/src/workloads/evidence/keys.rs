@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 /// A key of the plan with the number of one of its substitutes; 0 is the key itself.
 pub(super) type Key = (u64, u8);
 
+/// Beyond the limit, a key of the plan has so many generations in use: for its last write, its last acknowledged one, and the next.
+const IN_USE_MIN: usize = 3;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct KeyState {
     /// The first request that may have written it, and the latest write that was sent.
@@ -33,6 +36,9 @@ pub(super) struct Keys {
     states: BTreeMap<Key, KeyState>,
     /// By key of the plan: the generation that was written last.
     current: BTreeMap<u64, u8>,
+    /// The same for the last write that was acknowledged.
+    acknowledged: BTreeMap<u64, u8>,
+    retired: usize,
     substitutes: usize,
     substitutes_max: usize,
     /// The last request before the latest disruption.
@@ -85,9 +91,15 @@ impl Keys {
         state.open_writes += 1;
     }
 
+    pub fn acknowledge(&mut self, key: Key) {
+        self.acknowledged.insert(key.0, key.1);
+        self.state(key).is_acknowledged = true;
+    }
+
     /// Retires a key, if a substitute can take its place.
     pub fn retire(&mut self, key: Key) {
-        if self.can_add_substitute(key.0) {
+        if self.retired < self.substitutes_max && usize::from(u8::MAX - self.newest(key.0)) > IN_USE_MIN {
+            self.retired += 1;
             self.state(key).is_retired = true;
         }
     }
@@ -125,19 +137,17 @@ impl Keys {
         (0..=self.newest(key)).find(|generation| !self.is_retired((key, *generation)))
     }
 
-    fn can_add_substitute(&self, key: u64) -> bool {
-        self.substitutes < self.substitutes_max && self.newest(key) < u8::MAX
-    }
-
-    /// Each key can have one substitute beyond the limit. So the generation with its last write is never reused.
+    /// Neither the last write of a key nor its last acknowledged one is ever given up.
     fn add_or_reuse(&mut self, key: u64) -> u8 {
-        let newest = self.newest(key);
-        if newest == 0 || self.can_add_substitute(key) {
+        let (newest, in_use) = (self.newest(key), self.generations(key).filter(|(_, state)| !state.is_retired).count());
+        if newest < u8::MAX && (self.substitutes < self.substitutes_max || in_use < IN_USE_MIN) {
             self.substitutes += 1;
             self.state((key, newest + 1));
             return newest + 1;
         }
-        let others = self.generations(key).filter(|(generation, _)| *generation != self.current(key));
+        let is_last =
+            |generation: u8| generation == self.current(key) || self.acknowledged.get(&key) == Some(&generation);
+        let others = self.generations(key).filter(|(generation, _)| !is_last(*generation));
         let stalest = others.min_by_key(|(_, state)| (state.is_retired, state.last_write));
         let generation = stalest.map_or(0, |(generation, _)| generation);
         // Its old value is given up, so it need not be read before the next disruption.

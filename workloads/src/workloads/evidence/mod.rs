@@ -5,8 +5,8 @@
 //! `keeps_evidence`:
 //!
 //! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to a *substitute* key.
-//! - The keys with the last acknowledged put and the last delete are *retired*: they are never written again. A replica that has lost
-//!   these writes still lacks them when it becomes the leader.
+//! - The keys with the last acknowledged writes are *retired*: they are never written again. A replica that has lost these writes
+//!   still lacks them when it becomes the leader.
 //! - A key is read after concurrent writes, because otherwise either of them may count as the last one.
 
 mod keys;
@@ -32,6 +32,7 @@ pub struct Evidence {
     storage: &'static Storage,
     /// Whether it may change and add requests. Otherwise it only observes.
     is_active: bool,
+    has_replicas: bool,
     /// The distance between a key and its substitutes; `None` if there are none.
     stride: Option<u32>,
     keys: Keys,
@@ -115,6 +116,7 @@ impl Evidence {
         Some(Self {
             storage,
             is_active: plan.surroundings.keeps_evidence && storage.has_overwrites(),
+            has_replicas: plan.nodes.len() > 1,
             stride,
             keys: Keys::new(stride.map_or(0, |_| storage.substitutes_max)),
             open: BTreeMap::new(),
@@ -246,18 +248,32 @@ impl Evidence {
         self.keys.disrupted_at = self.latest;
         self.reads.clear();
         self.failed_reads.clear();
-        let changed = std::mem::take(&mut self.changed);
-        for has_value in [true, false] {
-            let alike = changed.iter().filter(|(key, _)| self.keys.state(**key).has_value == has_value);
-            if let Some((last, _)) = alike.max_by_key(|(_, nth)| **nth) {
-                self.keys.retire(*last);
-            }
+        self.retire_last_writes();
+    }
+
+    /// Retires the keys of the last put and the last delete. Other bugs need overwrites of old values, so one such key stays in use,
+    /// unless a failover could then hide the loss of the last write, or of all.
+    fn retire_last_writes(&mut self) {
+        let mut changed = Vec::from_iter(std::mem::take(&mut self.changed));
+        changed.sort_by_key(|(_, nth)| std::cmp::Reverse(*nth));
+        let last = changed.first().map(|(key, _)| *key);
+        let (puts, deletes): (Vec<Key>, Vec<Key>) =
+            changed.into_iter().map(|(key, _)| key).partition(|key| self.keys.state(*key).has_value);
+        let stays_one = puts.len() > 1;
+        if let Some(put) = puts.first().filter(|_| self.has_replicas || stays_one) {
+            self.keys.retire(*put);
+        }
+        let is_affordable =
+            if self.has_replicas { stays_one || last == deletes.first().copied() } else { !puts.is_empty() };
+        if let Some(delete) = deletes.first().filter(|_| is_affordable) {
+            self.keys.retire(*delete);
         }
     }
 
     fn note_success(&mut self, node: usize, accesses: &[(Key, Access)]) {
         for (key, access) in accesses.iter().filter(|(_, access)| *access != Access::Read) {
             self.serving.insert(node);
+            self.keys.acknowledge(*key);
             let had_value = std::mem::replace(&mut self.keys.state(*key).has_value, *access != Access::Delete);
             if had_value || *access != Access::Delete {
                 self.changes += 1;
@@ -284,7 +300,6 @@ impl Evidence {
     fn end_write(&mut self, key: Key, end: RequestEnd) {
         let state = self.keys.state(key);
         state.open_writes -= 1;
-        state.is_acknowledged |= end == RequestEnd::Served;
         state.has_data |= matches!(end, RequestEnd::Served | RequestEnd::Unknown);
         let is_ambiguous = state.open_writes == 0 && std::mem::take(&mut state.has_overlap) && state.is_acknowledged;
         let has_answered = matches!(end, RequestEnd::Served | RequestEnd::Refused);

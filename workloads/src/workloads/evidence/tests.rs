@@ -17,7 +17,7 @@ impl Run {
     /// A plan of this workload with one operation, whose number is 1.
     fn new(workload: &str, operation: &str, body: Option<Value>, keeps_evidence: bool) -> Self {
         let mut text = json!({
-            "format": 1, "algorithm": "store", "workload": workload, "seed": 1, "nodes": ["n1"], "length_us": 9,
+            "format": 1, "algorithm": "store", "workload": workload, "seed": 1, "nodes": ["n1", "n2"], "length_us": 9,
             "surroundings": { "keeps_evidence": keeps_evidence },
             "operations": [{ "when": { "at_us": 1 }, "node": "n1", operation: 1 }],
         });
@@ -113,6 +113,17 @@ fn the_last_put_and_the_last_delete_that_removed_a_value_are_retired() {
 }
 
 #[test]
+fn a_single_node_keeps_an_old_value_in_use() {
+    let mut run = Run::registers();
+    run.evidence.has_replicas = false;
+    assert_eq!([0, 1].map(|key| run.write(key)), [0, 1]);
+    run.serve(Ask::Delete, 1);
+    run.evidence.disrupted();
+    (0..2).for_each(|key| drop(run.serve(Ask::Read, key)));
+    assert_eq!([0, 1].map(|key| run.write(key)), [0, 1_001]);
+}
+
+#[test]
 fn a_write_whose_reply_comes_after_the_disruption_is_protected() {
     let mut run = Run::registers();
     run.begin(Ask::Write, 0);
@@ -157,11 +168,15 @@ fn the_number_of_substitutes_is_bounded_and_the_last_write_stays_protected() {
     let mut last = [0, 1].map(|key| run.write(key));
     for _ in 0..2_000 {
         run.evidence.disrupted();
+        // A write without a reply does not take the place of the acknowledged one.
+        assert_ne!(run.begin(Ask::Write, 0).value()["key"], last[0]);
+        run.evidence.ended(run.requests, RequestEnd::Unknown);
+        run.evidence.disrupted();
         let next = [0, 1].map(|key| run.write(key));
         assert!(next[0] != last[0] && next[1] != last[1], "{last:?}");
         last = next;
     }
-    assert_eq!(run.evidence.substitutes().count(), SUBSTITUTES_MAX);
+    assert!((SUBSTITUTES_MAX..=2 * SUBSTITUTES_MAX + 6).contains(&run.evidence.substitutes().count()));
 }
 
 #[test]

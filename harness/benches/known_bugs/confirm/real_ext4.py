@@ -1,0 +1,114 @@
+"""Crashes a real ext4 below a server, without temblor: sudo unshare -m python3 real_ext4.py redis|zookeeper [CRASHES]
+
+A client writes while another program syncs a file of its own, which commits the journal. The ioctl EXT4_IOC_SHUTDOWN then stops
+the file system as a power failure would. After the next mount, the server has to start.
+"""
+
+import fcntl
+import os
+import random
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+PORT = 17_391
+VALUE = b"v" * 50_000
+
+
+def exchange(connection: socket.socket, request: bytes) -> None:
+    connection.sendall(request)
+    reply = connection.recv(4_096)
+    if not reply or reply.startswith(b"-LOADING"):
+        raise OSError("the server does not serve")
+
+
+def redis(connection: socket.socket, count: int) -> None:
+    for number in range(count):
+        exchange(connection, b"SET k%d %s\r\n" % (number, VALUE))
+
+
+def zookeeper(connection: socket.socket, count: int) -> None:
+    def sized(data: bytes) -> bytes:
+        return struct.pack(">i", len(data)) + data
+
+    exchange(connection, sized(struct.pack(">iqiq", 0, 0, 30_000, 0) + sized(bytes(16))))
+    for number in range(count):
+        exchange(connection, sized(struct.pack(">ii", number, 5) + sized(b"/") + sized(VALUE) + struct.pack(">i", -1)))
+
+
+JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("zookeeper", "slf4j-simple"))
+JAVA = ["java", "-cp", JARS, "-Dzookeeper.admin.enableServer=false"]
+SERVERS: dict[str, tuple[list[str], Callable[[socket.socket, int], None]]] = {
+    "redis": (["redis-server", "--port", str(PORT), "--bind", "127.0.0.1", "--appendonly", "yes", "--appendfsync", "always"], redis),
+    "zookeeper": ([*JAVA, "org.apache.zookeeper.server.ZooKeeperServerMain", "../zoo.cfg"], zookeeper),
+}
+command, client = SERVERS[sys.argv[1]]
+
+
+def write(count: int) -> bool:
+    with suppress(OSError), socket.create_connection(("127.0.0.1", PORT), 5) as connection:
+        client(connection, count)
+        return True
+    return False
+
+
+def start() -> subprocess.Popen[bytes]:
+    """Returns once the server serves, or has exited."""
+    with open("log", "wb") as log:
+        server = subprocess.Popen(command, cwd="disk", stdout=log, stderr=log)
+    while server.poll() is None and not write(1):
+        time.sleep(0.05)
+    return server
+
+
+def sync_another_file() -> None:
+    with suppress(OSError), open("disk/other", "ab", 0) as file:
+        while True:
+            time.sleep(random.uniform(0, 0.002))
+            os.utime(file.fileno())
+            os.fsync(file.fileno())
+
+
+def crash() -> str:
+    """The error with which the server refuses to start afterwards, if it does."""
+    subprocess.run(["mkfs.ext4", "-qF", "-b", "4096", "image", "256M"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["mount", "-o", "loop", "image", "disk"], check=True)
+    server = start()
+    threads = [threading.Thread(target=write, args=[1_000_000]), threading.Thread(target=sync_another_file)]
+    for thread in threads:
+        thread.start()
+    time.sleep(random.uniform(0.05, 0.15))
+    folder = os.open("disk", os.O_RDONLY)
+    fcntl.ioctl(folder, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+    os.close(folder)
+    server.kill()
+    server.wait()
+    for thread in threads:
+        thread.join()
+    subprocess.run(["umount", "disk"], check=True)
+    subprocess.run(["mount", "-o", "loop", "image", "disk"], check=True)
+    server = start()
+    has_started = server.poll() is None
+    server.kill()
+    server.wait()
+    subprocess.run(["umount", "disk"], check=True)
+    errors = [line for line in Path("log").read_text().splitlines() if "Exception:" in line or "Bad file" in line]
+    return "started" if has_started else f"refused to start: {errors[-1].split(' # ')[-1][:100] if errors else 'no error'}"
+
+
+with tempfile.TemporaryDirectory() as scratch:
+    os.chdir(scratch)
+    os.mkdir("disk")
+    Path("zoo.cfg").write_text(f"dataDir={scratch}/disk\nclientPort={PORT}\nclientPortAddress=127.0.0.1\n")
+    results = Counter(crash() for _ in range(int(sys.argv[2]) if len(sys.argv) > 2 else 50))
+    for result, count in results.most_common():
+        print(f"{count:4} {result}")

@@ -1,0 +1,119 @@
+//! The clients of transactions. If a system promises durability, they read a key after the heal until it shows the acknowledged writes.
+//!
+//! Most isolation levels allow stale reads, so a missing write is only lost once the time to settle is over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{APPEND, FINAL, QUERY, READ, TXN, written};
+use crate::plan::Plan;
+use crate::workloads::Asked;
+use crate::workloads::clients::{Clients, Completion, Outcome, Reaction, RunState, Step, Turn};
+use crate::workloads::request::items;
+
+/// The pause after a stale read, in ns.
+const PAUSE_NS: u64 = 100_000_000;
+
+/// After the heal there is one task for each node, with the node's number.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    awaits_writes: bool,
+    is_healed: bool,
+    /// The keys with acknowledged writes from before the heal that no later read has shown.
+    unseen: BTreeMap<u64, Writes>,
+    /// Those of them that have had a stale read, and the one that was read last.
+    stale: BTreeSet<u64>,
+    last_read: u64,
+    /// By client: the task for which it reads.
+    tasks: BTreeMap<u32, u64>,
+}
+
+/// What the acknowledged transactions have done to a key.
+#[derive(Debug, Default)]
+struct Writes {
+    appended: BTreeSet<u64>,
+    /// The values of a register that they have read and then overwritten.
+    replaced: BTreeSet<u64>,
+}
+
+impl Writes {
+    fn are_shown_by(&self, found: &Value) -> bool {
+        match found {
+            Value::Array(list) => self.appended.is_subset(&list.iter().filter_map(Value::as_u64).collect()),
+            value => value.as_u64().is_some_and(|value| !self.replaced.contains(&value)),
+        }
+    }
+}
+
+impl Sessions {
+    fn remember_writes(&mut self, txn: &[Value]) {
+        for (at, op) in txn.iter().enumerate().filter(|(_, op)| op[0] != READ) {
+            let (Some(key), Some(value)) = (op[1].as_u64(), op[2].as_u64()) else { continue };
+            let writes = self.unseen.entry(key).or_default();
+            if op[0] == APPEND {
+                writes.appended.insert(value);
+            } else {
+                writes.replaced.extend(txn[..at].iter().filter(|of| of[1] == key).filter_map(|of| of[2].as_u64()));
+            }
+        }
+    }
+
+    /// Takes a read after the heal. Returns whether it was the first to show all writes of its key.
+    fn take_read(&mut self, key: u64, found: &Value) -> bool {
+        let Some(writes) = self.unseen.get(&key) else { return false };
+        let is_current = writes.are_shown_by(found);
+        if is_current {
+            self.unseen.remove(&key);
+            self.stale.remove(&key);
+        } else {
+            self.stale.insert(key);
+        }
+        is_current
+    }
+}
+
+impl Clients for Sessions {
+    /// Whatever the plan calls it, only a transaction that writes shows that the system accepts writes.
+    fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
+        let is_query = plan.bodies.get(&turn.number).is_some_and(|body| written(body).next().is_none());
+        if is_query { &QUERY } else { &TXN }.with(turn.number, turn.key)
+    }
+
+    fn await_acknowledged_writes(&mut self) {
+        self.awaits_writes = true;
+    }
+
+    fn completed(&mut self, completion: &Completion<'_>, _: &RunState<'_>) -> Reaction {
+        let mut has_caught_up = false;
+        if let (Outcome::Done(txn), true) = (completion.outcome, self.awaits_writes) {
+            match completion.asked.key_read() {
+                Some(key) if self.is_healed => has_caught_up = self.take_read(key, &txn[0][2]),
+                _ if self.is_healed => {}
+                _ => self.remember_writes(items(txn)),
+            }
+        }
+        let wake = self.tasks.remove(&completion.client).map(|task| (task, if has_caught_up { 0 } else { PAUSE_NS }));
+        Reaction { wake, ..Reaction::default() }
+    }
+
+    fn healed(&mut self, run: &RunState<'_>) -> Vec<u64> {
+        self.is_healed = true;
+        (0..run.plan.nodes.len() as u64).filter(|_| self.awaits_writes).collect()
+    }
+
+    fn wake(&mut self, node: u64, run: &RunState<'_>) -> Step {
+        let next = self.stale.range(self.last_read.saturating_add(1)..).next().or(self.stale.first());
+        let Some(&key) = next.filter(|_| (run.is_reached)(node as usize)) else { return Step::Pause(PAUSE_NS) };
+        self.last_read = key;
+        Step::Send(node as usize, FINAL.with(0, key))
+    }
+
+    fn assign(&mut self, task: u64, client: u32) {
+        self.tasks.insert(client, task);
+    }
+
+    fn are_served(&self, _: &RunState<'_>) -> bool {
+        self.stale.is_empty()
+    }
+}
