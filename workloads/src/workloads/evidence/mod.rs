@@ -207,7 +207,8 @@ impl Evidence {
         }
         // A scan is costly, so one serves for all writes that were open together.
         let is_writing = |(_, accesses): &(usize, Vec<(Key, Access)>)| accesses.iter().any(|(_, of)| of.replaces());
-        if !self.ambiguous.is_empty() && !(self.storage.reads_all && self.open.values().any(is_writing)) {
+        let must_wait = || self.storage.reads_all && self.open.values().any(is_writing);
+        if !self.ambiguous.is_empty() && !must_wait() {
             for key in std::mem::take(&mut self.ambiguous) {
                 self.reads.remove(&(node, self.read_key(key)));
                 self.due.push((node, key));
