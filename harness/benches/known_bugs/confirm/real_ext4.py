@@ -1,4 +1,6 @@
-"""Crashes a real ext4 below a server, without temblor: sudo unshare -m python3 real_ext4.py redis|zookeeper [CRASHES]
+"""Crashes a real ext4 below a server, without temblor: sudo unshare -m python3 real_ext4.py NAME [CRASHES]
+
+NAME is redis, zookeeper, duckdb, ladybug, plyvel (LevelDB) or turso.
 
 A client writes while another program syncs a file of its own, which commits the journal. The ioctl EXT4_IOC_SHUTDOWN then stops
 the file system as a power failure would. After the next mount, the server has to start.
@@ -22,6 +24,7 @@ from pathlib import Path
 SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 PORT = 17_391
 VALUE = b"v" * 50_000
+ERRORS = ("Exception:", "Error:", "Bad file")
 
 
 def exchange(connection: socket.socket, request: bytes) -> None:
@@ -45,11 +48,18 @@ def zookeeper(connection: socket.socket, count: int) -> None:
         exchange(connection, sized(struct.pack(">ii", number, 5) + sized(b"/") + sized(VALUE) + struct.pack(">i", -1)))
 
 
+def embedded(connection: socket.socket, count: int) -> None:
+    for _ in range(count):
+        exchange(connection, b"+")
+
+
+EMBEDDED = [sys.executable, str(Path(__file__).resolve().with_name("embedded.py"))]
 JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("zookeeper", "slf4j-simple"))
 JAVA = ["java", "-cp", JARS, "-Dzookeeper.admin.enableServer=false"]
 SERVERS: dict[str, tuple[list[str], Callable[[socket.socket, int], None]]] = {
     "redis": (["redis-server", "--port", str(PORT), "--bind", "127.0.0.1", "--appendonly", "yes", "--appendfsync", "always"], redis),
     "zookeeper": ([*JAVA, "org.apache.zookeeper.server.ZooKeeperServerMain", "../zoo.cfg"], zookeeper),
+    **{library: ([*EMBEDDED, library, str(PORT)], embedded) for library in ("duckdb", "ladybug", "plyvel", "turso")},
 }
 command, client = SERVERS[sys.argv[1]]
 
@@ -101,7 +111,7 @@ def crash() -> str:
     server.kill()
     server.wait()
     subprocess.run(["umount", "disk"], check=True)
-    errors = [line for line in Path("log").read_text().splitlines() if "Exception:" in line or "Bad file" in line]
+    errors = [line for line in Path("log").read_text().splitlines() if any(sign in line for sign in ERRORS)]
     return "started" if has_started else f"refused to start: {errors[-1].split(' # ')[-1][:100] if errors else 'no error'}"
 
 
