@@ -11,6 +11,7 @@ pub mod calls;
 pub mod calm;
 pub mod changes;
 pub mod contact;
+pub mod copies;
 pub mod counters;
 pub mod delivery_log;
 pub mod elements;
@@ -123,6 +124,8 @@ pub struct Ledger {
     pub service: Service,
     /// What became of the system's own tests.
     pub executions: executions::Executions,
+    /// The nodes' own copies of replicated data.
+    pub copies: copies::Copies,
     /// What a real system guarantees.
     pub guarantees: Option<Guarantees>,
     /// The open requests, if the system has to come back.
@@ -197,6 +200,7 @@ impl Ledger {
             requests: RequestLedger::default(),
             service: Service::default(),
             executions: Default::default(),
+            copies: Default::default(),
             guarantees: None,
             attempts: Attempts::new(),
             parts: Parts::default(),

@@ -31,6 +31,7 @@ mod budgets;
 pub mod check;
 mod checksum;
 mod compat;
+pub mod copies;
 mod delivery;
 mod edn;
 mod excerpt;

@@ -30,6 +30,7 @@ pub mod queue;
 pub mod quorum;
 pub mod reads;
 pub mod recovers;
+pub mod replicas_agree;
 pub mod replies;
 pub mod single_value;
 pub mod stable_log;

@@ -20,13 +20,12 @@ use crate::proof::{Point, Proof};
 use crate::statistics::Availability;
 use crate::steps::{Action, Subject};
 use crate::tally::Tally;
+use crate::text::LISTED;
+pub use crate::text::listed;
 use crate::unknown::{Unknown, UnknownKind};
 use serde_json::Value;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-
-/// How many names a list in a sentence has.
-const LISTED: usize = 3;
 
 /// A checker at work on one history. Each property implements only the methods that it needs.
 pub trait Property {
@@ -273,19 +272,5 @@ impl Ending<'_> {
             Some(format!("{} did not come back after {fault}, with {error}", self.name(*node)))
         });
         Some(each.take(LISTED).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
-    }
-}
-
-/// Names joined for a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`, `n1, n2, n3 and 2 more`.
-pub fn listed(mut names: Vec<String>) -> String {
-    if names.len() > LISTED {
-        let more = names.len() - LISTED;
-        names.truncate(LISTED);
-        names.push(format!("{more} more"));
-    }
-    match names.split_last() {
-        Some((last, [])) => last.clone(),
-        Some((last, others)) => format!("{} and {last}", others.join(", ")),
-        None => String::new(),
     }
 }

@@ -23,7 +23,7 @@ pub enum Reason {
         /// What became of that node.
         why: String,
     },
-    /// A test that has never passed failed before any fault.
+    /// A test that has never passed failed before any fault, or the replicas did not agree before any load.
     WrongSetUp {
         /// The test and its error.
         why: String,

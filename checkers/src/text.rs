@@ -5,9 +5,26 @@ use std::sync::{Mutex, PoisonError};
 
 use serde_json::Value;
 
+/// How many names a list in a sentence has.
+pub const LISTED: usize = 3;
+
 /// A value as JSON, shortened for a sentence.
 pub fn excerpt(value: &Value) -> String {
     shortened(&value.to_string())
+}
+
+/// Names joined for a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`, `n1, n2, n3 and 2 more`.
+pub fn listed(mut names: Vec<String>) -> String {
+    if names.len() > LISTED {
+        let more = names.len() - LISTED;
+        names.truncate(LISTED);
+        names.push(format!("{more} more"));
+    }
+    match names.split_last() {
+        Some((last, [])) => last.clone(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+        None => String::new(),
+    }
 }
 
 /// A text, shortened for a sentence.

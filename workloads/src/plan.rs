@@ -11,6 +11,7 @@ mod disk;
 mod kind;
 mod numbers;
 mod scene;
+mod selection;
 mod surroundings;
 mod template;
 
@@ -29,6 +30,7 @@ pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
 pub(crate) use numbers::{check_time, round};
 pub use scene::{Condition, Scene};
+pub use selection::Selection;
 pub use surroundings::{CloseBy, Latency, Surroundings};
 pub use template::RequestTemplate;
 
@@ -56,7 +58,7 @@ pub struct Plan {
     pub format: u32,
     /// The system: an algorithm of the table, such as `fifo`.
     pub algorithm: String,
-    /// The layer below, such as `best-effort`, if it is not the default.
+    /// The layer below, such as `best-effort`, if it is not the default. For a real system, its [`Selection`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub over: Option<String>,
     /// How many other nodes gossip forwards a message to, if it is not the default.

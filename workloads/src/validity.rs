@@ -125,7 +125,12 @@ fn check_end(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
 fn check_system(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     let of_plan = name(&plan.algorithm, &plan.over, plan.fanout, plan.http);
     let wanted = name(&setting.algorithm, &setting.over, setting.fanout, setting.http);
-    if of_plan == wanted {
+    // Each plan of a real system has choices of its own.
+    let base = |over: &Option<String>| crate::plan::Selection::parse(over.as_deref()).base;
+    let is_same_variant = setting.is_real()
+        && name(&plan.algorithm, &base(&plan.over), plan.fanout, plan.http)
+            == name(&setting.algorithm, &base(&setting.over), setting.fanout, setting.http);
+    if of_plan == wanted || is_same_variant {
         return Ok(());
     }
     Err(Place::Whole("algorithm").flaw(format!("the plan is for {of_plan}, not for {wanted}")))

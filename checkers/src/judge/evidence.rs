@@ -134,6 +134,7 @@ impl Evidence<'_> {
             }
             Feed::Sums => !ledger.counters.reads.is_empty(),
             Feed::AnyRequest => self.end.requests.asked > 0,
+            Feed::Copies => !ledger.copies.end.comparison.rounds().is_empty(),
             Feed::Tests => !ledger.executions.spans.is_empty(),
         }
     }

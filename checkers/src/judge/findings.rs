@@ -81,11 +81,12 @@ impl Findings {
 /// The outcome with a mistake in the set-up, if the history shows one.
 fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
     let never_started = |why: &String| Conclusion::Nothing(Reason::NeverStarted { why: why.clone() });
-    match (conclusion, &ledger.executions.mistake, &ledger.service.unstarted) {
+    let mistake = ledger.copies.mistake().or_else(|| ledger.executions.mistake.clone());
+    match (conclusion, mistake, &ledger.service.unstarted) {
         (Conclusion::Violation, ..) => Conclusion::Violation,
         (Conclusion::Nothing(_), _, Some(why)) => never_started(why),
         (_, _, Some(why)) if !ledger.executions.spans.is_empty() => never_started(why),
-        (_, Some(mistake), _) => Conclusion::Nothing(Reason::WrongSetUp { why: mistake.clone() }),
+        (_, Some(why), _) => Conclusion::Nothing(Reason::WrongSetUp { why }),
         (conclusion, ..) => conclusion,
     }
 }

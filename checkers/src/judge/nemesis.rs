@@ -4,6 +4,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::Judge;
+use crate::copies;
 use crate::ledger::contact::CONTACT;
 use crate::ledger::members::Transition;
 use crate::ledger::nodes::{Impairment, MAX_NODES, VersionChange};
@@ -53,7 +54,9 @@ impl Judge {
                 }
             }
             ("impaired", Kind::Info) => return self.impairment(&other.value, names),
-            ("upgrade-command" | "quiet" | "late-reply" | "client-timeout", Kind::Info) => return,
+            ("upgrade-command" | "quiet" | "late-reply" | "client-timeout" | "background", Kind::Info) => return,
+            (copies::END, Kind::Info) => return self.ledger.copies.take_end(self.last, &other.value),
+            (copies::ROUND, Kind::Info) => return self.ledger.copies.take_round(self.last, &other.value),
             (CONTACT, Kind::Info) if other.value["test"].is_string() => {
                 return self.ledger.executions.contacts.take(&other.value, names);
             }

@@ -6,6 +6,7 @@
 //! have broken what clients were promised, there is nothing to judge either. Otherwise the run is clean.
 
 use super::evidence::Evidence;
+use crate::copies;
 use crate::header::{Condition, Header};
 use crate::ledger::Ledger;
 use crate::op::Node;
@@ -168,8 +169,10 @@ pub(super) fn conclude(
         && feeds().all(|feed| !feed.is_of_objects())
         && feeds().any(|feed| feed.report().is_some() && !evidence.has(feed));
     let has_started = ledger.service.unstarted.is_none();
+    // These two judge load that the history has no requests of.
     let has_tests = counted().any(|p| {
-        p.property == test_commands::NAME && (p.exercised > 0 || has_started && p.judgement == Judgement::Unknown)
+        [test_commands::NAME, copies::PROPERTY].contains(&&*p.property)
+            && (p.exercised > 0 || has_started && p.judgement == Judgement::Unknown)
     });
     if counts.acknowledged == 0
         && counts.deliveries == 0

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::Judge;
 use crate::applied;
+use crate::copies;
 use crate::ledger::members::Members;
 use crate::ledger::replicated_log::Entry;
 use crate::logs;
@@ -22,6 +23,7 @@ impl Judge {
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
             "forbidden-line" => self.forbidden_line(node, &other.value),
+            copies::COPY => return self.ledger.copies.take_copy(names.name(node), self.last, &other.value),
             "assertion" => Some(ReportContent::Asserted(other.value.clone())),
             logs::CUT | logs::AMBIGUOUS | logs::NEW_SEQUENCE if self.ledger.logs.are_declared() => {
                 return self.log_mark(node, other);

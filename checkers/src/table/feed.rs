@@ -25,6 +25,7 @@ pub enum Feed {
     AnyRequest,
     Tests,
     Assertions,
+    Copies,
 }
 
 impl Feed {
@@ -72,6 +73,7 @@ impl Feed {
             Self::AnyRequest => "requests",
             Self::Tests => "executions of tests",
             Self::Assertions => "assertions",
+            Self::Copies => "comparison of the replicas (that takes `[replicas]`, and two nodes that have started)",
         };
         words.to_owned()
     }

@@ -4,8 +4,8 @@ use super::{Checker, Feed, PropertyKind};
 use crate::isolation::levels::{LEVELS, Level};
 use crate::properties::{
     assertions, availability, bank, batches, counter_bounds, counter_sums, durability, isolation_levels, leases,
-    linearizable, locks, majority, offsets, payments, polls, queue, reads, recovers, replies, survives, test_commands,
-    updates, watch_contents, watch_streams,
+    linearizable, locks, majority, offsets, payments, polls, queue, reads, recovers, replicas_agree, replies, survives,
+    test_commands, updates, watch_contents, watch_streams,
 };
 
 /// The line of the isolation level at this position.
@@ -430,6 +430,15 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         source: "the assertions of the Antithesis SDK",
         exercise: "such assertions that were evaluated",
         start: |_| assertions::assertions_hold(),
+    },
+    Checker {
+        name: "replicas-agree",
+        kind: PropertyKind::Liveness,
+        feed: Feed::Copies,
+        definition: "after the faults and the load, all correct members of a part come to have the same copy of it",
+        source: "convergence; Kleppmann's lectures, section 7.3",
+        exercise: "parts with two correct members, whose state has changed since the start",
+        start: |_| replicas_agree::replicas_agree(),
     },
     Checker {
         name: "availability",

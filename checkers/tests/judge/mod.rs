@@ -9,6 +9,7 @@ pub mod cases;
 mod clients;
 mod commits;
 mod conditions;
+mod copies;
 mod counters;
 mod limits;
 mod locks;

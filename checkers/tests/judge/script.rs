@@ -17,6 +17,7 @@
 //! c1 invoke add n1 {"element":17}                   c1 ok read n1 {"value":[17]}
 //! nemesis invoke kill {"id":1,"class":"kill","node":"n2"}               nemesis ok drained
 //! nemesis kills n2 #1    n1 n2 n3 start
+//! n1 n2 hold a @7 {"keys":3}                  nemesis compares n1 n2    nemesis compares n1 n2 thrice
 //! ```
 
 use temblor_checkers::header::{Acknowledges, Condition, Crashes, FORMAT, Header, Refusals};
@@ -79,6 +80,19 @@ pub fn ops(script: &str) -> Vec<Op> {
 fn in_full(line: &str) -> Vec<String> {
     if let Some(nodes) = line.strip_suffix(" start") {
         return nodes.split(' ').map(|node| format!("{node} starts")).collect();
+    }
+    if let Some((nodes, copy)) =
+        line.split_once(" hold ").filter(|(nodes, _)| nodes.split(' ').all(|word| node(word).is_some()))
+    {
+        let (part, rest) = copy.split_once(' ').unwrap();
+        let (position, state) = rest.strip_prefix('@').and_then(|rest| rest.split_once(' ')).unwrap_or(("null", rest));
+        let value = format!(r#"{{"part":"{part}","position":{position},"members":["n1","n2","n3"],"state":{state}}}"#);
+        return nodes.split(' ').map(|node| format!("{node} info copy {value}")).collect();
+    }
+    if let Some(nodes) = line.strip_prefix("nemesis compares ") {
+        let (nodes, count) = nodes.strip_suffix(" thrice").map_or((nodes, 1), |nodes| (nodes, 3));
+        let nodes = Vec::from_iter(nodes.split(' '));
+        return vec![format!(r#"nemesis info compare {{"answered":{nodes:?},"within_us":2000}}"#); count];
     }
     let Some((node, id)) = line.strip_prefix("nemesis kills ").and_then(|rest| rest.split_once(" #")) else {
         return vec![line.to_owned()];

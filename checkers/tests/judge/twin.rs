@@ -9,6 +9,7 @@ pub mod applied;
 mod bank;
 mod batches;
 mod causal_order;
+pub mod copies;
 mod counters;
 mod durability;
 mod evidence;

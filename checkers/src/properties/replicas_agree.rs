@@ -1,0 +1,162 @@
+//! Replicas agree: once the faults and the load are over, all correct members of a part come to have the same copy of it.
+//!
+//! This is the convergence of eventual consistency (Kleppmann's lectures, section 7.3), checked on each node's own copy.
+//! `copies/rules.rs` says when a difference is final.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::copies::{Disagreement, PartCopy, Round, Shape, differing_fields};
+use crate::ledger::faults::Moment;
+use crate::proof::{Point, Proof};
+use crate::property::{Ending, Finding, Property, listed};
+use crate::steps::Details;
+use crate::tally::{Rank, Tally};
+use crate::text::{excerpt, seconds, shortened};
+
+/// How many of a copy's differing fields a step quotes, and how many nodes a witness shows.
+const FIELDS_SHOWN: usize = 4;
+const NODES_SHOWN: usize = 9;
+
+struct ReplicasAgree;
+
+/// A checker of `replicas-agree`.
+pub fn replicas_agree() -> Box<dyn Property> {
+    Box::new(ReplicasAgree)
+}
+
+impl Property for ReplicasAgree {
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let copies = &end.ledger.copies;
+        let undecided = |why: &str| Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
+        if copies.has_dropped {
+            return undecided(
+                "a line about the replicas' copies is invalid, or there are more than temblor can compare",
+            );
+        }
+        let Some(closed) = copies.end.closed else {
+            let has_begun = [&copies.start, &copies.end].iter().any(|of| !of.comparison.rounds().is_empty());
+            let why = "the run ended before the replicas had been compared";
+            return Finding::of_safety(Tally::new(), 0).or_unknown(has_begun.then_some(why));
+        };
+        let is_faulty = |name: &str| end.names.find(name).is_none_or(|node| end.ledger.faulty(node));
+        let comparison = copies.end.comparison.without(is_faulty);
+        let last = comparison.rounds().last().expect("a round has closed the comparison");
+        let mut found = comparison.disagreements();
+        let busy = copies
+            .end
+            .late_us
+            .map(|us| format!("the harness or a node waited {} ms for a processor", us.div_ceil(1_000)));
+        // A replica that gets no processor does not move either.
+        if busy.is_some() && found.iter().any(|of| of.shape == Shape::Diverged) {
+            found.retain(|of| of.shape == Shape::Diverged);
+        }
+        let doubt = busy.filter(|_| found.iter().all(|of| of.shape != Shape::Diverged));
+        let mut tally = Tally::keeping_all();
+        for disagreement in &found {
+            let witness = Witness { disagreement, round: last, closed, within_ns: comparison.within_ns(), end };
+            tally.add(None, Rank::First, closed.index, || witness.proof());
+        }
+        let has_changed = |part: &&str| {
+            let holders = last.holders(part);
+            holders.len() >= 2 && holders.iter().any(|(node, copy)| copies.has_changed(node, copy))
+        };
+        let exercised = last.parts().into_iter().filter(has_changed).count() as u64;
+        let obstacle = comparison.obstacle().filter(|_| found.is_empty());
+        Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(obstacle)
+    }
+}
+
+/// A violation, with the last round.
+struct Witness<'a> {
+    disagreement: &'a Disagreement,
+    round: &'a Round,
+    closed: Moment,
+    within_ns: u64,
+    end: &'a Ending<'a>,
+}
+
+impl Witness<'_> {
+    fn proof(&self) -> Proof {
+        let Disagreement { part, shape, .. } = self.disagreement;
+        let [usual, odd] = self.usual_and_odd();
+        let pair = [usual, odd].into_iter().filter_map(|node| self.round.copy(node, part));
+        let fields = if *shape == Shape::Members { BTreeSet::new() } else { differing_fields(pair) };
+        let others = self.round.answers.keys().map(String::as_str).filter(|node| ![usual, odd].contains(node));
+        let mut shown =
+            Vec::from_iter(others.filter(|node| self.round.copy(node, part).is_some()).take(NODES_SHOWN - 2));
+        shown.extend([usual, odd]);
+        let mut points = Vec::from_iter(shown.iter().filter_map(|node| self.point(node, &fields)));
+        let fact = format!("neither {usual} nor {odd} has come closer for {}", seconds(self.within_ns));
+        // Failures with the same shape are told apart by their fields.
+        let message = (!fields.is_empty()).then(|| Vec::from_iter(fields.iter().copied()).join(" "));
+        let last = Point::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
+        points.push(last.with_details(Details { message, ..Details::default() }));
+        Proof {
+            sentence: self.sentence([usual, odd], &fields),
+            points,
+            nodes: shown.iter().rev().filter_map(|node| self.end.names.find(node)).collect(),
+            messages: Vec::new(),
+            shape: shape.name(),
+            consequence_of: None,
+        }
+    }
+
+    /// The two nodes. The second one lacks the part or is stuck, or else has the copy that fewer nodes share.
+    fn usual_and_odd(&self) -> [&str; 2] {
+        let Disagreement { part, shape, nodes: [one, other] } = self.disagreement;
+        let content = |node: &str| self.round.copy(node, part).map(|copy| (&copy.state, &copy.members));
+        let sharing = |node: &str| self.round.answers.keys().filter(|peer| content(peer) == content(node)).count();
+        let has_positions = self.round.copy(other, part).is_some_and(|copy| copy.position.is_number());
+        let is_ordered = content(other).is_none() || *shape == Shape::Stuck && has_positions;
+        if !is_ordered && sharing(one) < sharing(other) { [other, one] } else { [one, other] }
+    }
+
+    fn sentence(&self, [usual, odd]: [&str; 2], fields: &BTreeSet<&str>) -> String {
+        let Disagreement { part, shape, .. } = self.disagreement;
+        let name = shortened(part);
+        let own = self.round.copy(usual, part).expect("the first node holds the part");
+        let Some(its) = self.round.copy(odd, part) else {
+            return format!("{odd} lacks {name}, although {usual} lists it as a member");
+        };
+        let named = listed(fields.iter().map(|field| shortened(field)).collect());
+        let first = fields.first().copied().unwrap_or_default();
+        let values =
+            format!("{} is {} on {odd}, but {} on {usual}", shortened(first), value(its, first), value(own, first));
+        match shape {
+            Shape::Members => {
+                format!("{odd} and {usual} disagree about the members of {name}: {} and {}", members(its), members(own))
+            }
+            Shape::Diverged => format!("{odd} has diverged from {usual} in {named} of {name}: {values}"),
+            Shape::Stuck => format!("{odd} is stuck, and differs from {usual} in {named} of {name}: {values}"),
+        }
+    }
+
+    /// The step with a node's copy; `None` if it has never reported the part.
+    fn point(&self, node: &str, fields: &BTreeSet<&str>) -> Option<Point> {
+        let part = &self.disagreement.part;
+        let (at, name) = (self.end.ledger.copies.line(node, part)?, shortened(part));
+        let Some(copy) = self.round.copy(node, part) else {
+            return Some(Point::known(at, node, format!("no longer holds {name}"), "it is still a member"));
+        };
+        let position = (!copy.position.is_null()).then(|| format!("position {}", excerpt(&copy.position)));
+        let values =
+            fields.iter().take(FIELDS_SHOWN).map(|field| format!("{} = {}", shortened(field), value(copy, field)));
+        let listing = fields.is_empty().then(|| format!("members {}", members(copy)));
+        let fact = Vec::from_iter(position.into_iter().chain(values).chain(listing)).join(", ");
+        Some(Point::known(at, node, format!("reports its copy of {name}"), fact))
+    }
+}
+
+fn value(copy: &PartCopy, field: &str) -> String {
+    match &copy.state {
+        Value::Object(fields) => fields.get(field).map_or("missing".to_owned(), excerpt),
+        whole => excerpt(whole),
+    }
+}
+
+fn members(copy: &PartCopy) -> String {
+    let names = Vec::from_iter(copy.members.iter().take(NODES_SHOWN).map(|member| shortened(member)));
+    format!("[{}{}]", names.join(", "), if copy.members.len() > NODES_SHOWN { ", ..." } else { "" })
+}
