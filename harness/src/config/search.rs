@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use temblor_checkers::options::FifoGaps;
 use temblor_workloads::draw::Latency;
-use temblor_workloads::plan::Profile;
+use temblor_workloads::plan::{Profile, Selection};
 use toml::Spanned;
 
 use super::diagnostic::Mistake;
@@ -49,6 +49,8 @@ pub(crate) struct Search {
     pub varies_rate: bool,
     pub varies_length: bool,
     pub varies_latency: bool,
+    /// Whether the user has chosen the number of nodes, so that no drawn variant may.
+    pub is_sized: bool,
 }
 
 /// The table `explore` of a scenario.
@@ -75,6 +77,8 @@ pub(crate) struct ExpectedFailure {
     pub witness: Option<String>,
     /// A text in a line that some node logs before the witness is complete.
     pub log: Option<String>,
+    /// A variant, or a choice, that its run has: `serializable`, `batch-limit=1`, `background=compact`.
+    pub variant: Option<String>,
 }
 
 impl Default for SearchTable {
@@ -105,16 +109,28 @@ impl ExpectedFailure {
     /// Its name, or else what it is known by.
     pub(crate) fn label(&self) -> String {
         let texts = [&self.witness, &self.log].into_iter().flatten().map(|text| format!("{text:?}"));
-        let parts: Vec<String> = [&self.property, &self.shape].into_iter().flatten().cloned().chain(texts).collect();
+        let parts: Vec<String> =
+            [&self.property, &self.shape, &self.variant].into_iter().flatten().cloned().chain(texts).collect();
         self.name.clone().unwrap_or_else(|| parts.join(" "))
+    }
+
+    /// Whether a plan with this selection can have it.
+    pub(crate) fn fits(&self, selection: &Selection) -> bool {
+        let Some(condition) = &self.variant else { return true };
+        let has = |(name, wanted): (&str, &str)| {
+            let Some(value) = selection.choices.get(name) else { return false };
+            value == wanted || wanted.split(',').all(|kind| value.split(',').any(|sent| sent == kind))
+        };
+        selection.base.as_ref() == Some(condition)
+            || condition.split_once('=').map_or(selection.choices.contains_key(condition), has)
     }
 
     /// Checks that each says enough, so that it can't hide every other failure.
     pub(crate) fn check(all: &[Spanned<Self>]) -> Result<(), Mistake> {
         for entry in all {
-            let Self { name, property, shape, witness, log } = entry.get_ref();
+            let Self { name, property, shape, witness, log, variant } = entry.get_ref();
             let is_blank = |text: &String| text.trim_matches([' ', '*']).is_empty() || text.contains('\n');
-            if [name, property, shape, witness, log].into_iter().flatten().any(is_blank) {
+            if [name, property, shape, witness, log, variant].into_iter().flatten().any(is_blank) {
                 return Err(Mistake::at(entry, "each string in an expected failure must be a single, non-empty line"));
             }
             if shape.is_none() && witness.is_none() && log.is_none() {

@@ -188,6 +188,9 @@ impl<'a> Conductor<'a> {
             self.advance_scripts();
             self.advance_tests();
         }
+        if !self.layout.background.is_empty() {
+            self.advance_background();
+        }
         let due = self.schedule.pop(now_ns);
         if let Some(due) = due {
             self.act(due);
@@ -205,6 +208,7 @@ impl<'a> Conductor<'a> {
             self.phases.next_sample_ns(),
             self.job_timers.next_ns(),
             of_tests,
+            self.layout.background.first().and_then(|_| self.own_tests.next_background_ns(self.now_ns)),
         ]
         .into_iter()
         .flatten()

@@ -40,6 +40,8 @@ impl Conductor<'_> {
             JobId::Readiness(check) => self.checked_readiness(check, &outcome),
             JobId::Test(execution) => self.executed(execution, &outcome),
             JobId::Upgrade => self.upgrade_command_ended(&outcome),
+            JobId::Copy(id) => self.printed_copy(id, &outcome),
+            JobId::Background(id) => self.background_ended(id, &outcome),
         }
         self.advance_start();
         self.serve();
@@ -51,7 +53,9 @@ impl Conductor<'_> {
         match job {
             JobId::SetUp(_) | JobId::Readiness(_) => self.advance_start(),
             JobId::Upgrade => self.turn_upgrade_command(),
-            JobId::Fault(_) | JobId::Test(_) => unreachable!("{job:?} sets no timer"),
+            JobId::Fault(_) | JobId::Test(_) | JobId::Copy(_) | JobId::Background(_) => {
+                unreachable!("{job:?} sets no timer")
+            }
         }
         self.serve();
         true

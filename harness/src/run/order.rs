@@ -183,6 +183,8 @@ pub enum Admin {
     Upgrade(&'static str),
     /// Run the command that shows whether the node is ready.
     CheckReady,
+    /// Run the command that prints the node's own copy.
+    PrintCopy,
     /// Run a test of the description.
     Test {
         /// Its position.

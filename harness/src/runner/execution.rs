@@ -34,6 +34,7 @@ use crate::store::record::RunRecord;
 use crate::store::record::facts::{self, NewVersion, RunFile, ScriptCommand, SystemIdentity};
 use crate::store::sparse::punch_holes;
 use crate::systems::launch::Launch;
+use crate::systems::selection::Selected;
 use crate::systems::trust::remember;
 use crate::systems::{System, upgrade};
 
@@ -111,7 +112,7 @@ pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 /// # Errors
 /// It cannot be written, or the run would need more descriptors than are allowed.
 pub fn open(order: &RunSpec<'_>) -> Result<RunFolder> {
-    open_as(order, || RunFolder::create(order.results, &order.system.name(), order.plan.seed))
+    open_as(order, || RunFolder::create(order.results, &order.system.base_name(), order.plan.seed))
 }
 
 /// The same in a folder from the caller.
@@ -147,7 +148,11 @@ pub(crate) async fn execute_capturing(
     capture: Option<&mut Capture>,
 ) -> Result<ExecutedRun> {
     let RunSpec { system, launch, plan, executor, .. } = *order;
-    let (mut launch, mut plan) = (launch.clone(), Cow::Borrowed(plan));
+    let Selected { system, mut launch, added_nodes } = system.selected_by(plan, launch)?;
+    let (system, mut plan) = (&*system, Cow::Borrowed(plan));
+    if !added_nodes.is_empty() {
+        plan.to_mut().nodes.extend(added_nodes);
+    }
     if system.needs_machines(&plan, executor) {
         launch.in_machines = true;
         plan.to_mut().surroundings.disk = system.disk(&plan, executor);
@@ -170,7 +175,7 @@ pub(crate) async fn execute_capturing(
     } else {
         order.foreign.and_then(NodeCommand::old_version)
     };
-    let order = RunSpec { launch: &launch, plan: &plan, foreign: foreign.as_ref(), init_timeout_us, ..*order };
+    let order = RunSpec { system, launch: &launch, plan: &plan, foreign: foreign.as_ref(), init_timeout_us, ..*order };
     execute_as_is(&order, folder, interrupts, capture).await
 }
 

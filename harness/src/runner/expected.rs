@@ -7,15 +7,17 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict, Witness};
+use temblor_workloads::plan::{Plan, Selection};
 
 use super::engine::cause::{Cause, without_suite};
 use crate::config::search::ExpectedFailure;
-use crate::host::files::{open_regular, read_within};
+use crate::host::files::{PLAN_MAX, open_regular, read_text, read_within};
 use crate::host::pattern::contains;
 use crate::store::logs::{TIMES, TIMES_MS, names};
 use crate::store::ranking::{Violation, broken, is_broken, violations};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
+use crate::systems::selection::selection_of;
 
 /// A node that has crashed or never came back breaks these too.
 pub(crate) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
@@ -57,7 +59,9 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run:
         return sorted;
     }
     let mut down_ns = u64::MAX;
-    for failure in expected {
+    // A crash state that is being explored has no plan in its folder, and its system has left out the entries of other variants.
+    let selection = expected.iter().any(|entry| entry.variant.is_some()).then(|| selection_in(run)).flatten();
+    for failure in expected.iter().filter(|entry| selection.as_ref().is_none_or(|selection| entry.fits(selection))) {
         let logged_ns = failure.log.as_ref().map_or(Some(0), |text| first_logged_ns(&run.join("nodes"), text));
         let is_it = |(property, witness): &Violation<'_>| {
             failure.property.as_ref().is_none_or(|name| *name == property.property)
@@ -82,7 +86,13 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run:
     sorted
 }
 
-/// Whether an entry matches a saved failure, apart from its `log`, which only a run can show.
+/// The selection of the plan in this run folder, if it has one.
+fn selection_in(run: &Path) -> Option<Selection> {
+    let plan = Plan::parse(&read_text(&run.join("plan.json"), PLAN_MAX).ok()?).ok()?;
+    Some(selection_of(&plan))
+}
+
+/// Whether an entry matches a saved failure, apart from its `variant`, and its `log`, which only a run can show.
 pub(crate) fn describes(entry: &ExpectedFailure, saved: &Cause) -> bool {
     let plain_shape = without_suite(&saved.property, &saved.shape);
     entry.property.as_ref().is_none_or(|name| *name == saved.property)

@@ -95,6 +95,16 @@ pub(super) fn error_at_exit(
     most_severe(&logs_between(run, &prefix, life_ns.start, life_ns.end), status)
 }
 
+/// The line that explains the first exit among the events of the run in this folder.
+pub(crate) fn error_at_first_exit(run: &Path, events: &[Event]) -> Option<String> {
+    let exit = events.iter().find_map(|event| match event {
+        Event::Node(event) if matches!(event.change, Change::Exit | Change::DaemonExit) => Some(event),
+        _ => None,
+    })?;
+    let found = error_at_exit(run, &exit.node, exit.daemon.as_deref(), &(0..exit.time_ns), exit.status.as_deref())?;
+    Some(found.line)
+}
+
 fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
     logs.iter().filter_map(|log| reason(log, status)).max_by_key(|found| found.severity)
 }

@@ -9,6 +9,7 @@ mod layers;
 pub(crate) mod needs;
 pub(crate) mod program;
 mod real;
+pub(crate) mod selection;
 pub(crate) mod sources;
 pub mod trust;
 mod turns;
@@ -156,7 +157,11 @@ impl System {
     /// The failures that many runs may meet without failing as a whole.
     pub(crate) fn expected_failures(&self) -> Vec<&ExpectedFailure> {
         let described = self.real().into_iter().flat_map(|real| &real.description.expected);
-        described.map(toml::Spanned::get_ref).chain(&self.expected).collect()
+        // An entry for a choice applies to the runs that have drawn it; only those can tell.
+        let may_apply = |entry: &&ExpectedFailure| {
+            entry.variant.as_ref().is_none_or(|name| self.real().is_some_and(|real| real.description.may_select(name)))
+        };
+        described.map(toml::Spanned::get_ref).chain(&self.expected).filter(may_apply).collect()
     }
 
     /// Whether its first failure that is not expected ends a campaign.
@@ -228,7 +233,8 @@ impl System {
     pub fn header(&self, plan: &Plan) -> Result<Header> {
         let setting = self.setting(plan.nodes.clone());
         let mut beyond = Vec::new();
-        for (at, role) in setting.by_role().iter().enumerate() {
+        let is_spared = |at: usize| self.real().is_some_and(|real| real.description.roles[at].is_spared);
+        for (at, role) in setting.by_role().iter().enumerate().filter(|(at, _)| !is_spared(*at)) {
             let faults = plan.faults.iter().filter(|fault| role.is_hit_by(fault, at)).map(|fault| &fault.fault);
             let faults: Vec<&Kind> = faults.collect();
             beyond.extend(faults.iter().filter(|kind| !is_within(kind, role)).map(|kind| class_of(kind).to_owned()));
@@ -240,6 +246,10 @@ impl System {
         }
         beyond.sort_unstable();
         beyond.dedup();
+        let mut promises = self.promises.clone();
+        if self.real().is_some_and(|real| !real.compares_replicas(plan)) {
+            promises.remove(temblor_checkers::copies::PROPERTY);
+        }
         Ok(Header {
             format: header::FORMAT,
             system: self.name(),
@@ -255,7 +265,7 @@ impl System {
             } else {
                 Acknowledges::Taken
             },
-            promises: self.promises.clone(),
+            promises,
             requested: plan.requested.clone(),
             beyond,
             fanout: (self.name == "gossip").then_some(self.settings().fanout),

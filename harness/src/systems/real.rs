@@ -5,6 +5,7 @@ use std::path::{PathBuf, absolute};
 use std::sync::Arc;
 
 use anyhow::Result;
+use temblor_checkers::copies;
 use temblor_checkers::header::{Condition, NodeRole};
 
 use temblor_checkers::own::OwnChecker;
@@ -38,7 +39,7 @@ impl System {
         // A process has few systems, and they live as long as it does.
         let name = args.algorithm.clone().leak();
         let workload = real.description.adapter.asks[0].get_ref().clone();
-        let variant = args.over.clone().filter(|variant| real.description.variant.contains_key(variant));
+        let variant = real.description.selection.to_text();
         Self::described(name, variant, Arc::new(real), &workload)
     }
 
@@ -59,6 +60,7 @@ impl System {
         let implied = ["survives", "recovers"].into_iter().chain(keeps_all.then_some("acknowledged-survives"));
         let implied = implied.chain(description.has_tests().then_some(TESTS_PASS));
         let implied = implied.chain(description.antithesis.as_ref().map(|_| ASSERTIONS_HOLD));
+        let implied = implied.chain(description.has_replicas().then_some(copies::PROPERTY));
         let promises = description
             .owed(workload)
             .chain(description.recordable(workload))
@@ -171,6 +173,7 @@ impl System {
 
     /// Checks that it can have these nodes.
     pub(crate) fn check_nodes(&self, names: &[String]) -> Result<()> {
+        self.check_pinned_size(names)?;
         let Some(Real { description, .. }) = self.real().filter(|real| real.description.has_roles()) else {
             return self.check_size(names.len());
         };
@@ -239,9 +242,10 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
         None => real,
     };
     let description = &real.description;
-    if description.adapters().next().is_none() && !description.has_tests() && description.texts().is_empty() {
+    let has_checks = description.has_tests() || description.has_replicas() || !description.texts().is_empty();
+    if description.adapters().next().is_none() && !has_checks {
         return Err(usage(format!(
-            "{name} has nothing to check: the description needs an [adapter], a [[test]], or a log pattern such as \
+            "{name} has nothing to check: the description needs an [adapter], a [[test]], [replicas], or a log pattern such as \
              `leader` or `deliver`"
         )));
     }

@@ -13,6 +13,7 @@ mod own;
 pub mod own_tests;
 mod programs;
 mod recovery;
+mod replicas;
 mod requests;
 mod restarts;
 mod roles;
@@ -44,7 +45,7 @@ pub fn trials() -> Vec<Trial> {
             restarts::trials(),
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
-        .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials()])
+        .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
         .flatten()
         .collect()
 }

@@ -14,6 +14,7 @@ pub fn trials() -> Vec<Trial> {
         trial("a version that a variant is not for is refused before anything starts", versions),
         trial("scripts run with a Python that has their modules, wherever those are", modules),
         trial("two roles have actions of one name, and the heal waits for an action's limit", actions),
+        trial("--bin replaces a program, but not an argument that is spelled like it", same_word),
     ]
 }
 
@@ -71,4 +72,18 @@ fn actions() {
     temblor.run_in_time("run store.toml --plan plan.json", 0);
     let outputs = Vec::from_iter(ops(&temblor, "ok", "action").into_iter().map(|(_, value)| value["output"].clone()));
     assert_eq!(outputs, ["other", "top"]);
+}
+
+fn same_word() {
+    let temblor = Temblor::new();
+    temblor.shell("mkdir other && cp \"$(command -v sleep)\" other/sleep").expect(0);
+    let check = r#"test "$0" = sleep && readlink /proc/[0-9]*/exe | grep -c /other/sleep | grep -x 3"#;
+    let daemons = "process = [{ name = 'a', command = ['sleep', '600'] }, { name = 'b', command = ['nice', 'sleep', '600'] }, \
+                   { name = 'c', command = ['env', 'A=1', 'sleep', '600'] }]";
+    let test = format!("test = [{{ name = 't', on = 'node.first', command = ['sh', '-c', {check:?}, 'sleep'] }}]");
+    temblor.write(
+        "s.toml",
+        format!("format = 1\nabout = 'a'\nprograms = ['sleep']\nnodes = 1\nmodel.settle = '500ms'\n{daemons}\n{test}"),
+    );
+    temblor.run_in_time("run s.toml --nemesis none --time-limit 100ms --bin other/sleep", 0);
 }

@@ -91,8 +91,8 @@ fn agrees_with_the_parser() {
     let root = schema();
     compare(&root, &root, &|value| value);
     let keys = |table: &Value| BTreeSet::from_iter(table["properties"].as_object().unwrap().keys().cloned());
-    let only_at_top = &keys(&root) ^ &keys(&root["$defs"]["variant"]);
-    assert_eq!(Vec::from_iter(only_at_top), ["format", "variant"]);
+    let in_only_one = &keys(&root) ^ &keys(&root["$defs"]["variant"]);
+    assert_eq!(Vec::from_iter(in_only_one), ["drawn", "format", "needs", "not-with", "values", "variant"]);
 }
 
 /// Compares a part of the schema with the parser. `at` makes a description that has nothing but a value in this place.

@@ -157,8 +157,15 @@ fn columns_are_all() -> Result<(), Failed> {
     let judged = judged.filter(|name| !temblor_checkers::isolation::is_level(name));
     // Only the command line, real systems and imported histories promise these; the logs here are complete.
     let asked = ["availability", "no-lost-message", "acknowledged-survives", "recovers", "no-lost-update"];
-    let of_descriptions =
-        ["tests-pass", "assertions-hold", "batches-survive", "batches-atomic", "deletes-stay", "one-leader-in-the-end"];
+    let of_descriptions = [
+        "tests-pass",
+        "assertions-hold",
+        "replicas-agree",
+        "batches-survive",
+        "batches-atomic",
+        "deletes-stay",
+        "one-leader-in-the-end",
+    ];
     let judged = judged.filter(|name| !of_descriptions.contains(name));
     let judged = judged.filter(|name| {
         ![

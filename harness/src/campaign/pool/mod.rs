@@ -6,6 +6,7 @@ pub mod disk_quota;
 mod dispatch;
 mod exploring;
 mod follow_up_time;
+mod invalid_draws;
 mod searching;
 mod slots;
 

@@ -177,6 +177,17 @@ impl WorkerPool<'_> {
                 }
                 return Ok(None);
             }
+            let has_failed_start = observed.as_ref().is_none_or(|observed| observed.has_mistake);
+            if has_failed_start
+                && line.mark != RunMark::Violation
+                && let Some(draw) = self.invalid_draw(k, turn.cell, &chosen.choice.plan)?
+            {
+                line.set_unproven(RunMark::Idle, MarkReason::Other, draw.in_words());
+                line.folder = None;
+                searcher.avoid(draw);
+                self.context.folder.remove(&CampaignFolder::run(k))?;
+                return Ok(Some(attempt));
+            }
             // These prove nothing, and the next plan may: a start that failed though others succeed, or that faults kept from
             // ending, and more requests than the system can serve.
             let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);

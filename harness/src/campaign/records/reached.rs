@@ -12,10 +12,12 @@ use crate::runner::engine::cause::Cause;
 use crate::runner::sources::explore::{Explored, add_all};
 use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
-use crate::store::record::facts::{ReachedFacts, RunFacts};
+use crate::store::record::facts::{CopyFacts, ReachedFacts, RunFacts};
 
 /// Why runs with assertions prove nothing.
 pub(crate) const UNEVALUATED: &str = "no run evaluated an `always` assertion";
+/// After so many rounds under faults, replicas that never differed are suspicious.
+const ROUNDS_TO_SUSPECT: u64 = 5;
 
 /// The counts of one run, or their sums.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +48,11 @@ pub struct Reached {
     pub(crate) load_failures: LoadFailures,
     #[serde(skip_serializing_if = "ExcusedExits::is_empty")]
     pub(crate) excused_exits: ExcusedExits,
+    /// How often each kind of background requests succeeded.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) background: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) copies: Option<CopyFacts>,
     /// The planned faults that were skipped.
     pub skipped_faults: u64,
     /// In a search: the behaviours that no run had shown before.
@@ -151,6 +158,8 @@ impl Reached {
             excused_exits,
             exits,
             elections,
+            background,
+            copies,
         } = facts.reached.clone()?;
         Some(Self {
             elections,
@@ -162,6 +171,8 @@ impl Reached {
             always_evaluated,
             load_failures,
             excused_exits,
+            background,
+            copies,
             skipped_faults: facts.skipped_faults,
             ..Self::default()
         })
@@ -180,6 +191,12 @@ impl Reached {
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
         self.always_evaluated =
             self.always_evaluated.into_iter().chain(other.always_evaluated).reduce(u64::saturating_add);
+        add_all(&mut self.background, &other.background);
+        self.copies = self.copies.into_iter().chain(other.copies).reduce(|one, other| CopyFacts {
+            rounds_under_faults: one.rounds_under_faults.saturating_add(other.rounds_under_faults),
+            differing_rounds: one.differing_rounds.saturating_add(other.differing_rounds),
+            checked_parts: one.checked_parts.into_iter().chain(other.checked_parts).reduce(u64::saturating_add),
+        });
         self.load_failures.add_all(&other.load_failures);
         self.excused_exits.add_all(&other.excused_exits);
         let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
@@ -190,7 +207,10 @@ impl Reached {
     }
 
     pub(crate) fn has_names(&self) -> bool {
-        !self.actions.is_empty() || !self.events.is_empty() || !self.assertions.is_empty()
+        !self.actions.is_empty()
+            || !self.events.is_empty()
+            || !self.assertions.is_empty()
+            || !self.background.is_empty()
     }
 
     /// Whether there is more to say than zeros.
@@ -200,6 +220,27 @@ impl Reached {
             || self.restarts > 0
             || self.exits.is_some()
             || self.skipped_faults > 0
+    }
+
+    /// The kinds of background requests that were sent and never succeeded, in words.
+    pub(crate) fn idle_kinds(&self) -> Option<String> {
+        let idle = Vec::from_iter(self.background.iter().filter(|(_, count)| **count == 0).map(|(kind, _)| &**kind));
+        (!idle.is_empty()).then(|| format!("background requests that never succeeded: {}", idle.join(", ")))
+    }
+
+    /// A warning if the replicas never changed, or were the same even while faults kept them apart.
+    pub(crate) fn suspicious_agreement(&self) -> Option<String> {
+        if self.copies?.checked_parts == Some(0) {
+            let why = "in no run did the command of [replicas] show a part with two members that had changed";
+            return Some(format!("replicas-agree checked nothing: {why}"));
+        }
+        let copies =
+            self.copies.filter(|of| of.differing_rounds == 0 && of.rounds_under_faults >= ROUNDS_TO_SUSPECT)?;
+        Some(format!(
+            "the replicas never differed, not even in {} under faults; check that the command of [replicas] reads each node's own copy, \
+             not the leader's",
+            counted(copies.rounds_under_faults, "round", "rounds")
+        ))
     }
 
     /// `3 elections, 2 restarts; actions: compact 2; events: snapshot 0; 1 planned fault skipped`
@@ -214,6 +255,11 @@ impl Reached {
         if !self.assertions.is_empty() {
             let reached = self.assertions.values().filter(|count| **count > 0).count();
             parts.push(format!("{reached} of {}", counted(self.assertions.len(), "assertion", "assertions")));
+        }
+        if !self.background.is_empty() {
+            let total = self.background.values().copied().fold(0, u64::saturating_add);
+            let kinds = counted(self.background.values().filter(|count| **count > 0).count(), "kind", "kinds");
+            parts.push(format!("{} of {kinds}", counted(total, "background request", "background requests")));
         }
         if self.skipped_faults > 0 {
             parts.push(counted(self.skipped_faults, "planned fault skipped", "planned faults skipped"));

@@ -270,6 +270,9 @@ impl RunLine {
         let reason = marking.reason;
         let mut line =
             Self { reached: Reached::of_run(facts), ..Self::marked(k, cell, plan, &judged.verdict, marking) };
+        if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
+            copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
+        }
         if line.proves_nothing() {
             line.reached.get_or_insert_default().reason = Some(reason);
         }

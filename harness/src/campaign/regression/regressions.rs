@@ -29,6 +29,7 @@ use crate::runner::engine::cause::Cause;
 use crate::runner::trial::Failure;
 use crate::systems::System;
 use crate::systems::launch::Launch;
+use crate::systems::selection::selection_of;
 
 /// The format version of the files.
 pub const FORMAT: u32 = 1;
@@ -123,11 +124,12 @@ impl Regression {
     /// Its name, which is the same for the same failure of the same system.
     pub fn name(&self) -> String {
         let of = |text: &str| of_bytes(text.as_bytes());
-        let over = self.plan.over.as_deref().unwrap_or("");
+        // Draws don't tell failures apart.
+        let over = selection_of(&self.plan).base.unwrap_or_default();
         let paths = self.node.iter().flat_map(|node| [Some(&node.bin), node.upgrade_to.as_ref()]).flatten();
         let program = paths.map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ");
         let shape = self.shape.strip_suffix(NEEDS_FAULTS).unwrap_or(&self.shape);
-        let about = [over, self.bug.as_deref().unwrap_or(""), program.as_str(), shape];
+        let about = [&over, self.bug.as_deref().unwrap_or(""), program.as_str(), shape];
         let hash = about.iter().fold(0, |hash, text| mix(hash, &[of(text)])) & 0xFFFF_FFFF;
         // The files of earlier releases keep their names.
         let is_former = shape == self.shape && split_error(shape).1.is_none();
@@ -215,14 +217,18 @@ impl Regression {
     /// # Errors
     /// This temblor does not have it.
     pub fn system(&self) -> Result<System> {
-        let Plan { algorithm, over, fanout, http, .. } = &self.plan;
-        let args = SystemArgs { algorithm: algorithm.clone(), over: over.clone(), fanout: *fanout, http: *http };
+        self.system_over(self.plan.over.clone())
+    }
+
+    fn system_over(&self, over: Option<String>) -> Result<System> {
+        let Plan { algorithm, fanout, http, .. } = &self.plan;
+        let args = SystemArgs { algorithm: algorithm.clone(), over, fanout: *fanout, http: *http };
         Ok(System::find(&args, self.bug.as_deref())?.serving(&self.plan.workload)?.upgradable(self.node.as_ref()))
     }
 
     /// What runs, for people.
     pub fn what(&self) -> String {
-        let over = self.plan.over.as_ref().map_or(String::new(), |over| format!(" over {over}"));
+        let over = selection_of(&self.plan).base.map_or(String::new(), |over| format!(" over {over}"));
         let bug = self.bug.as_ref().map_or(String::new(), |bug| format!(" with {bug}"));
         let program = self.node.as_ref().map_or(String::new(), |node| format!(" ({})", node.short_name()));
         format!("{}{over}{bug}{program}", self.plan.algorithm)
@@ -230,8 +236,10 @@ impl Regression {
 
     /// Whether a cell has the same system; `base` is the folder of the campaign file.
     pub fn is_of(&self, cell: &Cell, base: &Path) -> bool {
-        let what = |system: &System| (system.name(), system.workloads());
-        let of_system = self.system().is_ok_and(|system| what(&system) == what(&cell.system));
+        let what = |system: &System| (system.base_name(), system.workloads());
+        // It stays a failure of this system even if the description no longer has its choices.
+        let of_system =
+            self.system_over(selection_of(&self.plan).base).is_ok_and(|system| what(&system) == what(&cell.system));
         let node = self.node.as_ref().map(|node| node.placed(base));
         of_system && self.bug.as_deref() == cell.system.bug() && node == cell.foreign
     }

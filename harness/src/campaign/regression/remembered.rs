@@ -14,7 +14,9 @@ use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
+use crate::config::search::ExpectedFailure;
 use crate::runner::expected::describes;
+use crate::systems::selection::selection_of;
 
 /// That folder for the campaign with this folder and name.
 pub(crate) fn folder(campaign: &Path, name: &str) -> PathBuf {
@@ -47,7 +49,9 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
         return None;
     }
     let cause = regression.cause();
-    if cell.system.expected_failures().iter().any(|entry| entry.log.is_none() && describes(entry, &cause)) {
+    let selection = selection_of(&regression.plan);
+    let is_it = |entry: &&ExpectedFailure| entry.log.is_none() && entry.fits(&selection) && describes(entry, &cause);
+    if cell.system.expected_failures().iter().any(is_it) {
         return Some(Scope::Expected);
     }
     if !is_used(context) {

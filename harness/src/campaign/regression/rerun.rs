@@ -15,6 +15,7 @@ use super::try_result::{NeededFaults, Probe, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
+use crate::runner::engine::fix::passes_for_fix;
 use crate::runner::engine::pool::{self};
 use crate::runner::engine::settings::{Finished, Runner};
 
@@ -116,13 +117,8 @@ impl Regression {
         if !self.is_real() {
             return 1;
         }
-        // A few tries only hint at the rate, so it is estimated low, as if one more try had passed. A plan that failed in no try has
-        // still failed once, when it was found.
         let Tries { failed, of } = self.found.unwrap_or(Tries { failed: 0, of: FIRST_ATTEMPTS });
-        let holds = 1.0 - f64::from(failed.max(1)) / f64::from(of + 1);
-        (ATTEMPTS..)
-            .find(|runs| holds.powf(f64::from(*runs)) < 0.05)
-            .expect("a plan that fails now and then does so at last")
+        passes_for_fix(failed, of)
     }
 
     /// Learns how often a new failure occurs on real processes, and whether it needs its faults. If it does not, they go.

@@ -21,6 +21,7 @@ use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::replay::PastRun;
 use crate::systems::launch::Launch;
+use crate::systems::selection::selection_of;
 
 impl Regression {
     /// Saves the settings of its run; `base` is the folder of the campaign file. Each field is named, so a new one can't be forgotten.
@@ -66,7 +67,7 @@ impl Regression {
     /// Another plan for the same system and settings. Only this system has been trusted, and only its path follows the folder.
     pub(crate) fn adopted(&self, mut plan: Plan) -> Plan {
         plan.algorithm.clone_from(&self.plan.algorithm);
-        plan.over.clone_from(&self.plan.over);
+        plan.over = selection_of(&self.plan).with_choices(selection_of(&plan).choices).to_text();
         plan.surroundings.machines = self.plan.surroundings.machines;
         plan.surroundings.init_timeout_us = self.plan.surroundings.init_timeout_us;
         plan

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::summary::{CellSummary, Summary};
+use crate::campaign::records::identity::is_same_system;
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
 use crate::store::excused_exits::ExcusedExits;
@@ -65,7 +66,7 @@ pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
     shown.iter().map(line).chain(rest).collect()
 }
 
-/// A line for each system with actions or events that it never reached.
+/// A line for each system with actions or events that it never reached, and one for each doubt about its replicas or background requests.
 pub(super) fn never(summary: &Summary) -> Vec<String> {
     let line = |all: &[Unreached]| {
         let names: Vec<String> = all
@@ -77,5 +78,24 @@ pub(super) fn never(summary: &Summary) -> Vec<String> {
             .collect();
         format!("never reached by {}: {}", all[0].system, names.join(", "))
     };
-    summary.unreached.chunk_by(|one, next| one.system == next.system).map(line).collect()
+    let mut lines = Vec::from_iter(summary.unreached.chunk_by(|one, next| one.system == next.system).map(line));
+    let mut systems: Vec<&str> = Vec::new();
+    for cell in &summary.matrix {
+        if systems.iter().any(|system| is_same_system(system, &cell.system)) {
+            continue;
+        }
+        systems.push(&cell.system);
+        let cells = summary.matrix.iter().filter(|other| is_same_system(&other.system, &cell.system));
+        let reached = Reached::sum(cells.map(|other| &other.reached)).unwrap_or_default();
+        let has_others = summary.matrix.iter().any(|other| !is_same_system(&other.system, &cell.system));
+        let prefix = if has_others { format!("{}: ", cell.system) } else { String::new() };
+        lines.extend(
+            reached
+                .idle_kinds()
+                .into_iter()
+                .chain(reached.suspicious_agreement())
+                .map(|line| format!("{prefix}{line}")),
+        );
+    }
+    lines
 }

@@ -2,6 +2,7 @@
 //!
 //! What it learns is kept beside the campaign's folder, so the next search with the same name goes on from there.
 
+mod draws;
 mod items;
 mod learned;
 mod omissions;
@@ -31,7 +32,8 @@ use crate::runner::sources::screening::Screener;
 use crate::campaign::settings::shard::Shard;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::generator;
-use items::Worklist;
+pub(super) use draws::InvalidDraw;
+use items::{ValueLists, Worklist};
 pub(crate) use learned::read;
 pub(super) use source::{Chosen, Turn};
 use source::{Knowledge, Source};
@@ -90,6 +92,9 @@ impl Searcher {
                 own.push(Box::new(Unfinished::of(&definition.cells, at, shard)?));
             }
             if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
+                if let Some(values) = ValueLists::of(&worklist, cell)? {
+                    own.push(Box::new(values));
+                }
                 own.push(Box::new(worklist));
             }
             own.push(plans::source_for(cell, definition.budget));
@@ -174,6 +179,14 @@ impl Searcher {
             .item()
             .map_or(format!("seed {}", chosen.choice.plan.seed), |item| format!("{}, {}", item.situation, item.text));
         state.cut.extend(awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", turn.cell.what())));
+    }
+
+    /// Draws these choices no more.
+    pub(super) fn avoid(&self, draw: InvalidDraw) {
+        let invalid = &mut self.state().known.invalid_draws;
+        if !invalid.iter().any(|known| (&known.system, &known.choices) == (&draw.system, &draw.choices)) {
+            invalid.push(draw);
+        }
     }
 
     /// Whether the system has started in some run.

@@ -79,14 +79,26 @@ impl Source for Scenes {
         }
     }
 
-    fn next(
-        &mut self,
-        known: &mut Knowledge,
-        &Turn { cell, round, seed, left, is_first, .. }: &Turn<'_>,
-    ) -> Result<Option<Chosen>> {
-        if !is_first && left < self.shortest(cell) {
+    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
+        if !turn.is_first && turn.left < self.shortest(turn.cell) {
             return Ok(None);
         }
+        let mut drawn = turn.cell.drawn(turn.seed, &known.invalid_draws)?;
+        let defaults = drawn.pop();
+        // The first verdict is about the defaults. A draw is also left out if the named faults need more nodes than it has.
+        if let Some(chosen) =
+            drawn.first().filter(|_| !turn.is_first).and_then(|cell| self.draw(known, turn, cell).ok())
+        {
+            return Ok(Some(chosen));
+        }
+        self.draw(known, turn, defaults.as_ref().unwrap_or(turn.cell)).map(Some)
+    }
+}
+
+impl Scenes {
+    /// A plan for the turn's combination, with the choices of `cell`.
+    fn draw(&self, known: &mut Knowledge, turn: &Turn<'_>, cell: &Cell) -> Result<Chosen> {
+        let Turn { round, seed, left, is_first, .. } = *turn;
         let search = cell.system.search.as_ref().expect("the combination is searched");
         let overhead = self.overhead.unwrap_or(OVERHEAD);
         let mut chance = Generator::new(mix(seed, &[PURPOSE]));
@@ -97,9 +109,9 @@ impl Source for Scenes {
         let few = Wishes { rate: if search.varies_rate { low_rate } else { wishes.rate }, ..wishes.clone() };
         let longest = (self.budget / STORM_PART).min(left).saturating_sub(overhead);
         if !is_first && let Some(plan) = maybe_storm(cell, &few, u64::try_from(longest.as_micros()).ok(), seed)? {
-            return Ok(Some(Chosen::new(Choice::new(plan, Vec::new()), overhead)));
+            return Ok(Chosen::new(Choice::new(plan, Vec::new()), overhead));
         }
-        let memory = known.memory(cell);
+        let memory = known.memory(turn.cell);
         let can_serve = can_serve_disks() && cell.faults != ["none"];
         let mut guide = if search.table.feedback {
             memory.guide(&mut chance, can_serve)
@@ -125,7 +137,7 @@ impl Source for Scenes {
         let (plan, scenes) =
             draw_as_guided(cell.executor, &cell.system, cell.nodes_of(seed), (&wishes, Some(&guide)), seed)?;
         let chosen = Chosen::new(Choice::new(finished(cell, plan), scenes), overhead);
-        Ok(Some(Chosen { saturates: guide.rate == Rate::Saturating, ..chosen }))
+        Ok(Chosen { saturates: guide.rate == Rate::Saturating, ..chosen })
     }
 }
 

@@ -14,7 +14,7 @@ use super::learned::{self, FILE_MAX, Learned, OF_SHARD};
 use super::source::name_of;
 use super::status::clock;
 use super::suspects::Screening;
-use super::{Searcher, State, omissions};
+use super::{InvalidDraw, Searcher, State, omissions};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::Line;
 use crate::campaign::records::status::RunMark;
@@ -67,6 +67,9 @@ pub(crate) struct Exploration {
     screening: Screening,
     /// The runs that were cut short when the time was up, with what each waited for.
     cut: Vec<String>,
+    /// The drawn variants with which a system did not start.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    invalid_draws: BTreeSet<InvalidDraw>,
 }
 
 impl Searcher {
@@ -74,6 +77,7 @@ impl Searcher {
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, lines: &[Line]) -> Result<()> {
         let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
         let (mut report, mut rows) = (Exploration { cut: cut.clone(), ..Exploration::default() }, Vec::new());
+        report.invalid_draws.extend(known.invalid_draws.iter().cloned());
         let cells = Vec::from_iter(sources.keys().map(|at| &definition.cells[*at]));
         for (cell, sources) in cells.iter().zip(sources.values_mut()) {
             rows.extend(sources.iter_mut().flat_map(|source| source.rows(known, cell)));
@@ -98,6 +102,7 @@ impl Searcher {
         }
         if let Some(earlier_session) = Exploration::of(folder.path()) {
             report.unite_faults(&earlier_session);
+            report.invalid_draws.extend(earlier_session.invalid_draws);
         }
         let mut learned = known.snapshot();
         for (name, screener) in &known.screeners {
@@ -134,6 +139,7 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines:
         all.left_out.extend(one.left_out);
         all.situations_left_out.extend(one.situations_left_out);
         all.cut.extend(one.cut);
+        all.invalid_draws.extend(one.invalid_draws);
         all
     });
     let Some(Exploration {
@@ -144,6 +150,7 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines:
         faults_not_tried,
         screening,
         cut,
+        invalid_draws,
         ..
     }) = united.filter(|_| !learned.systems.is_empty())
     else {
@@ -157,6 +164,7 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines:
         faults_not_tried,
         screening,
         cut,
+        invalid_draws,
         ..Exploration::default()
     }
     .write(whole, lines, &learned, rows)?;
@@ -226,14 +234,21 @@ impl Exploration {
         self.workloads_not_run.dedup();
     }
 
-    /// The counts of its worklist, if it has one, and those of screening.
+    /// The counts of its worklist, if it has one, those of screening, and the draws that it avoided.
     pub(crate) fn items_in_words(&self) -> Vec<String> {
         let total = &self.worklist.total;
         let counts =
             (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()));
         let rest_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(self.item_runs).filter(|ms| *ms > 0);
         let rest = rest_ms.map(|ms| format!("at this rate, the items not tried would take about {}", roughly(ms)));
-        counts.into_iter().chain(rest).chain(self.screening.sentences()).map(|line| harmless(&line)).collect()
+        let invalid = self.invalid_draws.iter().map(InvalidDraw::in_words);
+        counts
+            .into_iter()
+            .chain(rest)
+            .chain(self.screening.sentences())
+            .chain(invalid)
+            .map(|line| harmless(&line))
+            .collect()
     }
 
     /// The runs that were cut short, in words.
@@ -247,6 +262,7 @@ impl Exploration {
             (self.workloads_not_run.len(), "workload", "workloads"),
             (self.without_effect.len(), "fault that never had an effect", "faults that never had an effect"),
             (self.faults_not_tried.len(), "fault that was not tried", "faults that were not tried"),
+            (self.invalid_draws.len(), "draw that failed to start", "draws that failed to start"),
             (self.left_out.len(), "group of faults that `all` omits", "groups of faults that `all` omits"),
             (
                 self.situations_left_out.len(),

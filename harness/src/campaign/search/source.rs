@@ -10,6 +10,7 @@ use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 
+use super::InvalidDraw;
 use super::learned::Learned;
 use super::suspects::Goal;
 use crate::campaign::records::reached::RunItem;
@@ -62,6 +63,8 @@ pub(super) struct Knowledge {
     pub recorded: u64,
     /// By worklist.
     pub screeners: BTreeMap<String, Arc<Screener>>,
+    /// The draws that this session avoids.
+    pub invalid_draws: Vec<InvalidDraw>,
 }
 
 /// The request for a plan.
@@ -87,6 +90,8 @@ pub(crate) struct Chosen {
     pub was_cut: bool,
     /// The items that it tries.
     pub items: Option<(Vec<Item>, ItemPlan)>,
+    /// The value of a drawn variant whose worklist has these items: `batch-limit=1`.
+    pub value: Option<String>,
     /// The kind of recovery that it is for, and whether it has brought that about, if that is known.
     pub goal: Option<Goal>,
     pub has_met_goal: Option<bool>,
@@ -95,6 +100,7 @@ pub(crate) struct Chosen {
 }
 
 /// A shard's part among those that run a combination.
+#[derive(Clone, Copy)]
 pub(super) struct Part {
     /// From 0.
     number: u64,
@@ -140,6 +146,7 @@ impl Chosen {
             saturates: false,
             was_cut: false,
             items: None,
+            value: None,
             goal: None,
             has_met_goal: None,
             capture: RefCell::new(None),
@@ -170,7 +177,7 @@ impl Chosen {
     pub(super) fn item(&self) -> Option<RunItem> {
         let (items, _) = self.items.as_ref()?;
         Some(RunItem {
-            situation: items[0].situation.clone(),
+            situation: with_value(&items[0].situation, self.value.as_deref()),
             text: Vec::from_iter(items.iter().map(|item| &*item.text)).join(", "),
         })
     }
@@ -181,6 +188,11 @@ impl Chosen {
         // A run that hangs says little about the next one.
         so_far.map_or(own, |so_far| (3 * so_far + own.min(4 * so_far + Duration::from_secs(4))) / 4)
     }
+}
+
+/// A situation, with the value of a drawn variant if it has one.
+pub(super) fn with_value(situation: &str, value: Option<&str>) -> String {
+    value.map_or(situation.to_owned(), |value| format!("{situation}, with {value}"))
 }
 
 /// The name of a combination's memory. It has no path and no program, so another version finds it.

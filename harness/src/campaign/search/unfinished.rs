@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use temblor_workloads::faults::{find, name_of};
-use temblor_workloads::plan::Plan;
+use temblor_workloads::plan::{Plan, Selection};
 use temblor_workloads::validity;
 
 use super::items::{now, planner};
@@ -50,6 +50,10 @@ impl Unfinished {
     /// The plan for this combination, unless its system claims less by now.
     fn adapted(&self, plan: &Plan, cell: &Cell) -> Option<Plan> {
         let is_real = cell.system.real().is_some();
+        // Its draw may have chosen the number of nodes.
+        let choices = Selection::parse(plan.over.as_deref()).choices;
+        let has_choices = cell.system.real().is_some_and(|real| real.description.has_choices());
+        let cell = &if has_choices { cell.with_choices(choices).ok()? } else { cell.clone() };
         let setting = cell.system.setting(if is_real { cell.nodes_of(plan.seed) } else { plan.nodes.clone() });
         let plan =
             Plan { algorithm: setting.algorithm.clone(), beyond_model: cell.wishes.beyond_model, ..plan.clone() };

@@ -54,7 +54,16 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
         scenario.latency.is_none(),
     );
     let concurrency = scenario.concurrency.as_ref().and_then(|text| parse_concurrency(text.get_ref()).ok());
-    cell.system.search = Some(Search { table, concurrency, varies_rate, varies_length, varies_latency });
+    let is_sized = !scenario.nodes.is_empty() || !table.node_names.is_empty();
+    cell.system.search = Some(Search { table, concurrency, varies_rate, varies_length, varies_latency, is_sized });
+    // A mistake in a drawn variant must not wait for the run that draws it.
+    for choices in cell.system.real().map(|real| real.description.single_values(is_sized)).unwrap_or_default() {
+        let varied = cell.with_choices(choices).map_err(|error| Mistake { message: error.to_string(), span: None })?;
+        varied.system.check_size(usize::from(*varied.nodes.start())).map_err(|error| Mistake {
+            message: format!("variant {}: {error}", varied.system.selection()),
+            span: None,
+        })?;
+    }
     if cell.wishes.requests.is_some() || !spanned.get_ref().node_names.is_empty() {
         cell.plan(0, 0).map_err(|error| Mistake::at(spanned, error.to_string()))?;
     }

@@ -189,7 +189,7 @@ impl Open<'_> {
             };
             return Ok((Shrinking::Skipped, note));
         };
-        let Smallest { plan, lacked_time, evidence, .. } = on_processes(&mut search, first);
+        let Smallest { plan, lacked_time, evidence, needs, .. } = on_processes(&mut search, first);
         let is_done = !lacked_time && search.error.is_none() && !self.context.is_interrupted();
         let Some((evidence, again)) = evidence else {
             return match search.error.take() {
@@ -202,11 +202,12 @@ impl Open<'_> {
         self.show(&evidence)?;
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
         let said = format!(
-            "shrunk to {} and {}, which failed in {} of {}",
+            "shrunk to {} and {}, which failed in {} of {}{}",
             counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
             counted(plan.faults.len(), "fault", "faults"),
             tries.failed,
-            counted(tries.of, "run", "runs")
+            counted(tries.of, "run", "runs"),
+            needs.in_words().map_or(String::new(), |needs| format!("; {needs}"))
         );
         // A plan that seldom fails would make the failure look fixed.
         if 2 * tries.failed > tries.of || !has_returned {

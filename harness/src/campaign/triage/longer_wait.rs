@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use temblor_checkers::copies;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
@@ -60,6 +61,8 @@ impl LongerWait<'_> {
         self.settings.init_timeout_us = ready_us.saturating_mul(times.into());
         let (bound, longer, since) = if self.cause.shape == NEVER_READY {
             (Duration::from_micros(ready_us), Duration::MAX, "restart")
+        } else if let Some(real) = self.settings.system.real().filter(|_| self.cause.property == copies::PROPERTY) {
+            (Duration::from_micros(real.description.agreement_us(settle.as_micros() as u64)), Duration::MAX, "heal")
         } else {
             (settle, settle * times, "heal")
         };

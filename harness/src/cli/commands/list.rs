@@ -66,14 +66,14 @@ fn algorithm(algorithm: &algorithms::Algorithm) -> Value {
 fn system(name: &str) -> Option<Value> {
     let real = Real::find(name, None).ok()??;
     let missing = real.missing().join(", ");
-    let Description { about, adapter, variant, install, breaks, .. } = &real.description;
+    let Description { about, adapter, install, breaks, .. } = &real.description;
     let promises = adapter.asks.iter().map(|asked| {
         let promised: Vec<&str> = real.description.promised(asked.get_ref()).collect();
         (asked.get_ref().clone(), json!(promised.join(", ")))
     });
     let about_variant =
         |variant: &toml::Table| json!(variant.get("about").and_then(toml::Value::as_str).unwrap_or_default());
-    let variants = variant.iter().map(|(name, variant)| (name.clone(), about_variant(variant)));
+    let variants = real.description.listed_variants().into_iter().map(|(name, variant)| (name, about_variant(variant)));
     let state = if missing.is_empty() { "yes".to_owned() } else { format!("no; {install}") };
     let roles = real.description.roles.iter().filter(|_| real.description.has_roles());
     let roles = roles.map(|role| (role.name.clone(), json!(in_words(&real.description, role))));

@@ -85,7 +85,9 @@ fn control(args: &ReplayArgs, mut past: PastRun, version: Option<NodeCommand>, o
         past.replace_programs(version, consent)?;
     }
     let is_trusted = past.launch(&past.system()?, consent).is_ok();
-    past.plan.over = args.variant.clone().or(past.plan.over);
+    if let Some(variant) = &args.variant {
+        past.plan.over = system.varied_for(&past.plan, variant)?;
+    }
     let (system, executor) = (past.system()?, args.executor.unwrap_or(past.executor));
     if !is_trusted {
         past.launch(&system, consent)?;

@@ -29,6 +29,7 @@ use crate::runner::trial::Trials;
 use crate::store::history::{History, as_then, options};
 use crate::store::record::RunRecord;
 use crate::store::shrunk::{SHRUNK, Shrunk};
+use crate::systems::selection::selection_of;
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, System, upgrade};
 
@@ -115,8 +116,9 @@ fn interrupted(past: &PastRun, executor: Executor) -> Exit {
 /// The result of an earlier call, if it is another plan for this system. It counts only once it has failed again.
 fn earlier(past: &PastRun, system: &System) -> Option<Plan> {
     let plan = Plan::parse(&read_text(&past.folder.join(SHRUNK), PLAN_MAX).ok()?).ok()?;
-    let is_alike =
-        (&plan.algorithm, &plan.over, &plan.workload) == (&past.plan.algorithm, &past.plan.over, &past.plan.workload);
+    let is_alike = (&plan.algorithm, &plan.workload) == (&past.plan.algorithm, &past.plan.workload)
+        && selection_of(&plan).base == selection_of(&past.plan).base
+        && system.with_choices(selection_of(&plan).choices).is_ok();
     (is_alike && plan != past.plan && check_against(&plan, &system.setting(plan.nodes.clone())).is_ok()).then_some(plan)
 }
 

@@ -36,12 +36,18 @@ impl ProcessExecutor<'_> {
             (Admin::Promote(peer), _) => run(AdminCommand::Promote, peer),
             (Admin::Upgrade(key), _) => run(AdminCommand::Upgrade(key), node),
             (Admin::CheckReady, _) => run(AdminCommand::Ready, node),
+            (Admin::PrintCopy, _) => run(AdminCommand::PrintCopy, node),
             (Admin::Test { test, server, seed }, JobId::Test(id)) => {
-                self.test_command(Execution { id, test: &self.tests[test], server, seed }, node)
+                self.test_command(job, Execution { id, test: &self.tests[test], server, seed, kinds: &[] }, node)
+            }
+            (Admin::Test { test, server, seed }, JobId::Background(id)) => {
+                let real = self.setup.launch.real.as_ref().expect("only real systems have tests");
+                let (test, kinds) = &real.description.selected_background(self.setup.plan.seed)[test];
+                self.test_command(job, Execution { id, test, server, seed, kinds }, node)
             }
             (Admin::Execute(command), JobId::Test(id)) => {
                 let test = &Test::new("exec", command, When::Script);
-                self.test_command(Execution { id, test, server: node, seed: 0 }, node)
+                self.test_command(job, Execution { id, test, server: node, seed: 0, kinds: &[] }, node)
             }
             (Admin::Cancel, _) => Ok(Request::Cancel { job }),
             (Admin::Terminate, JobId::Fault(fault)) => Ok(match self.setup.plan.surroundings.close_by {
@@ -67,12 +73,12 @@ impl ProcessExecutor<'_> {
         Ok(Request::Run { job, program })
     }
 
-    fn test_command(&self, execution: Execution<'_>, node: usize) -> io::Result<Request> {
+    fn test_command(&self, job: JobId, execution: Execution<'_>, node: usize) -> io::Result<Request> {
         let (folder, plan) = (self.setup.folder, self.setup.plan);
         let real = self.launch_of(node).real.as_ref().expect("only real systems have tests");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let (program, folder) = real.test_command(execution, cluster, &folder.data(&plan.nodes[node]))?;
-        Ok(Request::Test { job: JobId::Test(execution.id), program, folder })
+        Ok(Request::Test { job, program, folder })
     }
 
     /// Takes what a command has left in files, in case it was a test. Returns the end of its output.

@@ -286,6 +286,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
     };
     let layout = launch.real.as_ref().map(|real| Layout {
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
+        replicas: real.replica_layout(plan, bound_ms * 1_000),
         ..real.description.layout(plan, &header.spares, tests)
     });
     let task = Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() };

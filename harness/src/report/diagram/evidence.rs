@@ -17,6 +17,7 @@ use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
 use temblor_checkers::steps::{Action, Subject, TypedSteps};
 use temblor_checkers::verdict::Witness;
 
+use super::copies::Copies;
 use super::elections::Elections;
 use super::events::Events;
 use super::faults::{FaultSpan, Faults, Kill};
@@ -51,7 +52,7 @@ pub struct Evidence {
     pub kills: Vec<Kill>,
     /// Pieces of orders.
     pub tracks: Vec<Track>,
-    /// The terms, logs and charges in the witness.
+    /// The terms, logs, charges and copies in the witness.
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
@@ -128,6 +129,7 @@ pub(crate) fn read_with_ids(
         reading.elections.table(&steps.numbers(Subject::Term), &nodes),
         reading.logs.table(&steps.numbers(Subject::Entry), reader.names()),
         reading.payments.table(&steps.numbers(Subject::Charge)),
+        reading.copies.table(&nodes),
     ];
     let tables = tables.into_iter().flatten().collect();
     let suspicion = reading.silence.cause();
@@ -192,6 +194,7 @@ struct Reading {
     elections: Elections,
     logs: Logs,
     payments: Payments,
+    copies: Copies,
     silence: Silence,
     /// Whether a description defines the requests. Then their names mean nothing.
     has_own_requests: bool,
@@ -223,6 +226,7 @@ impl Reading {
             elections: Elections::default(),
             logs: Logs::default(),
             payments: Payments::default(),
+            copies: Copies::default(),
             silence: Silence::default(),
             has_own_requests: false,
         }
@@ -256,6 +260,11 @@ impl Reading {
                 self.events.take(op, *node, other);
             }
             (Process::Node(node), event) => {
+                if let Event::Other(other) = event
+                    && self.steps.contains(&op.index)
+                {
+                    self.copies.take(*node, other);
+                }
                 self.note(*node, event);
                 self.node_did(op, *node, event, names);
             }

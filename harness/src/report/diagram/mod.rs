@@ -19,6 +19,7 @@ mod cause;
 mod changes;
 mod compat;
 mod compose;
+mod copies;
 pub(crate) mod cycle;
 mod elections;
 mod events;

@@ -231,7 +231,7 @@ impl Conductor<'_> {
                 .collect(),
             start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.is_in_first_start(),
-            has_mistake: self.own_tests.has_failed_before_faults(),
+            has_mistake: self.own_tests.has_failed_before_faults() || self.phases.has_never_agreed(),
             has_unread_writes: self.has_unread_writes(),
             crashes: self.sightings.crashes.clone(),
             tests: self.own_tests.passed_cases().clone(),

@@ -75,6 +75,8 @@ impl Conductor<'_> {
             events: declared.events.iter().map(|name| (name.clone(), 0)).chain(events.clone()).collect(),
             exits: Some(self.exit_count()).filter(|exits| *exits > 0),
             elections: (!self.leaders.is_empty()).then_some(*elections),
+            background: self.background_successes(),
+            copies: self.compares_replicas().then(|| self.phases.copy_facts()),
             ..ReachedFacts::default()
         };
         self.own_tests.add_reached(&mut reached);

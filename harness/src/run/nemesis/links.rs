@@ -179,7 +179,12 @@ impl Conductor<'_> {
         let plan = self.task.plan;
         let links = match kind {
             Kind::Partition { around_leader: Some(group), .. } => {
-                around(&plan.nodes, self.name(self.named(LEADER)?), group)
+                let planned = (0..plan.nodes.len()).filter(|node| !self.is_spared(*node));
+                around(
+                    &Vec::from_iter(planned.map(|node| plan.nodes[node].clone())),
+                    self.name(self.named(LEADER)?),
+                    group,
+                )
             }
             kind @ Kind::Bites { .. } => kind.links_of_frames(&plan.nodes),
             kind => kind.links().to_vec(),

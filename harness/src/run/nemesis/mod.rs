@@ -373,7 +373,7 @@ impl Conductor<'_> {
     /// The nodes that the beginning fault hits if it names none.
     fn all_aimed_at(&self) -> Vec<usize> {
         self.nemesis.aim.as_ref().filter(|aim| !aim.role.is_empty()).map_or_else(
-            || (0..self.nodes.len()).collect(),
+            || (0..self.nodes.len()).filter(|node| !self.is_spared(*node)).collect(),
             |aim| self.layout.roles[self.role_named(&aim.role)].nodes.clone(),
         )
     }

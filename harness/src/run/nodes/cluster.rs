@@ -52,6 +52,11 @@ impl Conductor<'_> {
         self.nodes[node].membership == MemberState::Member
     }
 
+    /// Whether a node only sends background requests, so that no fault hits it.
+    pub(in crate::run) fn is_spared(&self, node: usize) -> bool {
+        self.layout.roles[self.layout.role_of(node)].is_spared
+    }
+
     /// The members with the same role as this node.
     pub(in crate::run) fn members_beside(&self, node: usize) -> Vec<usize> {
         let nodes = self.layout.roles[self.layout.role_of(node)].nodes.iter().copied();

@@ -62,6 +62,7 @@ impl Conductor<'_> {
             let mut value = json!({ "process": process, "text": text, "lines": lines });
             if is_forbidden_crash {
                 value["crash"] = true.into();
+                self.nodes[node].has_crashed = true;
             }
             if is_memory_error {
                 value["memory_error"] = true.into();
@@ -93,6 +94,13 @@ impl Conductor<'_> {
     /// Takes the latest error in the logs of such a node.
     pub(in crate::run) fn set_error(&mut self, node: usize, error: Option<String>) {
         self.nodes[node].error = self.nodes[node].refusal.clone().or(error);
+    }
+
+    /// Takes the end of a daemon or an adapter that nobody killed. A fatal signal makes it a crash, and so does one in its log.
+    pub(super) fn note_crash(&mut self, node: usize, daemon: Option<&str>, status: &str) {
+        let state = &mut self.nodes[node];
+        let is_logged = state.supervised.get(daemon.unwrap_or(Hit::ADAPTER)).is_some_and(|of| of.crash.is_some());
+        state.has_crashed |= is_logged || crash_signal(status).is_some();
     }
 
     /// Takes the status with which a node has exited.

@@ -70,7 +70,7 @@ impl Conductor<'_> {
     }
 
     /// The name of the fault of its disk that lets a node stop now.
-    pub(super) fn disk_excuse(&self, node: usize) -> Option<&'static str> {
+    pub(in crate::run) fn disk_excuse(&self, node: usize) -> Option<&'static str> {
         let state = &self.nodes[node];
         let had_to_recover = state.restored_ns.is_some_and(|restored_ns| state.started_ns >= restored_ns);
         let cause = state.impaired_by.filter(|_| !had_to_recover)?;

@@ -75,6 +75,7 @@ impl Conductor<'_> {
         }
         self.note_crash_in_join(node, status, &how);
         if killed_by.is_none() {
+            self.note_crash(node, daemon.as_deref(), status);
             self.note_end_by_itself(node, daemon.as_deref(), status, &mut value);
             if let Some(fault) = self.disk_excuse(node).or(of_daemon.map(|_| "kill-process")) {
                 self.list_exit(node, fault, daemon.as_deref(), status);

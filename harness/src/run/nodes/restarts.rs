@@ -49,6 +49,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
         let (DaemonExit { daemon, status, error, steps_down }, name) = (exit, self.name(node));
+        self.note_crash(node, Some(&daemon), &status);
         let (booted_ns, is_scripted) = (self.nodes[node].started_ns, self.is_scripted());
         let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();
         state.lived_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));

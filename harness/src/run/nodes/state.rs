@@ -45,6 +45,8 @@ pub struct ClusterNode {
     pub unwritten: u64,
     /// The daemon whose end is ending this life.
     pub ended_daemon: Option<String>,
+    /// Whether the history has a crash of one of its programs, in any life.
+    pub has_crashed: bool,
     /// The latest error in its logs, if it is not ready.
     pub error: Option<String>,
     /// How many forbidden lines of this life are recorded, by whether it was a member.

@@ -180,7 +180,7 @@ impl Conductor<'_> {
     }
 
     /// The node whose words a test gets: its own or, on a client machine, one of the main role for each copy.
-    fn server_of(&self, Slot { node, copy, .. }: Slot) -> usize {
+    pub(super) fn server_of(&self, Slot { node, copy, .. }: Slot) -> usize {
         let members = self.members_beside(self.layout.roles[0].nodes[0]);
         let up =
             Vec::from_iter(members.iter().copied().filter(|node| !self.phases.heals() || self.nodes[*node].is_up()));

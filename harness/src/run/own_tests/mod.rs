@@ -1,6 +1,7 @@
 //! A description's own tests: which run when, how each execution ends, and what it shows.
 
 pub(crate) mod assertions;
+mod background;
 mod contact;
 mod executions;
 mod results;
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use self::assertions::Assertions;
+use self::background::Background;
 use self::contact::Contact;
 use self::executions::Executions;
 use self::turns::Turns;
@@ -28,6 +30,7 @@ pub(super) struct OwnTests {
     turns: Turns,
     contact: Contact,
     assertions: Assertions,
+    background: Background,
 }
 
 /// What the methods of [`OwnTests`] get of the rest of the run.
@@ -57,6 +60,11 @@ impl OwnTests {
     /// Notes that tests can reach a server without packets, so a lack of packets shows nothing.
     pub fn note_bypass(&mut self) {
         self.contact.has_bypass = true;
+    }
+
+    /// When background requests have to be started or ended next, in ns.
+    pub fn next_background_ns(&self, now_ns: u64) -> Option<u64> {
+        self.background.next_ns(now_ns)
     }
 
     pub fn note_heal_complete(&mut self, now_ns: u64) {

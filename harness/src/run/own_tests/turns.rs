@@ -140,10 +140,14 @@ impl Conductor<'_> {
         true
     }
 
-    /// The copies of these tests on their nodes. After the heal, only nodes that run count.
     fn slots(&self, is_meant: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
+        self.slots_of(&self.layout.tests, is_meant)
+    }
+
+    /// The copies of these tests on their nodes. After the heal, only nodes that run count.
+    pub(super) fn slots_of(&self, tests: &[TestLayout], is_meant: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
         let mut slots = Vec::new();
-        for (test, of) in self.layout.tests.iter().enumerate().filter(|(_, of)| is_meant(of)) {
+        for (test, of) in tests.iter().enumerate().filter(|(_, of)| is_meant(of)) {
             let nodes = self.layout.roles[of.role].nodes.iter().copied();
             let nodes = nodes.filter(|node| self.is_member(*node) && (!self.phases.heals() || self.is_reached(*node)));
             for (_, node) in nodes.enumerate().filter(|(nth, _)| of.which.has(*nth)) {
@@ -241,7 +245,7 @@ impl Conductor<'_> {
         self.advance_tests();
     }
 
-    fn may_run(&self, Slot { node, .. }: Slot) -> bool {
+    pub(super) fn may_run(&self, Slot { node, .. }: Slot) -> bool {
         let state = &self.nodes[node];
         state.stage == Stage::Ready && state.is_up() && state.stopped_by.is_none() && self.stopped_by(node).is_none()
     }

@@ -43,6 +43,7 @@ impl Conductor<'_> {
         let what = match self.phases.current {
             Phase::Starting(_) | Phase::Excusing => "the setup",
             Phase::Preparing { .. } | Phase::Judging { .. } | Phase::Judged(..) => "a test",
+            Phase::Comparing(..) | Phase::Compared(_) => "the replicas to agree",
             Phase::Main(_) => "the end of its plan",
             Phase::Waiting(_) => "the system, before its next scene",
             Phase::Healing { .. } | Phase::ExcusingRestart { .. } => "its faults to end",

@@ -62,9 +62,13 @@ impl Conductor<'_> {
         }
     }
 
-    /// Ends the run after its last tests, if it has any.
+    /// Ends the run after its last tests and the comparison of its replicas, if it has those.
     pub(super) fn conclude_run(&mut self, conclusion: Conclusion) {
-        if self.layout.tests.is_empty() { self.drained(conclusion) } else { self.look_at_final_tests(conclusion, None) }
+        if self.layout.tests.is_empty() {
+            self.compare_at_end(conclusion)
+        } else {
+            self.look_at_final_tests(conclusion, None)
+        }
     }
 
     /// Ends the run, with notes about everything that is still open.
@@ -74,6 +78,7 @@ impl Conductor<'_> {
         self.note_skipped_faults();
         self.note_forced_scenes();
         self.note_versions();
+        self.note_idle_background();
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
         // The others may serve without it. If they don't, that is the worse finding, which this must not hide.
         if let Some(reason) = self.phases.unready_daemon.take().filter(|_| met) {

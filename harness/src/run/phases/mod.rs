@@ -14,6 +14,7 @@ pub(super) mod obligations;
 mod overtime;
 mod readiness;
 mod recovery;
+mod replicas;
 mod rewrite;
 mod scenes;
 mod sets;
@@ -101,6 +102,10 @@ pub(super) enum Phase {
     },
     /// They are over. The executor was asked whether harness or nodes were late since they began.
     Judged(u64, Conclusion),
+    /// The replicas are being compared. Holds the time of the next check, in ns, and at the end of the run what the drain has shown.
+    Comparing(u64, Option<Conclusion>),
+    /// They have not agreed. The executor was asked whether harness or nodes were late.
+    Compared(Option<Conclusion>),
     /// The run is over.
     Over,
 }
@@ -129,7 +134,10 @@ impl Conductor<'_> {
             Phase::Main(until_ns) => return *until_ns,
             Phase::Waiting(wait) => return wait.look_ns,
             Phase::Draining(drain) => return drain.look_ns,
-            Phase::Rewriting(look_ns, _) | Phase::Preparing { look_ns, .. } | Phase::Judging { look_ns, .. } => {
+            Phase::Rewriting(look_ns, _)
+            | Phase::Comparing(look_ns, _)
+            | Phase::Preparing { look_ns, .. }
+            | Phase::Judging { look_ns, .. } => {
                 return *look_ns;
             }
             Phase::Starting(until_ns) => {
@@ -148,6 +156,7 @@ impl Conductor<'_> {
             | Phase::Closing(_)
             | Phase::Rewritten(_)
             | Phase::Judged(..)
+            | Phase::Compared(_)
             | Phase::Over => return u64::MAX,
         };
         let is_idle = self.schedule.next_ns().is_none_or(|next_ns| next_ns > self.now_ns);
@@ -164,6 +173,8 @@ impl Conductor<'_> {
             Phase::Starting(_) => self.end_start(),
             Phase::Preparing { since_ns, .. } => self.look_at_preparation(since_ns),
             Phase::Judging { since_ns, conclusion, .. } => self.look_at_final_tests(conclusion, since_ns),
+            Phase::Comparing(_, conclusion) => self.look_at_replicas(conclusion),
+            Phase::Main(_) if self.is_comparing_before_heal() => self.compare_and_heal(),
             Phase::Main(_) => match self.next_scene() {
                 Some(wait) => self.look_at_scene(wait),
                 None => self.end_main_phase(),
@@ -198,6 +209,7 @@ impl Conductor<'_> {
             | Phase::Closing(_)
             | Phase::Rewritten(_)
             | Phase::Judged(..)
+            | Phase::Compared(_)
             | Phase::Over) => self.phases.current = phase,
         }
         true
@@ -214,7 +226,7 @@ impl Conductor<'_> {
             self.report.notes.extend(dropped.into_iter().filter(|_| !self.phases.scenes.is_cut_short));
         }
         if !self.cover_load() && !self.work_overtime() {
-            self.heal();
+            self.compare_and_heal();
         }
     }
 
@@ -236,7 +248,13 @@ impl Conductor<'_> {
         self.report.notes.push(format!("interrupted by {reason}; checking the history so far"));
         match self.phases.current {
             // Nothing has been asked of it, so there is nothing to wait for.
-            Phase::Starting(_) | Phase::Excusing | Phase::Preparing { .. } if self.task.is_real => {
+            Phase::Starting(_)
+            | Phase::Excusing
+            | Phase::Preparing { .. }
+            | Phase::Comparing(_, None)
+            | Phase::Compared(None)
+                if self.task.is_real =>
+            {
                 self.recorder.nemesis(Type::Ok, "drained", &json!({}));
                 self.phases.current = Phase::Over;
             }
@@ -303,7 +321,12 @@ impl Conductor<'_> {
                     self.record_lateness(lateness, since_ns, limit_us * 1_000);
                 }
                 if let Phase::Judged(_, conclusion) = std::mem::replace(&mut self.phases.current, Phase::Over) {
-                    self.drained(conclusion);
+                    self.compare_at_end(conclusion);
+                }
+            }
+            Phase::Compared(_) => {
+                if let Phase::Compared(conclusion) = std::mem::replace(&mut self.phases.current, Phase::Over) {
+                    self.weigh_comparison(conclusion, lateness);
                 }
             }
             _ => {}
@@ -330,12 +353,14 @@ impl Conductor<'_> {
         }
         self.begin_samples();
         self.play_from(0);
+        self.advance_background();
     }
 
     /// Lifts all faults, so that all nodes run again.
     pub(super) fn heal(&mut self) {
         self.leave_faulty();
         self.heal_tests();
+        self.stop_background();
         self.sample_lateness();
         self.lift_all_faults();
         let mut span_ns = HEAL_TIMEOUT_NS;

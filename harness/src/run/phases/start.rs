@@ -49,7 +49,7 @@ impl Conductor<'_> {
     /// Ends the start, because all nodes are ready or have ended, or because the deadline has passed.
     pub(super) fn end_start(&mut self) {
         if self.has_started() {
-            return self.begin_tests();
+            return self.compare_at_start();
         }
         if self.is_setting_up() || self.missing().any(|node| self.nodes[node].refusal.is_none()) {
             self.orders.push(Order::Weigh);
@@ -134,7 +134,11 @@ impl Conductor<'_> {
 
     /// Ends the run at once, unless a script can look for the cause. That is more often the set-up than the system.
     pub(in crate::run) fn never_started(&mut self, node: usize, what: &str) {
-        let value = json!({ "reason": format!("{} {what}", self.name(node)), "unstarted": true });
+        let mut value = json!({ "reason": format!("{} {what}", self.name(node)) });
+        // A server may refuse a drawn value, but it must not crash on it.
+        if !(self.layout.has_drawn_values && self.nodes.iter().any(|node| node.has_crashed)) {
+            value["unstarted"] = true.into();
+        }
         self.recorder.nemesis(Type::Info, "interrupted", &value);
         if self.is_scripted() {
             self.scripts.has_failed_start = true;

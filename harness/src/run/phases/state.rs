@@ -9,6 +9,7 @@ use super::lateness::Samples;
 use super::overtime::Overtime;
 use super::readiness::Readiness;
 use super::recovery::{Extent, Recovery};
+use super::replicas::Replicas;
 use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::setup::Startup;
@@ -16,6 +17,7 @@ use super::{PATIENCE, Phase};
 use crate::run::client_op::Asked;
 use crate::run::order::Lateness;
 use crate::run::requests::clients::Pending;
+use crate::store::record::facts::CopyFacts;
 
 pub(in crate::run) struct Phases {
     pub(super) current: Phase,
@@ -39,6 +41,7 @@ pub(in crate::run) struct Phases {
     pub(super) recovery: Recovery,
     pub(super) finals: FinalReads,
     pub(super) rewrite: Rewrite,
+    pub(super) replicas: Replicas,
     /// The lateness that excuses a restarted node that is not ready, if any does.
     pub(super) restart_lateness: Option<Lateness>,
     /// When the daemons that were started alone have had their time to get ready, in ns.
@@ -66,6 +69,7 @@ impl Phases {
             recovery: Recovery::default(),
             finals: FinalReads::default(),
             rewrite: Rewrite::default(),
+            replicas: Replicas::default(),
             restart_lateness: None,
             daemons_ready_ns: 0,
             unready_daemon: None,
@@ -117,6 +121,15 @@ impl Phases {
     /// Whether the final reads are over, and keys are being written again.
     pub fn is_rewriting(&self) -> bool {
         self.rewrite.is_writing
+    }
+
+    /// Whether the replicas never agreed before any load, which points to a mistake in the setup.
+    pub fn has_never_agreed(&self) -> bool {
+        self.replicas.has_mistake
+    }
+
+    pub fn copy_facts(&self) -> CopyFacts {
+        self.replicas.facts
     }
 
     pub fn is_hasty(&self) -> bool {

@@ -338,6 +338,7 @@ impl Conductor<'_> {
         let (name, when, manner) = ("exec".to_owned(), test_commands::When::Script, Manner::Free);
         let limit_us = limit_us.unwrap_or(TIME_MAX_US).min(TIME_MAX_US);
         let test = TestLayout {
+            kinds: Vec::new(),
             name,
             when,
             manner,

@@ -3,8 +3,10 @@
 mod masking;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use temblor_checkers::copies;
 use temblor_checkers::steps::Details;
 
 use self::masking::without_data;
@@ -34,7 +36,7 @@ pub(crate) struct Cause {
     pub shape: String,
     /// The sentence of the witness, with the program's own error.
     pub sentence: String,
-    /// For a crash or a test: that error without numbers and ids.
+    /// For a crash or a test: that error without numbers and ids. For replicas: the fields in which they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// For a test, an assertion or a program that has failed, if its witness is known.
@@ -106,6 +108,8 @@ impl Cause {
             Some(Crash { error: Some(error), .. }) => Some(without_data(error, "[", "]")),
             Some(Crash { status: Some(status), .. }) => Some(format!("no message, {status}")),
             Some(_) => Some(format!("no message, {}", witness.shape)),
+            // Replicas that differ in other fields are another failure.
+            None if property == copies::PROPERTY => details.message.as_deref().map(fields_without_data),
             None => (property == TESTS_PASS).then(|| signature.test_error()),
         };
         let mut sentence = witness.sentence.clone();
@@ -128,6 +132,14 @@ impl Cause {
         if let (Some(error), Some(its)) = (self.crash(), now.crash()) {
             return if error == its { Likeness::Same } else { Likeness::Different };
         }
+        // Which fields one bug leaves different, and whether a replica gets stuck over it, depends on the requests that came after it.
+        if self.property == copies::PROPERTY && now.property == self.property && self.shares_a_field(now) {
+            return if (&self.shape, &self.error) == (&now.shape, &now.error) {
+                Likeness::Same
+            } else {
+                Likeness::Similar
+            };
+        }
         // Earlier releases saved no errors, and runs in memory have no logs to read one from.
         let has_other_error = self.error.is_some() && now.error.is_some() && self.error != now.error;
         let has_shape =
@@ -140,6 +152,11 @@ impl Cause {
             return Likeness::Different;
         }
         if has_shape && self.has_signature_of(now) { Likeness::Same } else { Likeness::Similar }
+    }
+
+    fn shares_a_field(&self, other: &Self) -> bool {
+        let (Some(own), Some(its)) = (&self.error, &other.error) else { return false };
+        own.split(' ').any(|field| its.split(' ').any(|other| other == field))
     }
 
     /// Whether the signatures agree, as far as both are known.
@@ -162,6 +179,12 @@ impl Cause {
         let unsigned = Self { signature: None, ..self.clone() };
         self.error == other.error && unsigned.compare(other) == Likeness::Same
     }
+}
+
+/// The names of the fields in which replicas differ, each once, and without their numbers: a field may be named after a key.
+fn fields_without_data(fields: &str) -> String {
+    let names = BTreeSet::from_iter(fields.split(' ').map(|field| field.replace(|c: char| c.is_ascii_digit(), "")));
+    Vec::from_iter(names).join(" ")
 }
 
 fn crash(violation: Violation<'_>, run: &RunRecord) -> Option<Crash> {

@@ -11,6 +11,7 @@
 
 pub(crate) mod cause;
 pub(crate) mod effects;
+pub(crate) mod fix;
 pub(crate) mod outcome;
 pub(crate) mod pool;
 pub(crate) mod real_shrink;

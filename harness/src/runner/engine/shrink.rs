@@ -9,7 +9,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Oracle as _, shrink, shrink_costly};
 
 use super::cause::Cause;
-use super::real_shrink::{Confirmed, RealSearch};
+use super::real_shrink::{Confirmed, Needs, RealSearch};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::runner::replay::PastRun;
@@ -32,6 +32,8 @@ pub(crate) struct Smallest {
     pub lacked_time: bool,
     /// On real processes, if the plan is smaller: the folder of a failing run, and how often the plan failed again.
     pub evidence: Option<(PathBuf, Confirmed)>,
+    /// The drawn variants and background requests that it still has.
+    pub needs: Needs,
 }
 
 /// A plan that has the failure of a past run in virtual time: the run's own, or else its version message by message.
@@ -62,17 +64,20 @@ pub(crate) fn in_virtual_time(
     };
     let mut oracle = SameFailure::of_cause(trials, cause.clone(), goes_on, keep);
     let plan = shrink(plan, &mut oracle);
-    Smallest { plan, tried: oracle.tried, lacked_time: !has_time(), evidence: None }
+    Smallest { plan, tried: oracle.tried, lacked_time: !has_time(), evidence: None, needs: Needs::default() }
 }
 
 /// Shrinks a failing plan on real processes, and runs the result a few more times. An error stays in `search`.
 pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan) -> Smallest {
-    let plan = shrink_costly(plan, search);
+    let plan = search.with_fewer_choices(plan);
+    let mut plan = shrink_costly(plan, search);
     let tried = search.tried;
     let lacked_time = search.lacked_time;
-    let mut confirmed = Confirmed { failed: 0, judged: 0 };
-    if search.evidence.is_some() && search.goes_on() {
+    let mut confirmed = Confirmed::default();
+    if (search.evidence.is_some() || search.has_choices(&plan)) && search.goes_on() {
         confirmed = search.confirm(&plan);
     }
-    Smallest { plan, tried, lacked_time, evidence: search.evidence.take().map(|run| (run, confirmed)) }
+    let needs =
+        if search.evidence.is_some() { search.prove_choices(&mut plan, &mut confirmed) } else { Needs::default() };
+    Smallest { plan, tried, lacked_time, evidence: search.evidence.take().map(|run| (run, confirmed)), needs }
 }

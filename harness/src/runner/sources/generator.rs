@@ -114,6 +114,9 @@ fn fitted(mut plan: Plan, executor: Executor, system: &System) -> Plan {
         to_points(&mut plan);
     }
     plan.settle_us = system.settle_us();
+    if let Some(real) = system.real() {
+        plan.over = real.description.selection_of_seed(plan.seed).to_text();
+    }
     plan
 }
 
@@ -273,7 +276,7 @@ pub fn read(system: &System, wishes: &WishArgs, path: &Path) -> Result<Plan> {
     let is_for_real_system = plan.algorithm.ends_with(".toml") || bundled().any(|(name, _)| name == plan.algorithm);
     if is_for_real_system && system.real().is_some() {
         // Users check a finding by running its plan on another variant or version, so the plan takes the name of this system.
-        let Setting { algorithm, over, .. } = system.setting(Vec::new());
+        let (algorithm, over) = (system.algorithm().to_owned(), system.selection_for(&plan));
         if plan.over != over || Path::new(&plan.algorithm).file_name() != Path::new(&algorithm).file_name() {
             let variant = plan.over.map_or(String::new(), |variant| format!(" {variant}"));
             note(&format!("the plan is from {}{variant}; it runs on {}", plan.algorithm, system.name()));

@@ -218,6 +218,24 @@ pub(crate) struct ReachedFacts {
     /// The changes of the leader, if the system names leaders.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elections: Option<u64>,
+    /// The successes of each kind of background requests that the run sent.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub background: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<CopyFacts>,
+}
+
+/// The rounds in which replicas were compared.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CopyFacts {
+    /// Those in which at least two nodes answered while a fault was in force.
+    pub rounds_under_faults: u64,
+    /// Those in which two nodes had different copies.
+    pub differing_rounds: u64,
+    /// The parts that could have shown a violation. Only the verdict knows them, so `run.json` has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked_parts: Option<u64>,
 }
 
 /// What the nodes sent to each other.

@@ -32,6 +32,7 @@ const FILES: &[(&str, &str)] = files!(
     "etcd.py",
     "etcd.toml",
     "etcd_admin.py",
+    "etcd_replicas.py",
     "mariadb.py",
     "mariadb.toml",
     "mariadb_server.py",
@@ -42,10 +43,12 @@ const FILES: &[(&str, &str)] = files!(
     "nats.toml",
     "nats-core.toml",
     "nats_admin.py",
+    "nats_replicas.py",
     "nats_core.py",
     "patroni.py",
     "patroni.toml",
     "patroni_admin.py",
+    "patroni_replicas.py",
     "pgbench_balances.sql",
     "postgresql.py",
     "postgresql.sh",
@@ -57,6 +60,8 @@ const FILES: &[(&str, &str)] = files!(
     "redis.py",
     "redis.toml",
     "redis_admin.py",
+    "redis_replicas.py",
+    "replicas.py",
     "sqlite.py",
     "sqlite.toml",
     "toy.py",
@@ -66,7 +71,8 @@ const FILES: &[(&str, &str)] = files!(
     "transactions.py",
     "zookeeper.py",
     "zookeeper.toml",
-    "zookeeper_admin.py"
+    "zookeeper_admin.py",
+    "zookeeper_replicas.py"
 );
 
 /// The bundled systems: their names and descriptions.
@@ -122,6 +128,8 @@ pub struct Real {
     pub(super) chosen: BTreeMap<String, PathBuf>,
     /// The host's paths of the `programs` that come from an image, if the user chose an image as the version.
     pub(super) in_image: BTreeMap<String, PathBuf>,
+    /// The images that the user chose, each with the process or role that it is for.
+    pub(super) chosen_images: Vec<(Option<String>, PathBuf)>,
     /// The cached result of [`Self::identity`].
     pub(super) identity: OnceLock<Value>,
     /// The cached result of the search for a Python that has the description's `python-modules`.
@@ -155,9 +163,31 @@ impl Real {
             folder,
             chosen: BTreeMap::new(),
             in_image: BTreeMap::new(),
+            chosen_images: Vec::new(),
             identity: OnceLock::new(),
             python: OnceLock::new(),
         }
+    }
+
+    /// The same version of the system with this name, under other choices and for this workload.
+    pub(crate) fn selecting(&self, name: &str, over: Option<&str>, workload: &str) -> Result<Self> {
+        let mut description =
+            Description::parse(&self.text, over).map_err(|mistake| usage(mistake.show(name, &self.text)))?;
+        if !description.workload.is_empty() {
+            description.tell_reads(workload);
+        }
+        let mut real = Self { description, chosen_images: Vec::new(), ..self.clone() };
+        for (name, image) in &self.chosen_images {
+            real = real.with_image("--bin", name.as_deref(), image)?;
+        }
+        // No choice changes the programs, and asking one for its version can take seconds.
+        real.identity.clone_from(&self.identity);
+        Ok(real)
+    }
+
+    /// How often the text of its description has this placeholder.
+    pub(crate) fn uses_of_placeholder(&self, name: &str) -> usize {
+        self.text.matches(&format!("{{{name}}}")).count()
     }
 
     /// Whether its description is the user's own file.

@@ -60,7 +60,7 @@ impl Description {
         self.placed_commands_of_clients().into_iter().filter(|placed| placed.is_on_host).map(|placed| placed.command)
     }
 
-    /// The client commands: actions, adapters, set-up steps, readiness checks, and membership and upgrade commands.
+    /// The client commands: actions, adapters, set-up steps, readiness checks, and those of membership, replicas and upgrades.
     fn placed_commands_of_clients(&self) -> Vec<PlacedCommand<'_>> {
         let mut commands = Vec::new();
         for action in &self.action {
@@ -79,6 +79,9 @@ impl Description {
             for command in [&membership.remove, &membership.add, &membership.promote] {
                 commands.push(placed(command, membership.within.is_none()));
             }
+        }
+        for table in &self.replica_tables {
+            commands.push(placed(table.command.get_ref(), table.container.is_none()));
         }
         for command in self.upgrade.commands() {
             commands.push(placed(command, self.upgrade.within.is_none()));

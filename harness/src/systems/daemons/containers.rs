@@ -197,6 +197,7 @@ impl Description {
         if let Some(membership) = &role.membership {
             placements.push(Placement::within(&membership.within));
         }
+        placements.extend(self.replicas_of(&role.name).map(|table| Placement::within(&table.container)));
         if position == 0 {
             placements.push(Placement::within(&self.upgrade.within));
         }

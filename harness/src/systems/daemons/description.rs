@@ -10,12 +10,14 @@ use temblor_checkers::judge::Judge;
 use temblor_checkers::options::{FifoGaps, Options};
 use temblor_node::model::{Crashes, Faulty};
 use temblor_workloads::draw::nearest;
+use temblor_workloads::plan::Selection;
 use temblor_workloads::setting;
 use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
 use super::antithesis::Antithesis;
 use super::containers::Within;
+use super::drawn::DrawnVariant;
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Lock, Majority};
 use super::localhost::LocalPort;
@@ -24,6 +26,7 @@ use super::nodes::ListedNode;
 pub use super::process::Process;
 use super::promises::LOGS;
 use super::ready::Ready;
+use super::replicas::Replicas;
 use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP, some_duration};
 use super::test_commands::{Script, Test};
 use super::upgrades::Upgrade;
@@ -36,8 +39,6 @@ use crate::store::history::unknown_property;
 
 /// The version of the format.
 const FORMAT: i64 = 1;
-/// The name for the system without any variant.
-const NO_VARIANT: &str = "default";
 
 /// A parsed and checked description. Each field is the key of the same name.
 #[derive(Clone, Debug, Deserialize)]
@@ -127,6 +128,14 @@ pub struct Description {
     /// All roles, gathered from the top level and the tables. The main role comes first.
     #[serde(skip)]
     pub(crate) roles: Vec<Role>,
+    /// The roles that only send background requests. They join `roles` in the runs that have any.
+    #[serde(skip)]
+    pub(super) background_roles: Vec<Role>,
+    /// The command that prints a node's own copy, as it was written at the top level.
+    pub(super) replicas: Option<Replicas>,
+    /// That table and those of the roles.
+    #[serde(skip)]
+    pub(super) replica_tables: Vec<Replicas>,
     /// Commands that run once, after the daemons have started.
     #[serde(default)]
     pub(crate) setup: Vec<SetupStep>,
@@ -175,6 +184,12 @@ pub struct Description {
     /// Named sets of changes to this description, selected with `--variant`.
     #[serde(default)]
     pub variant: BTreeMap<String, Table>,
+    /// Those that a search draws.
+    #[serde(skip)]
+    pub(super) drawn: BTreeMap<String, DrawnVariant>,
+    /// The variant that has been applied, with the user's or a plan's choices.
+    #[serde(skip)]
+    pub(crate) selection: Selection,
 }
 
 /// A file of a node.
@@ -319,11 +334,9 @@ impl Description {
         let plain = Self::read(text)?;
         plain.check_asked()?;
         plain.check_words(text)?;
-        match variant {
-            Some(NO_VARIANT) if !plain.variant.contains_key(NO_VARIANT) => Ok(plain),
-            Some(name) => plain.varied(text, name),
-            None => Ok(plain),
-        }
+        let mut description = plain.selected(text, variant)?;
+        description.set_background_roles_aside();
+        Ok(description)
     }
 
     /// Reads and checks a text, without applying a variant.
@@ -335,6 +348,8 @@ impl Description {
             return Err(Mistake::at(&description.format, message));
         }
         description.gather_roles(text)?;
+        description.gather_replicas()?;
+        description.gather_drawn(text)?;
         description.check(text)?;
         Ok(description)
     }
@@ -343,6 +358,7 @@ impl Description {
     fn check(&self, text: &str) -> Result<(), Mistake> {
         self.check_basic_keys(text)?;
         self.check_tests()?;
+        self.check_replicas()?;
         self.check_texts(text)?;
         self.check_nodes(text)?;
         self.check_restarts(text)?;
@@ -354,6 +370,7 @@ impl Description {
         self.check_promised_properties()?;
         self.check_guarantees()?;
         ExpectedFailure::check(&self.expected)?;
+        self.check_expected_variants()?;
         self.check_features(text)
     }
 

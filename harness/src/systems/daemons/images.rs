@@ -99,6 +99,7 @@ impl Real {
         let path = if is_image_file(value) { absolute(value)? } else { value.to_owned() };
         let new = Spanned::new(0..0, path.to_string_lossy().into_owned());
         let mut real = Self { identity: OnceLock::new(), ..self.clone() };
+        real.chosen_images.push((name.map(str::to_owned), path));
         let daemons = Vec::from_iter(self.description.all_daemons().filter(|daemon| daemon.image.is_some()));
         let Some(main) = daemons.first() else {
             real.run_programs_from(&new)?;
@@ -229,6 +230,10 @@ impl ImagePrograms<'_> {
         }
         for role in &mut description.roles {
             role.ready.within = self.move_into_daemon(&description.process, &role.name, &mut role.ready.command);
+        }
+        for table in &mut description.replica_tables {
+            table.container =
+                self.move_into_daemon(&description.process, table.roles[0].get_ref(), table.command.get_mut());
         }
         self.redirect(&mut description.version);
     }

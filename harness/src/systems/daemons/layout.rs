@@ -11,7 +11,7 @@ use temblor_workloads::setting::{Action, RoleSetting};
 use super::antithesis::Antithesis;
 use super::roles::{Role, Which};
 use super::test_commands::{Test, TestLayout};
-use super::{Description, Upgrade};
+use super::{Description, ReplicaLayout, Upgrade};
 use crate::host::sort::SortCold;
 
 /// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
@@ -26,6 +26,14 @@ pub(crate) struct Layout {
     /// The commands around an upgrade.
     pub upgrade: Upgrade,
     pub tests: Vec<TestLayout>,
+    /// The tests that send background requests in this run.
+    pub background: Vec<TestLayout>,
+    /// Whether the description has several such tests, so that the name of a kind is not enough.
+    pub has_several_background_tests: bool,
+    /// Whether a drawn variant has left its default.
+    pub has_drawn_values: bool,
+    /// The nodes whose copies are compared. The run sets this, because it knows the time to settle.
+    pub replicas: ReplicaLayout,
     /// Whether tests wait until the Antithesis SDK reports that the set-up is complete.
     pub awaits_setup: bool,
     /// Whether the judge reads events from logs that the conductor does not see.
@@ -50,6 +58,8 @@ pub(crate) struct RoleLayout {
     /// Whether the nodes take requests.
     pub serves: bool,
     pub has_daemons: bool,
+    /// Whether faults leave the nodes alone, because they only send background requests.
+    pub is_spared: bool,
     /// Whether a command shows that the nodes are ready.
     pub has_ready: bool,
     /// Whether each node starts only when the one before it is ready.
@@ -107,6 +117,10 @@ impl Layout {
             refuses_downgrades: false,
             upgrade: Upgrade::default(),
             tests: Vec::new(),
+            background: Vec::new(),
+            has_several_background_tests: false,
+            has_drawn_values: false,
+            replicas: ReplicaLayout::default(),
             awaits_setup: false,
             has_event_logs: false,
             requests: BTreeMap::new(),
@@ -170,10 +184,20 @@ impl Description {
             refuses_downgrades: false,
             upgrade: self.upgrade.clone(),
             tests: tests.iter().map(|test| self.test_layout(test)).collect(),
+            background: self.background_layouts(plan),
+            has_several_background_tests: self.background_tests().count() > 1,
+            has_drawn_values: self.has_drawn_values(),
+            replicas: ReplicaLayout::default(),
             awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
             has_event_logs: self.process.iter().any(|process| process.has_ordered_events()),
             requests: self.request_layouts(&plan.workload),
         }
+    }
+
+    fn background_layouts(&self, plan: &Plan) -> Vec<TestLayout> {
+        let selected = self.selected_background(plan.seed).into_iter().filter(|_| !plan.surroundings.closed_loop);
+        let owned = |kinds: Vec<&str>| kinds.into_iter().map(str::to_owned).collect();
+        selected.map(|(test, kinds)| TestLayout { kinds: owned(kinds), ..self.test_layout(test) }).collect()
     }
 
     fn role_layout(&self, position: usize, plan: &Plan) -> RoleLayout {
@@ -185,6 +209,7 @@ impl Description {
             nodes: self.nodes_of(position, &plan.nodes),
             serves: role.adapter.is_some() && !self.is_of_tests(&plan.workload),
             has_daemons: self.processes_of(role).next().is_some(),
+            is_spared: role.is_spared,
             has_ready: role.all_ready().any(|ready| ready.is_given()),
             in_turn: role.in_turn,
             after: (0..self.roles.len()).filter(|other| role.after.contains(&self.roles[*other].name)).collect(),

@@ -64,6 +64,8 @@ pub(crate) enum AdminCommand {
     Promote,
     /// The command of `[upgrade]` with this key.
     Upgrade(&'static str),
+    /// The command of `[replicas]`.
+    PrintCopy,
 }
 
 impl AdminCommand {
@@ -77,6 +79,7 @@ impl AdminCommand {
             Self::Add => "member-add".to_owned(),
             Self::Promote => "member-promote".to_owned(),
             Self::Upgrade(key) => format!("upgrade-{key}"),
+            Self::PrintCopy => "replicas".to_owned(),
         }
     }
 }
@@ -240,6 +243,9 @@ impl Real {
             base.extend(self.sdk_environment(logs, node, &name));
             own.extend(self.description.setup[*at].environment.clone());
         }
+        if let Some(table) = self.description.replicas_of(&role.name).filter(|_| *which == AdminCommand::PrintCopy) {
+            own.extend(table.environment.clone());
+        }
         let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
         let program = site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)?;
         if *which == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
@@ -269,6 +275,9 @@ impl Real {
                 let command = if ready.command.is_empty() { &*ALWAYS } else { &ready.command };
                 Some((command, Placement::within(&ready.within)))
             }
+            AdminCommand::PrintCopy => description
+                .replicas_of(&role.name)
+                .map(|table| (table.command.get_ref(), Placement::within(&table.container))),
             AdminCommand::Remove => membership.map(|table| (&table.remove, Placement::within(&table.within))),
             AdminCommand::Add => membership.map(|table| (&table.add, Placement::within(&table.within))),
             AdminCommand::Promote => membership.map(|table| (&table.promote, Placement::within(&table.within))),

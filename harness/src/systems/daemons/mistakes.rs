@@ -79,6 +79,7 @@ fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
     let is_text = written.starts_with(['"', '\'']);
     let is_duration = is_text && parse_us(written.trim_matches(['"', '\''])).is_ok();
     Some(match (expected, key) {
+        (_, "replicas") if written.parse::<u16>().is_ok() => "did you mean `nodes`?",
         ("a sequence", "node") if written.parse::<u16>().is_ok() => "did you mean `nodes`?",
         ("a sequence", "ready") if is_duration => {
             "this key takes a command; set the startup timeout with `adapter.ready`"

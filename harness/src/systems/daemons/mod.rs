@@ -7,11 +7,13 @@
 //! For a run, `layout` plans the cluster, `machine` builds each node's machine, and `log_watch` follows the logs.
 
 mod antithesis;
+mod background;
 mod catalogue;
 mod commands;
 mod containers;
 mod dead_threads;
 mod description;
+mod drawn;
 mod features;
 mod folders;
 mod forbidden;
@@ -31,6 +33,7 @@ mod programs;
 mod promises;
 mod python;
 mod ready;
+mod replicas;
 mod restart;
 mod roles;
 mod site;
@@ -47,6 +50,7 @@ pub(crate) use antithesis::{ASSERTIONS_HOLD, IN_IMAGE as ANTITHESIS_TESTS, sdk_f
 pub(crate) use catalogue::files_of;
 pub use catalogue::{Real, bundled};
 pub use description::{Description, Model};
+pub(crate) use drawn::Choices;
 pub(crate) use forbidden::Hit;
 pub(crate) use layout::{Layout, MemberView};
 pub use log_watch::Claims;
@@ -54,5 +58,6 @@ pub(crate) use log_watch::{Extent, Match, Sign};
 pub(crate) use machine::AdminCommand;
 pub use machine::Membership;
 pub(crate) use memory_errors::MemoryReport;
+pub(crate) use replicas::ReplicaLayout;
 pub(crate) use roles::{Role, Which, node_name};
 pub(crate) use upgrades::Upgrade;

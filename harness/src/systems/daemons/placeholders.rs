@@ -121,9 +121,16 @@ impl Description {
         if text.contains("membership") {
             known.extend(["generation", "peer.generation"].map(str::to_owned));
         }
-        if self.has_tests() || self.variant.values().any(|changes| changes.contains_key("test")) {
+        if self.has_tests()
+            || !self.test.is_empty()
+            || self.variant.values().any(|changes| changes.contains_key("test"))
+        {
             known.extend(["seed", "junit"].map(str::to_owned));
         }
+        if text.contains("kinds") {
+            known.extend(with_spread_form("kinds".to_owned()));
+        }
+        known.extend(self.drawn.iter().filter(|(_, variant)| variant.has_values).map(|(name, _)| name.clone()));
         if self.lists_nodes() {
             known.push("host".to_owned());
         }

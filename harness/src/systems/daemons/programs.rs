@@ -198,6 +198,7 @@ impl Real {
         if let Some(membership) = &role.membership {
             commands.extend([&membership.remove, &membership.add, &membership.promote]);
         }
+        commands.extend(description.replicas_of(&role.name).map(|table| table.command.get_ref()));
         if position == 0 {
             commands.extend(description.upgrade.commands());
         }
@@ -280,9 +281,11 @@ impl Real {
     pub(super) fn command(&self, command: &[String], words: &Words) -> Vec<String> {
         let mut filled = Vec::new();
         for (position, argument) in command.iter().enumerate() {
-            // The program itself also matches by its file name alone.
-            let is_meant =
-                |program: &String| program == argument || (position == 0 && file_name(program) == file_name(argument));
+            // A later word that equals a bare name may mean anything, as in `psql -U postgres`. If it is a program, `PATH` finds it.
+            let is_meant = |program: &String| match position {
+                0 => file_name(program) == file_name(argument),
+                _ => program == argument && program.contains('/'),
+            };
             match self.chosen.iter().find(|(program, _)| is_meant(program)) {
                 Some((_, file)) => filled.push(file.display().to_string()),
                 None => filled.extend(words.spread(argument, |words| self.with_chosen(argument, words))),

@@ -71,7 +71,7 @@ impl Description {
         {
             others.insert(ASSERTIONS_HOLD);
         }
-        let implied = ["survives", "recovers", "tests-pass"];
+        let implied = ["survives", "recovers", "tests-pass", temblor_checkers::copies::PROPERTY];
         for name in self.owed(workload).chain(implied) {
             others.remove(name);
         }

@@ -20,6 +20,7 @@ use super::features::check_name;
 use super::mistakes::near;
 use super::nodes::ListedNode;
 use super::ready::Ready;
+use super::replicas::Replicas;
 use super::volumes::SharedVolume;
 use crate::config::diagnostic::Mistake;
 use crate::host::sort::SortCold;
@@ -58,6 +59,7 @@ pub(super) struct RoleTable {
     node: Vec<ListedNode>,
     in_turn: bool,
     membership: Option<Spanned<MemberCommands>>,
+    replicas: Option<Replicas>,
 }
 
 /// The commands that change the members of a role. They run on another member.
@@ -157,6 +159,8 @@ pub(crate) struct Role {
     pub depth: usize,
     /// Whether this is the client machine that temblor adds for tests. The system under test does not know it.
     pub is_added: bool,
+    /// Whether its nodes only send background requests, so that no fault hits them.
+    pub is_spared: bool,
 }
 
 impl RoleTable {
@@ -270,13 +274,15 @@ impl Description {
         let has_top = top.is_some();
         self.roles.extend(top);
         for (name, table) in tables.clone() {
-            check_table(&name, &table, has_top, self.has_tests())?;
+            check_table(&name, &table, has_top, self.has_tests() || !self.test.is_empty())?;
             check_spelling(&name, &table, &tables)?;
             self.add_role(name.into_inner(), table);
         }
         // A test without `on` runs on a client machine, which is a node without daemons.
         let has_clients = self.roles.iter().any(|role| self.processes_of(role).next().is_none());
-        if !has_clients && self.places_of_tests().any(|on| on.is_none()) {
+        let has_unplaced =
+            self.places_of_tests().any(|on| on.is_none()) || self.test.iter().any(|test| test.on.is_none());
+        if !has_clients && has_unplaced {
             self.add_clients();
         }
         self.order_roles(&tables)?;
@@ -359,6 +365,7 @@ impl Description {
             membership: self.membership.take().map(Spanned::into_inner),
             depth: 0,
             is_added: false,
+            is_spared: false,
         }))
     }
 
@@ -369,6 +376,9 @@ impl Description {
         self.prepare.extend(table.prepare.into_iter().map(|prepare| Prepare { role: name.clone(), ..prepare }));
         self.process.extend(table.process.into_iter().map(|process| Process { role: name.clone(), ..process }));
         self.action.extend(table.action.into_iter().map(|action| Action { role: name.clone(), ..action }));
+        if let Some(replicas) = table.replicas {
+            self.add_replicas(&name, replicas);
+        }
         let listed = count_of(&table.node);
         self.roles.push(Role {
             name,
@@ -386,6 +396,7 @@ impl Description {
             membership: table.membership.map(Spanned::into_inner),
             depth: 0,
             is_added: false,
+            is_spared: false,
         });
     }
 

@@ -63,10 +63,15 @@ pub(crate) struct Test {
     /// How many copies run at once on each node.
     pub copies: Option<usize>,
     /// Whether every failure is a violation. By default, that holds only before and after the faults.
-    judges: Option<bool>,
+    pub(super) judges: Option<bool>,
     /// The test cases or messages whose failure is a violation even during the faults.
     #[serde(default)]
-    fail_on: Vec<String>,
+    pub(super) fail_on: Vec<String>,
+    /// The kinds of background requests that the test can send.
+    pub(super) kinds: Option<Vec<Spanned<String>>>,
+    /// Whether it sends them only in a search, or when `--variant` names it.
+    #[serde(default)]
+    pub(super) opt_in: bool,
     /// Whether the test passes by still running at the end of the run.
     #[serde(default)]
     pub until_end: bool,
@@ -149,6 +154,8 @@ pub(crate) struct TestLayout {
     pub fail_on: Vec<String>,
     pub until_end: bool,
     pub is_unseen: bool,
+    /// The kinds of background requests that it sends in this run.
+    pub kinds: Vec<String>,
 }
 
 /// What `temblor up` runs in place of the tests.
@@ -168,6 +175,8 @@ pub(crate) struct Execution<'a> {
     /// The node whose values fill the test's placeholders, such as `{address}`.
     pub server: usize,
     pub seed: u32,
+    /// The kinds of background requests to send.
+    pub kinds: &'a [&'a str],
 }
 
 /// The default time limit of one execution, in us.
@@ -192,6 +201,8 @@ impl Test {
             copies: None,
             judges: Some(true),
             fail_on: Vec::new(),
+            kinds: None,
+            opt_in: false,
             until_end: false,
             unseen: false,
             template: None,
@@ -246,7 +257,7 @@ impl Test {
         if self.copies.is_some_and(|copies| !(1..=COPIES_MAX).contains(&copies)) {
             return refused(&format!("can have 1 to {COPIES_MAX} copies"));
         }
-        Ok(())
+        self.check_background()
     }
 }
 
@@ -259,9 +270,10 @@ impl Script {
 }
 
 impl Description {
-    /// Whether the description has `[[test]]` entries, or a folder of Antithesis test commands.
+    /// Whether the description has `[[test]]` entries other than background requests, or a folder of Antithesis test commands.
     pub(crate) fn has_tests(&self) -> bool {
-        !self.test.is_empty() || self.antithesis.as_ref().is_some_and(|key| key.tests.is_some())
+        self.test.iter().any(|test| !test.is_background())
+            || self.antithesis.as_ref().is_some_and(|key| key.tests.is_some())
     }
 
     /// Whether no adapter gets requests in the workload with this name, so that tests or logs are judged.
@@ -269,10 +281,10 @@ impl Description {
         workload == TESTS && (self.has_tests() || self.adapters().next().is_none())
     }
 
-    /// The `on` key of each test, and of the folder of Antithesis test commands.
+    /// The `on` key of each test other than background requests, and of the folder of Antithesis test commands.
     pub(super) fn places_of_tests(&self) -> impl Iterator<Item = Option<&Spanned<String>>> {
         let of_folder = self.antithesis.iter().filter(|key| key.tests.is_some()).map(|key| key.on.as_ref());
-        self.test.iter().map(|test| test.on.as_ref()).chain(of_folder)
+        self.test.iter().filter(|test| !test.is_background()).map(|test| test.on.as_ref()).chain(of_folder)
     }
 
     /// Where a test runs: the position of its role, and which of that role's nodes.
@@ -299,10 +311,11 @@ impl Description {
                 format!("the name {TESTS} is reserved for the workload that runs only tests; rename this one"),
             ));
         }
-        for on in self.places_of_tests() {
+        for on in self.places_of_tests().chain(self.background_tests().map(|test| test.on.as_ref())) {
             self.place_of_test(on)?;
         }
-        self.test.iter().try_for_each(Test::check)
+        self.test.iter().try_for_each(Test::check)?;
+        self.check_background_names()
     }
 
     /// Resolves where a test runs, and fills in its defaults.
@@ -328,6 +341,7 @@ impl Description {
             fail_on: test.fail_on.clone(),
             until_end: test.until_end,
             is_unseen: test.unseen,
+            kinds: Vec::new(),
             limit_us: test.limit,
         }
     }
@@ -343,6 +357,7 @@ impl Real {
             antithesis.image = None;
         }
         description.test = vec![test];
+        description.background_roles.clear();
         description.add_clients();
         description.add_workload_of_tests();
         description.script = Some(script);
@@ -360,15 +375,16 @@ impl Real {
         program == "temblor" || programs::file_in(program.as_ref(), path.as_ref()).is_some()
     }
 
-    /// The tests of the run with this seed.
+    /// The tests of the run with this seed, without background requests.
     pub(crate) fn tests(&self, seed: u64) -> Result<Vec<Test>, String> {
-        Ok([self.description.test.clone(), self.test_commands(seed)?].concat())
+        let written = self.description.test.iter().filter(|test| !test.is_background());
+        Ok(written.cloned().chain(self.test_commands(seed)?).collect())
     }
 
     /// Builds the program of an execution on the node with this data directory. Also returns its working directory.
     pub(crate) fn test_command(
         &self,
-        Execution { id, test, server, seed }: Execution<'_>,
+        Execution { id, test, server, seed, kinds }: Execution<'_>,
         (cluster, view): (Membership<'_>, &MemberView),
         data: &Path,
     ) -> io::Result<(Program, PathBuf)> {
@@ -379,7 +395,7 @@ impl Real {
         let role = self.role(node);
         let name = format!("test-{}", test.name.get_ref());
         let target = Membership { node: server, ..cluster };
-        let words = self
+        let mut words = self
             .words(target, view, &seen_inside(logs, &data), &here)
             .with("seed", seed.to_string())
             .with("junit", seen_inside(logs, &junit(logs, id)).to_string_lossy());
@@ -387,6 +403,12 @@ impl Real {
         let mut base = self.client_environment(role, logs)?;
         base.entry("PATH".to_owned()).and_modify(|path| *path = format!("{CONTROL_INSIDE}/bin:{path}"));
         base.extend(self.test_variables(target, view, &words));
+        if test.is_background() {
+            words = words.with_list("kinds", &Vec::from_iter(kinds.iter().map(|kind| (*kind).to_owned())));
+            base.insert("TEMBLOR_KINDS".to_owned(), kinds.join(","));
+            // The heal kills it, and the lines that it has printed by then are its evidence.
+            base.insert("PYTHONUNBUFFERED".to_owned(), "1".to_owned());
+        }
         base.extend(self.sdk_environment(logs, node, &format!("{name}@{id}")));
         let environment = match &role.adapter {
             // A user who types a command on a server gets the same environment as the operator's commands there.
@@ -424,13 +446,16 @@ impl Real {
         variables.map(|(name, value)| (name.to_owned(), value))
     }
 
-    /// The texts of the tests that may name paths, which their machine has to see; `None` if there are no tests.
+    /// The texts of the tests and of `[replicas]` that may name paths, which their machines have to see; `None` if there are none.
     pub(super) fn paths_of_tests(&self) -> Option<String> {
         let description = &self.description;
-        if !description.has_tests() {
+        if !description.has_tests() && description.test.is_empty() && description.replica_tables.is_empty() {
             return None;
         }
         let mut texts: Vec<&String> = Vec::new();
+        for table in &description.replica_tables {
+            texts.extend(table.command.get_ref().iter().chain(table.environment.values()));
+        }
         for test in &description.test {
             texts.extend(test.command.iter().chain(&test.folder).chain(test.environment.values()));
         }

@@ -2,48 +2,230 @@
 //!
 //! A variant is merged into the description's TOML. The result is then read and validated like any description.
 
+use std::collections::BTreeMap;
+
+use temblor_workloads::plan::Selection;
 use toml::{Table, Value};
 
 use super::Description;
+use super::background::SOME;
+use super::drawn::{DRAW_KEYS, ON};
 use super::mistakes::within_variant;
+use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
+/// The name for the system without any variant.
+const NO_VARIANT: &str = "default";
+
+/// What becomes of the environment variables of a command when a variant sets some.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Environment {
+    Replaced,
+    /// Several drawn variants apply at once, and none may erase another's.
+    Extended,
+}
+
 impl Description {
-    /// Returns the description with the variant `name` applied. `text` is the description's source.
-    pub(super) fn varied(&self, text: &str, name: &str) -> Result<Self, Mistake> {
-        let without_span = |message| Mistake { message, span: None };
-        let Some(changes) = self.variant.get(name) else {
-            let known: Vec<&str> = self.variant.keys().map(String::as_str).collect();
-            let meant = suggested(name, known.iter().copied());
-            let known = if known.is_empty() { "the description has no variants".to_owned() } else { known.join(", ") };
-            return Err(without_span(format!("unknown variant {name}{meant} ({known})")));
-        };
-        let mut table: Table = toml::from_str(text).expect("it has been read before");
-        merge(&mut table, changes);
-        let varied = toml::to_string(&table).map_err(|error| without_span(format!("variant {name}: {error}")))?;
-        Self::read(&varied).map_err(|mistake| within_variant(&mistake, &varied, name, text))
+    /// Whether its plans can make choices.
+    pub(crate) fn has_choices(&self) -> bool {
+        !self.drawn.is_empty() || self.background_tests().next().is_some()
     }
+
+    /// Each variant as `--variant` takes it. One with values appears once for each but its default.
+    pub(crate) fn listed_variants(&self) -> Vec<(String, &Table)> {
+        let mut listed = Vec::new();
+        for (name, table) in &self.variant {
+            match self.drawn.get(name).filter(|drawn| drawn.has_values) {
+                Some(drawn) => listed.extend(drawn.values[1..].iter().map(|value| (format!("{name}={value}"), table))),
+                None => listed.push((name.clone(), table)),
+            }
+        }
+        listed
+    }
+
+    /// Whether a run of it may have this variant or choice: `serializable`, `batch-limit=1`.
+    pub(crate) fn may_select(&self, condition: &str) -> bool {
+        let name = condition.split_once('=').map_or(condition, |(name, _)| name);
+        self.selection.base.as_deref() == Some(condition) || self.is_choice(name)
+    }
+
+    /// Whether this is the name of a drawn variant or of a background test.
+    pub(crate) fn is_choice(&self, name: &str) -> bool {
+        self.is_drawn(name) || self.background_test(name).is_some()
+    }
+
+    /// Checks that each `variant` in `expected` exists.
+    pub(super) fn check_expected_variants(&self) -> Result<(), Mistake> {
+        for entry in &self.expected {
+            let Some(condition) = &entry.get_ref().variant else { continue };
+            let (name, value) = condition.split_once('=').unwrap_or((condition, SOME));
+            // A variant may add a background test, or kinds to one.
+            let is_added = |changes: &Table| changes.get("test").is_some_and(|tests| tests.to_string().contains(name));
+            match self.background_test(name) {
+                _ if self.variant.values().any(is_added) => Ok(()),
+                Some(test) => test.check_choice(value),
+                None => self.check_condition(condition),
+            }
+            .map_err(|why| Mistake::at(entry, why))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the description with what `--variant` selects. `text` is the description's source.
+    pub(super) fn selected(self, text: &str, variant: Option<&str>) -> Result<Self, Mistake> {
+        let without_span = |message| Mistake { message, span: None };
+        let mut selection = self.split_selection(variant);
+        let mut known = selection.clone();
+        known.choices.retain(|name, _| self.is_drawn(name));
+        known.choices.iter().try_for_each(|(name, value)| self.check_value(name, value)).map_err(without_span)?;
+        self.conflict(&known).map_or(Ok(()), |why| Err(without_span(why)))?;
+        let mut varied = self.varied(text, &known)?;
+        // A variant may add background tests, so only the result knows them.
+        for (name, value) in selection.choices.iter_mut().filter(|(name, _)| !known.choices.contains_key(*name)) {
+            let test = varied.background_test(name).ok_or_else(|| without_span(varied.unknown_variant(name)))?;
+            if value == ON && test.check_choice(ON).is_err() {
+                SOME.clone_into(value);
+            }
+            test.check_choice(value).map_err(without_span)?;
+        }
+        varied.selection = selection;
+        Ok(varied)
+    }
+
+    /// Splits the argument of `--variant`. A name without a value is turned on, and an exact name of a variant is never split.
+    fn split_selection(&self, variant: Option<&str>) -> Selection {
+        let mut selection = Selection::default();
+        let parts = Vec::from_iter(variant.into_iter().flat_map(|text| text.split(Selection::SEPARATOR)));
+        let is_plain = |name: &str| self.variant.contains_key(name) && !self.is_drawn(name);
+        let length = (1..=parts.len()).rfind(|length| is_plain(&parts[..*length].join("+"))).unwrap_or(0);
+        selection.base = (length > 0).then(|| parts[..length].join("+"));
+        for part in parts[length..].iter().filter(|part| **part != NO_VARIANT) {
+            let (name, value) = part.split_once('=').unwrap_or((part, ON));
+            if selection.base.is_none() && is_plain(part) {
+                selection.base = Some((*part).to_owned());
+            } else {
+                selection.choices.insert(name.to_owned(), value.to_owned());
+            }
+        }
+        selection
+    }
+
+    fn unknown_variant(&self, name: &str) -> String {
+        if self.variant.contains_key(name) {
+            return format!(
+                "the variant {name} is not drawn, so it has no value, and can't be combined with another such variant"
+            );
+        }
+        let tests = self.background_tests().map(|test| test.name.get_ref());
+        let known: Vec<&str> = self.variant.keys().chain(tests).map(String::as_str).collect();
+        let meant = suggested(name, known.iter().copied());
+        let known = if known.is_empty() { "the description has no variants".to_owned() } else { known.join(", ") };
+        format!("unknown variant {name}{meant} ({known})")
+    }
+
+    /// Applies the defaults of the variants with values, then the selected variant, and then the drawn ones that are chosen.
+    fn varied(self, text: &str, selection: &Selection) -> Result<Self, Mistake> {
+        let value_of = |name: &String| selection.choices.get(name).unwrap_or(&self.drawn[name].values[0]);
+        let (defaults, chosen): (Vec<&String>, Vec<&String>) =
+            self.drawn.keys().partition(|name| self.drawn[*name].is_default(value_of(name)));
+        let defaults = defaults.into_iter().filter(|name| self.drawn[*name].has_values);
+        let applied = Vec::from_iter(defaults.chain(&selection.base).chain(chosen));
+        let Some(&last) = applied.last() else { return Ok(self) };
+
+        let mut table: Table = toml::from_str(text).expect("it has been read before");
+        for name in &applied {
+            let mut changes = self.variant[*name].clone();
+            changes.retain(|key, _| !DRAW_KEYS.contains(&key) && (key != "about" || !self.is_drawn(name)));
+            merge(
+                &mut table,
+                &changes,
+                if self.is_drawn(name) { Environment::Extended } else { Environment::Replaced },
+            );
+        }
+        let with_values = self.drawn.iter().filter(|(_, variant)| variant.has_values);
+        fill_values(&mut table, &with_values.map(|(name, _)| (name.as_str(), value_of(name).as_str())).collect());
+        let failed = |error| Mistake { message: format!("variant {last}: {error}"), span: None };
+        let varied = toml::to_string(&table).map_err(failed)?;
+        Self::read(&varied).map_err(|mistake| {
+            // The mistake is most likely in the variant that has its word.
+            let word =
+                mistake.span.clone().and_then(|span| varied.get(span)).unwrap_or_default().trim_matches(['"', '\'']);
+            let has_word = |name: &&&String| !word.is_empty() && self.variant[**name].to_string().contains(word);
+            within_variant(&mistake, &varied, applied.iter().rfind(has_word).unwrap_or(&last), text)
+        })
+    }
+}
+
+/// Replaces the placeholders of drawn variants everywhere but in the variants themselves.
+fn fill_values(table: &mut Table, values: &BTreeMap<&str, &str>) {
+    fn fill(value: &mut Value, key: &str, words: &Words) {
+        match value {
+            Value::String(text) => {
+                let filled = words.fill(text);
+                let size = filled.parse().ok().filter(|_| key == "nodes" && filled != *text);
+                *value = size.map_or(Value::String(filled), Value::Integer);
+            }
+            Value::Array(values) => values.iter_mut().for_each(|value| fill(value, "", words)),
+            Value::Table(table) => table.iter_mut().for_each(|(key, value)| fill(value, key, words)),
+            _ => {}
+        }
+    }
+    let words = values.iter().fold(Words::default(), |words, (name, value)| words.with(name, *value));
+    table.iter_mut().filter(|(key, _)| *key != "variant").for_each(|(key, value)| fill(value, key, &words));
 }
 
 /// Applies a variant's changes to a description, or to one of its roles.
 ///
-/// New values replace old ones, and tables are merged key by key. There are three exceptions, which append: a command to
-/// the process or action with the same name, a text to the file with the same path, and tests to the existing tests.
-fn merge(table: &mut Table, changes: &Table) {
+/// New values replace old ones, and tables are merged key by key. There are exceptions, which append: a command to the
+/// process or action with the same name, a text to the file with the same path, kinds to the background test with the same
+/// name, and other tests to the existing tests.
+fn merge(table: &mut Table, changes: &Table, environment: Environment) {
     extend_node_commands(table, changes);
     for (key, change) in changes {
         match (table.get_mut(key), change) {
-            (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new),
-            (Some(Value::Table(old)), Value::Table(new)) => old.extend(new.clone()),
-            (Some(Value::Array(old)), Value::Array(new)) if key == "process" || key == "action" => {
-                merge_entries(old, new, "name", "command")
+            (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new, environment),
+            (Some(Value::Table(old)), Value::Table(new)) => {
+                new.iter().for_each(|(key, value)| replace(old, key, value, environment));
             }
-            (Some(Value::Array(old)), Value::Array(new)) if key == "test" => old.extend(new.clone()),
-            (Some(Value::Array(old)), Value::Array(new)) if key == "file" => merge_entries(old, new, "path", "text"),
+            (Some(Value::Array(old)), Value::Array(new)) if key == "process" || key == "action" => {
+                merge_entries(old, new, ("name", "command"), environment)
+            }
+            (Some(Value::Array(old)), Value::Array(new)) if key == "test" => merge_tests(old, new, environment),
+            // Several drawn variants may each need a step.
+            (Some(Value::Array(old)), Value::Array(new))
+                if environment == Environment::Extended && (key == "setup" || key == "prepare") =>
+            {
+                old.extend(new.clone());
+            }
+            (Some(Value::Array(old)), Value::Array(new)) if key == "file" => {
+                merge_entries(old, new, ("path", "text"), environment)
+            }
             _ => {
                 table.insert(key.clone(), change.clone());
             }
+        }
+    }
+}
+
+/// Sets a key of a table.
+fn replace(table: &mut Table, key: &str, value: &Value, environment: Environment) {
+    match (table.get_mut(key), value) {
+        (Some(Value::Table(old)), Value::Table(new))
+            if key == "environment" && environment == Environment::Extended =>
+        {
+            old.extend(new.clone());
+        }
+        _ => _ = table.insert(key.to_owned(), value.clone()),
+    }
+}
+
+fn merge_tests(old: &mut Vec<Value>, new: &[Value], environment: Environment) {
+    for test in new {
+        if old.iter().any(|known| known.get("name") == test.get("name") && known.get("kinds").is_some()) {
+            merge_entries(old, std::slice::from_ref(test), ("name", "kinds"), environment);
+        } else {
+            old.push(test.clone());
         }
     }
 }
@@ -67,10 +249,10 @@ fn arguments_for_first_process<'a>(table: &Table, changes: &'a Table) -> Option<
 }
 
 /// Applies a variant's changes to each role that exists, and adds the roles that are new.
-fn merge_roles(roles: &mut Table, changes: &Table) {
+fn merge_roles(roles: &mut Table, changes: &Table, environment: Environment) {
     for (name, change) in changes {
         match (roles.get_mut(name), change) {
-            (Some(Value::Table(old)), Value::Table(new)) => merge(old, new),
+            (Some(Value::Table(old)), Value::Table(new)) => merge(old, new, environment),
             _ => {
                 roles.insert(name.clone(), change.clone());
             }
@@ -81,7 +263,7 @@ fn merge_roles(roles: &mut Table, changes: &Table) {
 /// Merges each `new` entry into the `old` one that has the same value of `id_key`, or else adds it to the list.
 ///
 /// The value of `appended_key` is appended to the old value. All other values replace the old ones.
-fn merge_entries(old: &mut Vec<Value>, new: &[Value], id_key: &str, appended_key: &str) {
+fn merge_entries(old: &mut Vec<Value>, new: &[Value], (id_key, appended_key): (&str, &str), environment: Environment) {
     for change in new {
         let same = old.iter_mut().find(|entry| entry.get(id_key) == change.get(id_key));
         let (Some(Value::Table(entry)), Value::Table(change)) = (same, change) else {
@@ -92,9 +274,7 @@ fn merge_entries(old: &mut Vec<Value>, new: &[Value], id_key: &str, appended_key
             match (entry.get_mut(key), value) {
                 (Some(Value::Array(items)), Value::Array(more)) if key == appended_key => items.extend(more.clone()),
                 (Some(Value::String(text)), Value::String(more)) if key == appended_key => text.push_str(more),
-                _ => {
-                    entry.insert(key.clone(), value.clone());
-                }
+                _ => replace(entry, key, value, environment),
             }
         }
     }

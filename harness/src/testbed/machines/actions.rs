@@ -1,7 +1,7 @@
 //! The commands that a machine runs beside its daemons: those of an operator, and tests.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -9,7 +9,7 @@ use std::process::ExitStatus;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::control::{FLOODED, JobId, Response};
+use super::control::{FLOODED, JobId, Response, Successes};
 use super::init::{daemon, logged, spawn};
 use super::machine_spec::{MachineSpec, Program};
 use crate::host::containment::{begin_session, status_text};
@@ -22,6 +22,11 @@ const EVIDENCE_OF_TEST: u64 = 4_000;
 const SEARCHED: u64 = 60_000;
 /// The most output of one command. Beyond that size a log only gets the evidence.
 const OUTPUT_MAX: u64 = 64 << 20;
+/// The most that a node may print as its copy, in bytes.
+const COPY_MAX: u64 = 1 << 20;
+/// The most kinds of background requests that are counted, and the longest part of a line that is looked at, in bytes.
+const KINDS_MAX: usize = 1_000;
+const LINE_MAX: u64 = 4_000;
 
 /// A command that is running.
 pub(super) struct Action {
@@ -30,6 +35,8 @@ pub(super) struct Action {
     log: PathBuf,
     /// Its output, which goes to the log when it has ended: another run of the action may write at the same time.
     output: File,
+    /// Its stdout, if that is data and so is kept apart.
+    data: Option<File>,
     is_test: bool,
     has_flooded: bool,
 }
@@ -52,8 +59,20 @@ impl Action {
             Some(folder) => begin_session(command.current_dir(folder).env("PWD", folder)),
             None => _ = command.process_group(0),
         }
+        let data = matches!(job, JobId::Copy(_)).then(|| tempfile::tempfile_in("/tmp")).transpose().map_err(failed)?;
+        if let Some(data) = &data {
+            command.stdout(data.try_clone().map_err(failed)?);
+        }
         let pid = spawn(program, keep_true_clock(command))?;
-        Ok(Self { job, pid, log: machine_spec.log(program), output, is_test: folder.is_some(), has_flooded: false })
+        Ok(Self {
+            job,
+            pid,
+            log: machine_spec.log(program),
+            output,
+            data,
+            is_test: folder.is_some(),
+            has_flooded: false,
+        })
     }
 
     pub fn kill(&self) {
@@ -63,7 +82,12 @@ impl Action {
 
     /// Ends it if it has written too much: its output is in memory.
     pub fn limit_output(&mut self) {
-        if self.output.metadata().is_ok_and(|facts| facts.len() > OUTPUT_MAX) {
+        if self
+            .data
+            .iter()
+            .chain([&self.output])
+            .any(|file| file.metadata().is_ok_and(|facts| facts.len() > OUTPUT_MAX))
+        {
             self.has_flooded = true;
             self.kill();
         }
@@ -76,12 +100,33 @@ impl Action {
         }
         let has_failed = !status.success();
         let status = if self.has_flooded { FLOODED.to_owned() } else { status_text(status) };
-        Response::Ran { job: self.job, status: Some(status), output: self.keep_output(has_failed).unwrap_or_default() }
+        let end = self.keep_output(&self.output, has_failed).unwrap_or_default();
+        let output = match (&self.data, self.job) {
+            (Some(data), _) => {
+                let end_of_data = self.keep_output(data, has_failed).unwrap_or_default();
+                match read_copy(data) {
+                    _ if has_failed => {
+                        if end.is_empty() {
+                            end_of_data
+                        } else {
+                            end
+                        }
+                    }
+                    Ok(copy) => copy,
+                    Err(error) => return Response::Ran { job: self.job, status: None, output: error.to_string() },
+                }
+            }
+            (None, JobId::Background(_)) => {
+                serde_json::json!(count_successes(&self.output).unwrap_or_default()).to_string()
+            }
+            _ => end,
+        };
+        Response::Ran { job: self.job, status: Some(status), output }
     }
 
     /// Appends the output to the log, and returns its end.
-    fn keep_output(&self, has_failed: bool) -> io::Result<String> {
-        let (mut output, mut bytes) = (&self.output, Vec::new());
+    fn keep_output(&self, mut output: &File, has_failed: bool) -> io::Result<String> {
+        let mut bytes = Vec::new();
         let (length, evidence) = (output.metadata()?.len(), if self.is_test { EVIDENCE_OF_TEST } else { EVIDENCE });
         let mut log = File::options().append(true).create(true).open(&self.log)?;
         let kept = if log.metadata()?.len() + length > OUTPUT_MAX { length.min(evidence) } else { length };
@@ -92,4 +137,38 @@ impl Action {
         output.take(evidence).read_to_end(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
     }
+}
+
+fn read_copy(mut data: &File) -> io::Result<String> {
+    if data.metadata()?.len() > COPY_MAX {
+        return Err(io::Error::other(format!(
+            "it printed more than {} MiB; print a hash in place of the data",
+            COPY_MAX >> 20
+        )));
+    }
+    let mut text = String::new();
+    data.rewind()?;
+    // Replacing invalid bytes could make different copies look the same.
+    data.read_to_string(&mut text).map_err(|_| io::Error::other("its output is not UTF-8"))?;
+    Ok(text)
+}
+
+fn count_successes(mut output: &File) -> io::Result<Successes> {
+    output.rewind()?;
+    let mut reader = BufReader::new(output);
+    let mut successes = Successes::default();
+    let mut bytes = Vec::new();
+    while reader.by_ref().take(LINE_MAX).read_until(b'\n', &mut bytes)? > 0 {
+        let line = String::from_utf8_lossy(&bytes);
+        let mut words = line.split_whitespace();
+        match (words.next(), words.next()) {
+            (Some("ok"), Some(kind)) if successes.counts.len() < KINDS_MAX || successes.counts.contains_key(kind) => {
+                *successes.counts.entry(kind.to_owned()).or_default() += 1;
+            }
+            (Some(_), _) => line.trim().clone_into(&mut successes.last_line),
+            (None, _) => {}
+        }
+        bytes.clear();
+    }
+    Ok(successes)
 }

@@ -44,6 +44,19 @@ pub(crate) enum JobId {
     Test(u32),
     /// The command before or after an upgrade; one runs at a time.
     Upgrade,
+    /// The command that prints a node's own copy. Its evidence is its whole stdout, or the end of its stderr if it fails.
+    Copy(u32),
+    /// A command that sends background requests. Its evidence is [`Successes`] as JSON.
+    Background(u32),
+}
+
+/// What a command that sends background requests has printed.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Successes {
+    /// The lines `ok KIND`, by their kinds.
+    pub counts: BTreeMap<String, u64>,
+    /// The last of the other lines.
+    pub last_line: String,
 }
 
 /// A message to the machine.

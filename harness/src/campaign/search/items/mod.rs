@@ -1,6 +1,7 @@
 //! The worklist of a real system as a source of plans.
 
 mod queue;
+mod values;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use anyhow::Result;
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner, Step};
 
 use super::learned::{Progress, Recording};
-use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name};
+use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
@@ -25,6 +26,8 @@ use crate::runner::sources::screening::{Findings, Screener};
 use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Row, Urgency};
 use crate::systems::needs::{can_serve_disks, leave_out_impossible};
 use queue::Queued;
+use values::DrawnValue;
+pub(super) use values::ValueLists;
 
 /// The most faults in one plan of the sweep.
 const BATCH: usize = 6;
@@ -37,6 +40,10 @@ const WAITS_OF_ONE_NODE: u32 = 3;
 /// The worklist of one combination.
 pub(super) struct Worklist {
     name: String,
+    /// The value of a drawn variant that its items have; `None` for the defaults.
+    value: Option<DrawnValue>,
+    /// Whether the random plans of its combination send background requests.
+    has_background: bool,
     context: Context,
     planner: ItemPlanner,
     part: Part,
@@ -108,18 +115,27 @@ impl Worklist {
         let earlier = &known.learned.worklists.entry(name.clone()).or_default().screening;
         let screener =
             known.screeners.entry(name.clone()).or_insert_with(|| Arc::new(Screener::new(earlier, &build, now())));
-        Ok(Some(Self {
+        let context = Context {
+            workload: cell.workloads[0].to_owned(),
+            build,
+            search: search.to_owned(),
+            is_first_workload: is_apart || definition.workloads_beside(at, shard).first() == Some(&at),
+        };
+        let has_background = real.description.sends_background_in_searches();
+        let part = Part::of(shard, at, cells.len());
+        Ok(Some(Self { has_background, ..Self::new(name, context, planner, part, Arc::clone(screener)) }))
+    }
+
+    fn new(name: String, context: Context, planner: ItemPlanner, part: Part, screener: Arc<Screener>) -> Self {
+        Self {
             name,
-            screener: Arc::clone(screener),
-            goals: Vec::new(),
-            context: Context {
-                workload: cell.workloads[0].to_owned(),
-                build,
-                search: search.to_owned(),
-                is_first_workload: is_apart || definition.workloads_beside(at, shard).first() == Some(&at),
-            },
+            value: None,
+            has_background: false,
+            context,
             planner,
-            part: Part::of(shard, at, cells.len()),
+            part,
+            screener,
+            goals: Vec::new(),
             items: Vec::new(),
             listed: None,
             alone: BTreeSet::new(),
@@ -127,7 +143,21 @@ impl Worklist {
             spent_on_items: Duration::ZERO,
             spent_on_others: Duration::ZERO,
             overhead: None,
-        }))
+        }
+    }
+
+    /// The worklist of a drawn value beside this one. Its crash states are not screened.
+    fn for_value(&self, value: DrawnValue) -> Result<Self> {
+        let mut planner = planner(&value.cell)?;
+        planner.has_disks = self.planner.has_disks;
+        let screener = Arc::new(Screener::new(&Findings::default(), &self.context.build, now()));
+        let list =
+            Self::new(with_value(&self.name, Some(&value.label)), self.context.clone(), planner, self.part, screener);
+        Ok(Self { value: Some(value), has_background: self.has_background, ..list })
+    }
+
+    fn label(&self) -> Option<&str> {
+        self.value.as_ref().map(|value| value.label.as_str())
     }
 
     fn progress<'k>(&self, known: &'k mut Knowledge) -> &'k mut Progress {
@@ -138,7 +168,8 @@ impl Worklist {
     fn refresh(&mut self, known: &mut Knowledge, cell: &Cell) {
         self.planner.has_first_start = known.memory(cell).start_us().is_some();
         let state = (known.recorded, self.planner.has_first_start);
-        let progress = &*self.progress(known);
+        self.progress(known);
+        let progress = &known.learned.worklists[&self.name];
         self.items.truncate(self.items.len() - std::mem::take(&mut self.goals).len());
         Arc::clone(&self.screener).with_findings(|findings| {
             if self.listed.replace(state) != Some(state) || self.planner.screened != findings.screened() {
@@ -148,8 +179,9 @@ impl Worklist {
                 self.planner.disks.extend(findings.disks.clone());
                 let recordings =
                     progress.recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
-                let items = self.planner.list(&recordings).into_iter();
-                self.items = items.map(|item| (self.entry(&item, progress, findings), item)).collect();
+                let mut items = self.planner.list(&recordings);
+                self.value.iter().for_each(|value| value.keep_new(&mut items, &recordings, &known.learned));
+                self.items = items.into_iter().map(|item| (self.entry(&item, progress, findings), item)).collect();
             }
             let recordings = Vec::from_iter(self.items.iter().map(|(_, item)| item).filter(|item| item.is_recording()));
             for (item, goal) in suspects::items(findings, &progress.results, &self.planner, &recordings) {
@@ -177,13 +209,14 @@ impl Worklist {
             scenes: drawn.scenes.clone(),
             from_start: drawn.counts_from_start,
         };
-        (item.is_recording() && !item.is_of_calls() && self.screener.wants(&item.situation))
+        (item.is_recording() && !item.is_of_calls() && self.value.is_none() && self.screener.wants(&item.situation))
             .then(|| Capture::new(wanted))
     }
 
     fn entry(&self, item: &Item, progress: &Progress, findings: &Findings) -> Entry {
         let records_steps = item.is_recording() && !item.is_of_calls();
         let lacks_states = self.planner.has_disks
+            && self.value.is_none()
             && progress.recordings.contains_key(&item.situation)
             && findings.lacks(&item.situation);
         let expiry = if records_steps && !lacks_states {
@@ -305,7 +338,9 @@ impl Source for Worklist {
             };
             let mut plan = std::mem::take(&mut drawn.plan);
             plan.surroundings.disk = plan.surroundings.disk.map(|disk| turn.cell.system.described_disk(disk));
-            let chosen = Chosen::new(Choice::new(finished(turn.cell, plan), Vec::new()), self.shortest(turn.cell));
+            let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
+            plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
+            let chosen = Chosen::new(Choice::new(finished(cell, plan), Vec::new()), self.shortest(cell));
             // A suspect fails early if it does, and otherwise the next search finishes its run.
             let is_urgent = goal.as_ref().is_some_and(|goal| goal.is_urgent);
             if chosen.expected * 5 / 4 <= turn.left || turn.is_first || is_urgent {
@@ -317,6 +352,7 @@ impl Source for Worklist {
                     capture: self.capture(at, &drawn).into(),
                     goal,
                     items: Some((items, drawn)),
+                    value: self.label().map(str::to_owned),
                     was_cut: urgency == Urgency::Unfinished,
                     ..chosen
                 }));
@@ -344,7 +380,9 @@ impl Source for Worklist {
         *self.spent_on(chosen) += took;
         self.screener.count_run(took);
         let goal = chosen.goal.as_ref();
-        let Some((items, drawn)) = &chosen.items else { return };
+        let Some((items, drawn)) = chosen.items.as_ref().filter(|_| chosen.value.as_deref() == self.label()) else {
+            return;
+        };
         for item in items {
             known.taken.entry(self.name.clone()).or_default().remove(&key_for(item, goal));
         }
@@ -390,11 +428,13 @@ impl Source for Worklist {
         }
         self.refresh(known, cell);
         let results = &self.progress(known).results;
+        // The items of a value are listed with those of the defaults.
+        let system = self.name.strip_suffix(&with_value("", self.label())).unwrap_or(&self.name);
         let row = |(entry, item): &(Entry, Item)| {
             let (outcome, old) = results.outcome(&entry.key, &self.context.build);
             Row {
-                system: self.name.clone(),
-                situation: item.situation.clone(),
+                system: system.to_owned(),
+                situation: with_value(&item.situation, self.label()),
                 fault: item.fault.to_owned(),
                 item: item.text.clone(),
                 outcome,

@@ -111,6 +111,11 @@ impl Worklist {
     pub(super) fn yields(&self, queued: &Queued, turn: &Turn<'_>) -> bool {
         let (entry, _) = &self.items[queued.at];
         let is_near_end = turn.left <= RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell);
+        // Items send no background requests, so random plans get two fifths from the start, which leaves them a third in the end.
+        let lacks_background = self.has_background && 2 * self.spent_on_items > 3 * self.spent_on_others;
+        if lacks_background && !is_near_end && queued.urgency != Urgency::Unfinished {
+            return true;
+        }
         if entry.rank <= FIRST || is_near_end {
             return false;
         }

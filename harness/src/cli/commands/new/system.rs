@@ -19,6 +19,12 @@ const FILES: &[(&str, &str, bool)] = &[
     ("description.schema.json", schema::DESCRIPTION, false),
 ];
 
+/// The script for `[replicas]` and background requests, and its library. A store that is a library has no use for them.
+const REPLICA_FILES: &[(&str, &str, bool)] = &[
+    ("%NAME%-replicas.py", include_str!("../../templates/system/own_copy.py"), true),
+    ("replicas.py", include_str!("../../../../systems/replicas.py"), false),
+];
+
 /// An adapter. The first file is the one to complete.
 fn adapter(language: AdapterLanguage) -> Template {
     match language {
@@ -77,7 +83,11 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
         return with_test(&folder, &description, (&command, test), &values);
     }
     let fill = |text: &str| filled(text, &values);
-    let texts = FILES.iter().chain(files).map(|(name, text, is_program)| (fill(name), fill(text), *is_program));
+    let texts = FILES
+        .iter()
+        .chain(files)
+        .chain(REPLICA_FILES)
+        .map(|(name, text, is_program)| (fill(name), fill(text), *is_program));
     write_all(&folder, texts.collect())?;
     let [description, source, campaign] =
         [&description, &fill(files[0].0), "campaign.toml"].map(|file| argument(&folder.join(file)));
@@ -226,14 +236,14 @@ fn with_test(
         ("%NODES%", if is_cluster { "3" } else { "1" }.to_owned()),
     ];
     let values = [&own, values].concat();
-    let text = |(name, text, _): &(&str, &str, bool)| {
-        let text = if name.starts_with('%') { include_str!("../../templates/system/tests.toml") } else { text };
+    let text = |(name, text, is_program): &(&str, &str, bool)| {
+        let text = if *name == FILES[0].0 { include_str!("../../templates/system/tests.toml") } else { text };
         // Nothing can part a node from itself.
         let text =
             if is_cluster { text.to_owned() } else { text.replace("\"partition\", ", "").replace("partition,", "") };
-        (filled(name, &values), filled(&text, &values), false)
+        (filled(name, &values), filled(&text, &values), *is_program)
     };
-    write_all(folder, FILES.iter().map(text).collect())?;
+    write_all(folder, FILES.iter().chain(REPLICA_FILES).map(text).collect())?;
     let description = argument(&folder.join(description));
     let lacks = if port(command).is_some() {
         ""

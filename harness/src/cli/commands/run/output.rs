@@ -33,9 +33,14 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
     let roles = if roles.is_empty() { String::new() } else { format!(" ({})", roles.join(", ")) };
     let text = format!(
         "{}{bug}: {}{roles}, {}, {}, {} s, seed {}",
-        system.name(),
+        system.name_in(plan),
         counted(plan.nodes.len(), unit, &format!("{unit}s")),
         match system.real().filter(|real| real.description.is_of_tests(&plan.workload)) {
+            Some(real) if !real.description.has_tests() && real.description.has_replicas() =>
+                match real.compares_replicas(plan) {
+                    true => "its replicas are compared".to_owned(),
+                    false => "too few replicas to compare".to_owned(),
+                },
             Some(real) if !real.description.has_tests() => "checked from its logs".to_owned(),
             Some(_) => "its own tests".to_owned(),
             None => counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
@@ -135,6 +140,7 @@ pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
     if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
         note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
     }
+    reached.and_then(Reached::idle_kinds).iter().for_each(|line| note(&wrap(line, 2)));
     reached.iter().for_each(|reached| reached.load_failures.text().lines().for_each(note));
     reached.iter().for_each(|reached| reached.excused_exits.text(Path::new("")).lines().for_each(note));
 }

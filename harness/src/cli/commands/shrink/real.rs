@@ -13,7 +13,7 @@ use crate::cli::ShrinkArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
-use crate::host::text::{counted, wrap};
+use crate::host::text::{counted, harmless, wrap};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::real_shrink::{Budget, Confirmed, RealSearch};
 use crate::runner::engine::settings::Runner;
@@ -53,7 +53,8 @@ pub(super) fn shrink(
         Some(_) => past.plan.clone(),
         None => keep(&path, &past.plan).map(|()| past.plan.clone())?,
     };
-    let Smallest { plan: smallest, tried, lacked_time, evidence } = smallest_or_neighbour(&mut search, first, past);
+    let Smallest { plan: smallest, tried, lacked_time, evidence, needs } =
+        smallest_or_neighbour(&mut search, first, past);
     // Once a smaller plan has failed, an error no longer hides it.
     unwritten.take().or(search.error.take_if(|_| evidence.is_none())).map_or(Ok(()), Err)?;
     let took = format!("{} and {:.1} s", counted(tried, "run", "runs"), budget.used().as_secs_f64());
@@ -72,16 +73,19 @@ pub(super) fn shrink(
     {
         answer(&match confirmed {
             Confirmed { judged: 0, .. } => "it failed once; no other run reached a verdict in time\n\n".to_owned(),
-            Confirmed { failed, judged } => {
+            Confirmed { failed, judged, .. } => {
                 format!("it failed again in {failed} of {}\n\n", counted(judged, "run", "runs"))
             }
         })?;
+    }
+    if let Some(needs) = needs.in_words().filter(|_| evidence.is_some()) {
+        answer(&format!("{}\n\n", wrap(&harmless(&needs), 0)))?;
     }
     if interrupts.count() > 0 {
         return Ok(interrupted(past, Executor::Processes));
     }
     if let Some((evidence, _)) = &evidence {
-        let folder = create_group(&args.out, &system.name(), smallest.seed)?;
+        let folder = create_group(&args.out, &system.base_name(), smallest.seed)?;
         move_run(evidence, &folder)?;
         show(past, &folder, &Outcome { plan: &smallest, failure, end })?;
     }

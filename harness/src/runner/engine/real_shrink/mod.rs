@@ -1,6 +1,7 @@
 //! The oracle for shrinking on real processes: it runs candidates side by side, within a budget, and reports each result.
 
 mod budget;
+mod choices;
 mod round;
 
 use std::io::BufReader;
@@ -14,6 +15,7 @@ use temblor_workloads::shrink::{Candidate, Mentioned, Oracle, Suspects};
 
 pub(crate) use self::budget::Budget;
 use self::budget::Estimate;
+pub(crate) use self::choices::Needs;
 use self::round::{Purpose, Round};
 use super::cause::Cause;
 use super::pool;
@@ -45,6 +47,8 @@ pub(crate) struct RealSearch<'a> {
     /// Whether it reports no single runs.
     is_quiet: bool,
     budget: Budget,
+    /// The time that the current step has to leave for later ones.
+    kept: Duration,
     interrupts: Interrupts,
     pace: Pace,
     clues: Clues,
@@ -69,9 +73,12 @@ struct Clues {
 }
 
 /// How often the smallest plan failed again.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Confirmed {
     pub failed: u64,
     pub judged: u64,
+    /// The runs that could have shown the failure, and did not.
+    pub passed: u64,
 }
 
 impl<'a> RealSearch<'a> {
@@ -99,6 +106,7 @@ impl<'a> RealSearch<'a> {
             cause,
             is_quiet: false,
             budget,
+            kept: Duration::ZERO,
             pace,
             clues,
             evidence: None,
@@ -133,6 +141,11 @@ impl<'a> RealSearch<'a> {
         self.first_failing(&runs).map(|at| runs.swap_remove(at).plan)
     }
 
+    /// Whether a plan has drawn variants or background requests.
+    pub(crate) fn has_choices(&self, plan: &Plan) -> bool {
+        !choices::choices_of(&self.runner.settings.system, plan).is_empty()
+    }
+
     /// Runs the smallest plan a few more times, as far as the budget allows.
     pub(crate) fn confirm(&mut self, plan: &Plan) -> Confirmed {
         let runs = vec![Candidate::new("confirming the result", plan.clone()); CONFIRMATIONS];
@@ -163,7 +176,7 @@ impl<'a> RealSearch<'a> {
     fn left(&self) -> Duration {
         // Only a smaller plan is confirmed.
         let turns = if self.evidence.is_some() { CONFIRMATIONS.div_ceil(self.width()) as u32 } else { 0 };
-        self.budget.for_runs(self.smallest.saturating_mul(turns).mul_f32(1.1))
+        self.budget.for_runs(self.smallest.saturating_mul(turns).mul_f32(1.1)).saturating_sub(self.kept)
     }
 }
 

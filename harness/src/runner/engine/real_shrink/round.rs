@@ -53,8 +53,7 @@ impl<'a> Round<'a> {
         let is_allowed =
             |plan: &Plan| check_against(plan, &search.runner.settings.system.setting(plan.nodes.clone())).is_ok();
         let waiting = (0..candidates.len()).filter(|at| is_allowed(&candidates[*at].plan)).collect();
-        let outcome =
-            Outcome { chosen: None, counts: Confirmed { failed: 0, judged: 0 }, lacked_time: false, error: None };
+        let outcome = Outcome { chosen: None, counts: Confirmed::default(), lacked_time: false, error: None };
         Self { search, candidates, purpose, waiting, outcome }
     }
 
@@ -86,6 +85,8 @@ impl<'a> Round<'a> {
         let fails = self.fails(&execution);
         let outcome = RunOutcome::with_exit(&execution.record.judged, execution.exit());
         let is_decided = !matches!(outcome, RunOutcome::Undecided(_));
+        // After a crash, or another violation of the same property, the run may not have got as far as the failure.
+        let is_hidden = broken.as_ref().is_some_and(|other| other == property || other == "survives");
         let (result, is_judged) = match broken {
             Some(_) if fails => ("fails".to_owned(), true),
             Some(other) if other == *property => ("fails with another error".to_owned(), true),
@@ -99,6 +100,7 @@ impl<'a> Round<'a> {
             None => ("inconclusive".to_owned(), false),
         };
         self.outcome.counts.judged += u64::from(is_judged);
+        self.outcome.counts.passed += u64::from(is_judged && !fails && !is_hidden);
         self.outcome.counts.failed += u64::from(fails);
         let unneeded = match fails && self.is_preferred(at) {
             true => self.outcome.chosen.replace((at, execution, took)).map(|(_, execution, _)| execution),

@@ -264,6 +264,12 @@ fn set_surroundings(plan: &mut Plan, system: &System, profile: Option<Profile>, 
     disk.profile = profile.unwrap_or(disk.profile);
     disk.sync_us = SYNC_US;
     let tests = system.real().and_then(|real| real.tests(seed).ok()).unwrap_or_default();
+    if let Some(real) = system.real() {
+        // Background requests would differ between a recording and its crash states.
+        let mut selection = real.description.selection_of_plan(seed);
+        selection.choices.retain(|name, _| real.description.is_drawn(name));
+        plan.over = selection.to_text();
+    }
     let surroundings = &mut plan.surroundings;
     surroundings.disk = Some(disk);
     surroundings.closed_loop = true;

@@ -37,7 +37,7 @@ fn a_mistake_is_shown_where_it_stands() {
 fn what_is_bundled_can_be_read_with_all_its_variants() {
     for (name, text) in bundled() {
         let plain = Description::parse(text, None).unwrap_or_else(|mistake| panic!("{}", mistake.show(name, text)));
-        for variant in plain.variant.keys() {
+        for (variant, _) in &plain.listed_variants() {
             Description::parse(text, Some(variant)).unwrap_or_else(|mistake| panic!("{}", mistake.show(name, text)));
         }
     }

@@ -1,0 +1,87 @@
+//! Finds out whether a drawn variant has kept a system from starting, and which one.
+
+use anyhow::Result;
+use temblor_checkers::reason::Reason;
+use temblor_checkers::verdict::Outcome;
+use temblor_workloads::plan::{Plan, Selection};
+
+use super::WorkerPool;
+use crate::campaign::search::InvalidDraw;
+use crate::campaign::settings::cells::Cell;
+use crate::runner::engine::outcome::reason;
+use crate::store::crashes::error_at_first_exit;
+use crate::systems::daemons::Choices;
+
+/// The length of a run that only starts the system, in us.
+const LENGTH_US: u64 = 1_000;
+
+/// What became of such a run.
+enum Start {
+    Succeeded,
+    /// The nodes or their set-up failed, with this error.
+    Failed(String),
+    Unknown,
+}
+
+impl WorkerPool<'_> {
+    /// The smallest part of a plan's draw with which the system fails to start again, if it starts with the defaults.
+    pub(super) fn invalid_draw(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Option<InvalidDraw>> {
+        let Some(real) = cell.system.real() else { return Ok(None) };
+        let pinned = &real.description.selection.choices;
+        let mut drawn = Selection::parse(plan.over.as_deref()).choices;
+        drawn.retain(|name, _| real.description.is_drawn(name) && !pinned.contains_key(name));
+        if drawn.is_empty() {
+            return Ok(None);
+        }
+        let start =
+            |drawn: &Choices| self.start_with(k, cell, plan, drawn.clone().into_iter().chain(pinned.clone()).collect());
+        let Start::Failed(mut error) = start(&drawn)? else { return Ok(None) };
+        let Start::Succeeded = start(&Choices::new())? else { return Ok(None) };
+        for name in Vec::from_iter(drawn.keys().cloned()) {
+            let mut fewer = drawn.clone();
+            fewer.remove(&name);
+            if !fewer.is_empty()
+                && let Start::Failed(its_error) = start(&fewer)?
+            {
+                drawn = fewer;
+                error = its_error;
+            }
+        }
+        Ok(Some(InvalidDraw { system: cell.system.name(), choices: drawn, error }))
+    }
+
+    /// Starts the system with these choices, without requests and faults.
+    fn start_with(&self, k: u64, cell: &Cell, failed: &Plan, choices: Choices) -> Result<Start> {
+        let Ok(cell) = cell.with_choices(choices) else { return Ok(Start::Unknown) };
+        if self.is_over() || self.left().is_some_and(|left| left.is_zero()) {
+            return Ok(Start::Unknown);
+        }
+        let mut plan = Plan {
+            algorithm: failed.algorithm.clone(),
+            over: cell.system.real().and_then(|real| real.description.selection_of_plan(failed.seed).to_text()),
+            workload: failed.workload.clone(),
+            requests: failed.requests.clone(),
+            seed: failed.seed,
+            nodes: cell.nodes_of(failed.seed),
+            length_us: LENGTH_US,
+            settle_us: failed.settle_us,
+            ..Plan::default()
+        };
+        plan.surroundings.disk = failed.surroundings.disk;
+        let scratch = self.context.scratch()?;
+        let interrupts = self.board().slots.of(k).interrupts.clone();
+        let finished = cell.settings().runner()?.run(&plan, scratch.path(), &interrupts);
+        let Some(run) = finished.execution.ok().filter(|_| !finished.is_stopped && !finished.is_late) else {
+            return Ok(Start::Unknown);
+        };
+        let verdict = run.record.verdict();
+        Ok(match run.record.judged.reasons() {
+            [Reason::NeverStarted { .. } | Reason::WrongSetUp { .. }] => {
+                let error = error_at_first_exit(run.record.path(), run.record.events()?);
+                Start::Failed(reason(verdict) + &error.map(|line| format!(": {line}")).unwrap_or_default())
+            }
+            _ if verdict.outcome == Outcome::Violation => Start::Unknown,
+            _ => Start::Succeeded,
+        })
+    }
+}

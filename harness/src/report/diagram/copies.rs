@@ -1,0 +1,66 @@
+//! The copies in a witness of `replicas-agree`, side by side.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use temblor_checkers::copies::COPY;
+use temblor_checkers::op::{Node, Other};
+
+use super::{Table, TableRow};
+use crate::host::text::clipped;
+
+/// The most fields in the table, and the width of a value, in columns.
+const FIELDS_MAX: usize = 12;
+const VALUE_MAX: usize = 24;
+
+/// The values of the `copy` ops that are steps, by their nodes.
+#[derive(Debug, Default)]
+pub(super) struct Copies(BTreeMap<Node, Value>);
+
+impl Copies {
+    pub fn take(&mut self, node: Node, Other { f, value }: &Other) {
+        if f == COPY && value.get("state").is_some() {
+            self.0.insert(node, value.clone());
+        }
+    }
+
+    /// A column for each node, and a row for each field; those that differ come first. `None` without any copy.
+    pub fn table(&self, nodes: &[String]) -> Option<Table> {
+        let part = self.0.values().next()?["part"].as_str().unwrap_or_default();
+        let row = |name: &str, value: &dyn Fn(&Value) -> Option<&Value>| {
+            let values = Vec::from_iter(self.0.values().map(value));
+            let cells = values.iter().map(|value| value.map_or("-".to_owned(), shown));
+            let wrong = values.iter().any(|value| *value != values[0]);
+            let remark = if wrong { "differs" } else { "" }.to_owned();
+            TableRow { cells: [clipped(name, VALUE_MAX)].into_iter().chain(cells).collect(), wrong, remark }
+        };
+        let names = BTreeSet::from_iter(
+            self.0.values().filter_map(|copy| copy["state"].as_object()).flat_map(|state| state.keys()),
+        );
+        let mut fields = Vec::from_iter(names.into_iter().map(|name| row(name, &|copy| copy["state"].get(name))));
+        if self.0.values().any(|copy| !copy["state"].is_object()) {
+            fields = vec![row("state", &|copy| copy.get("state"))];
+        }
+        fields.sort_by_key(|row| !row.wrong);
+        fields.truncate(FIELDS_MAX);
+        // Positions may differ in a correct system.
+        let position =
+            TableRow { wrong: false, remark: String::new(), ..row("position", &|copy| copy.get("position")) };
+        let rows = [position, row("members", &|copy| copy.get("members"))].into_iter().chain(fields).collect();
+        let head =
+            ["field".to_owned()].into_iter().chain(self.0.keys().filter_map(|node| nodes.get(node.at()).cloned()));
+        Some(Table {
+            title: format!("Each node's own copy of {}", clipped(part, VALUE_MAX)),
+            head: head.collect(),
+            rows,
+        })
+    }
+}
+
+fn shown(value: &Value) -> String {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    clipped(
+        &value.as_array().map_or_else(|| text(value), |list| Vec::from_iter(list.iter().map(text)).join(",")),
+        VALUE_MAX,
+    )
+}

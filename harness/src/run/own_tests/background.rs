@@ -1,0 +1,159 @@
+//! Background requests: their commands run again and again during the main phase. Nothing waits for them, and no verdict is theirs.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+use temblor_workloads::chance::mix;
+
+use super::turns::Slot;
+use crate::host::text::clipped;
+use crate::run::conductor::Conductor;
+use crate::run::order::{Admin, Outcome};
+use crate::run::recorder::Type;
+use crate::testbed::machines::control::{JobId, Successes};
+
+/// The pause before a command runs again after it has ended with code 0, and after anything else, in ns.
+const PAUSES_NS: [u64; 2] = [10_000_000, 200_000_000];
+/// Sets the seeds of these commands apart from those of tests.
+const PURPOSE: u64 = 0x42_41_43_4B;
+/// How much of a command's last line a note shows, in columns.
+const LINE_MAX: usize = 200;
+
+#[derive(Debug, Default)]
+pub(in crate::run) struct Background {
+    running: BTreeMap<u32, Running>,
+    count: u32,
+    /// When each slot may run again, in ns.
+    next_ns: BTreeMap<Slot, u64>,
+    is_stopped: bool,
+    /// How often each kind has succeeded, by the position of its test.
+    successes: BTreeMap<usize, BTreeMap<String, u64>>,
+    /// The latest line of each test that reports no success.
+    last_lines: BTreeMap<usize, String>,
+}
+
+#[derive(Debug)]
+struct Running {
+    slot: Slot,
+    /// The life of its node.
+    incarnation: u32,
+    /// Its limit, in ns; `None` once it has been cancelled.
+    until_ns: Option<u64>,
+}
+
+impl Background {
+    /// When a command has to be started or ended next, in ns.
+    pub fn next_ns(&self, now_ns: u64) -> Option<u64> {
+        let limits = self.running.values().filter_map(|running| running.until_ns);
+        let pauses = self.next_ns.values().copied().filter(|_| !self.is_stopped);
+        limits.chain(pauses).filter(|at_ns| (now_ns + 1..u64::MAX).contains(at_ns)).min()
+    }
+}
+
+impl Conductor<'_> {
+    /// Ends the commands that have had their time, and starts those that are due.
+    pub(in crate::run) fn advance_background(&mut self) {
+        let nodes = &self.nodes;
+        let background = &mut self.own_tests.background;
+        // A machine that has ended sends no outcome.
+        background.running.retain(|_, running| {
+            let node = &nodes[running.slot.node];
+            node.is_up() && node.incarnation == running.incarnation
+        });
+        let now_ns = self.now_ns;
+        self.cancel_background(|until_ns| until_ns <= now_ns);
+        if !self.is_in_main_phase() || self.own_tests.background.is_stopped || self.is_in_first_start() {
+            return;
+        }
+        for slot in self.slots_of(&self.layout.background, |_| true) {
+            let background = &self.own_tests.background;
+            let is_due = background.next_ns.get(&slot).is_none_or(|next_ns| *next_ns <= self.now_ns)
+                && background.running.values().all(|running| running.slot != slot);
+            if is_due && self.may_run(slot) {
+                self.start_background(slot);
+            }
+        }
+    }
+
+    fn start_background(&mut self, slot: Slot) {
+        let test = &self.layout.background[slot.test];
+        let until_ns = if test.until_end { u64::MAX } else { self.now_ns + test.limit_us * 1_000 };
+        let background = &mut self.own_tests.background;
+        background.count += 1;
+        let id = background.count;
+        background
+            .running
+            .insert(id, Running { slot, incarnation: self.nodes[slot.node].incarnation, until_ns: Some(until_ns) });
+        background
+            .successes
+            .entry(slot.test)
+            .or_insert_with(|| test.kinds.iter().map(|kind| (kind.clone(), 0)).collect());
+        let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
+        let seed = (mix(seed, &[PURPOSE, id.into()]) >> 33) as u32;
+        let admin = Admin::Test { test: slot.test, server: self.server_of(slot), seed };
+        self.order_job(JobId::Background(id), slot.node, admin);
+    }
+
+    /// Ends the background requests for good.
+    pub(in crate::run) fn stop_background(&mut self) {
+        self.own_tests.background.is_stopped = true;
+        self.cancel_background(|_| true);
+    }
+
+    fn cancel_background(&mut self, is_over: impl Fn(u64) -> bool) {
+        let mut cancelled = Vec::new();
+        for (id, running) in &mut self.own_tests.background.running {
+            if running.until_ns.take_if(|until_ns| is_over(*until_ns)).is_some() {
+                cancelled.push((*id, running.slot.node));
+            }
+        }
+        for (id, node) in cancelled {
+            self.order_job(JobId::Background(id), node, Admin::Cancel);
+        }
+    }
+
+    /// Handles the outcome of a command, and records which of its requests have succeeded.
+    pub(in crate::run) fn background_ended(&mut self, id: u32, outcome: &Outcome) {
+        let Some(Running { slot, until_ns, .. }) = self.own_tests.background.running.remove(&id) else { return };
+        let (status, mut printed) = match outcome {
+            Outcome::Ran { status, output } => (status.as_str(), serde_json::from_str(output).unwrap_or_default()),
+            Outcome::Refused(why) => ("not started", Successes { last_line: why.clone(), ..Successes::default() }),
+            Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
+        };
+        let test = &self.layout.background[slot.test];
+        let status = if until_ns.is_none() { "stopped" } else { status };
+        printed.counts.retain(|kind, _| test.kinds.contains(kind));
+        let value = json!({ "node": self.name(slot.node), "name": test.name, "status": status, "ok": printed.counts });
+        self.recorder.nemesis(Type::Info, "background", &value);
+        let background = &mut self.own_tests.background;
+        for (kind, count) in printed.counts {
+            *background.successes.entry(slot.test).or_default().entry(kind).or_default() += count;
+        }
+        if !printed.last_line.is_empty() {
+            background.last_lines.insert(slot.test, printed.last_line);
+        }
+        background.next_ns.insert(slot, self.now_ns + PAUSES_NS[usize::from(status != "code 0")]);
+    }
+
+    /// How often each kind that the run has sent succeeded. Kinds of several tests have their test's name in front.
+    pub(in crate::run) fn background_successes(&self) -> BTreeMap<String, u64> {
+        let mut all = BTreeMap::new();
+        for (test, counts) in &self.own_tests.background.successes {
+            let name = &self.layout.background[*test].name;
+            let prefix = if self.layout.has_several_background_tests { format!("{name}/") } else { String::new() };
+            all.extend(counts.iter().map(|(kind, count)| (format!("{prefix}{kind}"), *count)));
+        }
+        all
+    }
+
+    /// Notes the tests of which no request succeeded. Their commands are probably broken.
+    pub(in crate::run) fn note_idle_background(&mut self) {
+        let Background { successes, last_lines, .. } = &self.own_tests.background;
+        for (test, _) in successes.iter().filter(|(_, counts)| counts.values().all(|count| *count == 0)) {
+            let last = last_lines
+                .get(test)
+                .map_or(String::new(), |line| format!("; its last line: {}", clipped(line, LINE_MAX)));
+            self.report.notes.push(format!("{} never printed `ok KIND`{last}", self.layout.background[*test].name));
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! Compares the nodes' own copies in rounds: before any load, once before the heal, and at the end of the run.
+
+mod answers;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::json;
+use temblor_checkers::copies::{self, Comparison, ComparisonEnd, Occasion, Parts, RoundEnd};
+
+use super::closing::Conclusion;
+use super::setup::{TOLD_NS, failure};
+use super::{LOOK_NS, Phase};
+use crate::host::text::seconds;
+use crate::run::commands::Command;
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state::Stage;
+use crate::run::order::{Admin, Lateness, Order, Outcome};
+use crate::run::recorder::Type;
+use crate::store::event_logs::judges;
+use crate::store::record::facts::CopyFacts;
+use crate::testbed::machines::control::JobId;
+
+/// The shortest pause between two rounds, in ns.
+const PAUSE_MIN_NS: u64 = 50_000_000;
+/// A pause is at most this part of the time so far, and of the time to agree.
+const PAUSE_PARTS: (u64, u64) = (4, 8);
+/// The round before the heal delays it by at most this time, in ns.
+const BEFORE_HEAL_NS: u64 = 1_000_000_000;
+
+/// The comparisons of a run.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Replicas {
+    /// The latest answer of each node, by its name.
+    latest: BTreeMap<String, Arc<Parts>>,
+    /// The rounds of the current occasion.
+    comparison: Comparison,
+    occasion: Occasion,
+    begun_ns: u64,
+    /// The commands that have not answered yet, by their ids: the node, and the end of its time in ns.
+    asked: BTreeMap<u32, (usize, u64)>,
+    jobs: u32,
+    /// The round that is under way.
+    round: Option<RoundEnd>,
+    next_round_ns: u64,
+    /// The end of the extra time that a busy machine has got, in ns.
+    extra_until_ns: Option<u64>,
+    is_told: bool,
+    /// Whether the copies never agreed before any load.
+    pub has_mistake: bool,
+    pub facts: CopyFacts,
+}
+
+impl Conductor<'_> {
+    pub(in crate::run) fn compares_replicas(&self) -> bool {
+        !self.layout.replicas.groups.is_empty() && judges(self.task.header, copies::PROPERTY)
+    }
+
+    /// Begins the comparison before any load, or else the tests.
+    pub(super) fn compare_at_start(&mut self) {
+        if !self.compares_replicas() {
+            return self.begin_tests();
+        }
+        self.begin_comparison(Occasion::Start);
+        self.look_at_replicas(None);
+    }
+
+    /// Begins the comparison at the end of the run, or else ends the run.
+    pub(super) fn compare_at_end(&mut self, conclusion: Conclusion) {
+        if !self.compares_replicas() || self.phases.is_interrupted || self.own_tests.has_failed_before_faults() {
+            return self.drained(conclusion);
+        }
+        self.begin_comparison(Occasion::End);
+        self.look_at_replicas(Some(conclusion));
+    }
+
+    /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be reading from the leader.
+    pub(super) fn compare_and_heal(&mut self) {
+        if !self.is_comparing_before_heal() {
+            if !self.compares_replicas() || self.is_nemesis_idle() || self.is_in_a_hurry() || self.is_in_first_start() {
+                return self.heal();
+            }
+            self.stop_background();
+            self.begin_comparison(Occasion::Faults);
+            self.begin_round();
+        }
+        if self.end_round() {
+            self.heal();
+        } else {
+            self.phases.current = Phase::Main(self.now_ns + LOOK_NS);
+        }
+    }
+
+    pub(super) fn is_comparing_before_heal(&self) -> bool {
+        self.phases.replicas.occasion == Occasion::Faults && self.phases.replicas.round.is_some()
+    }
+
+    fn begin_comparison(&mut self, occasion: Occasion) {
+        let replicas = &mut self.phases.replicas;
+        replicas.comparison = Comparison::default();
+        replicas.occasion = occasion;
+        replicas.begun_ns = self.now_ns;
+        replicas.next_round_ns = self.now_ns;
+        replicas.extra_until_ns = None;
+        replicas.round = None;
+        replicas.asked.clear();
+        self.orders.extend((occasion != Occasion::Faults).then_some(Order::Watch));
+    }
+
+    /// Goes on with the rounds. At the end of a run, `conclusion` has the result of its drain.
+    pub(super) fn look_at_replicas(&mut self, conclusion: Option<Conclusion>) {
+        if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
+            self.begin_round();
+        }
+        if self.end_round() {
+            let Replicas { comparison, extra_until_ns, .. } = &self.phases.replicas;
+            let is_decided = comparison.is_decided();
+            if is_decided && comparison.obstacle().is_none() {
+                return self.end_comparison(conclusion, None);
+            }
+            if is_decided && extra_until_ns.is_none_or(|until_ns| self.now_ns >= until_ns) {
+                self.orders.push(Order::Weigh);
+                self.phases.current = Phase::Compared(conclusion);
+                return;
+            }
+            self.tell_obstacle();
+        }
+        self.phases.current = Phase::Comparing(self.now_ns + LOOK_NS, conclusion);
+    }
+
+    /// Ends a comparison without agreement, unless a busy machine earns the replicas their time once more.
+    pub(super) fn weigh_comparison(&mut self, conclusion: Option<Conclusion>, lateness: Lateness) {
+        let within_ns = self.layout.replicas.within_us * 1_000;
+        let lateness = lateness.of_settled_nodes();
+        let is_late = lateness.excuses(within_ns);
+        if is_late && self.phases.replicas.extra_until_ns.is_none() && self.grant_more_time() {
+            self.phases.replicas.extra_until_ns = Some(self.now_ns + within_ns);
+            return self.look_at_replicas(conclusion);
+        }
+        self.end_comparison(conclusion, is_late.then(|| lateness.worst_us()));
+    }
+
+    fn end_comparison(&mut self, conclusion: Option<Conclusion>, late_us: Option<u64>) {
+        let mut end = ComparisonEnd::default();
+        end.when = self.phases.replicas.occasion;
+        end.late_us = late_us;
+        self.recorder.nemesis(Type::Info, copies::END, &end);
+        let has_agreed = self.phases.replicas.comparison.obstacle().is_none();
+        if !has_agreed {
+            self.report.notes.push("log: nodes/NODE.replicas.log has all that the command printed".to_owned());
+        }
+        match (conclusion, late_us) {
+            (Some(conclusion), _) => return self.drained(conclusion),
+            (None, _) if has_agreed => return self.begin_tests(),
+            (None, Some(late_us)) => {
+                let reason = "the replicas did not agree before any load, but the machine was so busy that this may not be their fault";
+                self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "late_us": late_us }));
+            }
+            (None, None) => self.phases.replicas.has_mistake = true,
+        }
+        self.recorder.nemesis(Type::Ok, "drained", &json!({}));
+        self.phases.current = Phase::Over;
+    }
+
+    /// Says once why the start takes long.
+    fn tell_obstacle(&mut self) {
+        let replicas = &mut self.phases.replicas;
+        if replicas.occasion != Occasion::Start || replicas.is_told || self.now_ns - replicas.begun_ns < TOLD_NS {
+            return;
+        }
+        replicas.is_told = true;
+        if let Some(why) = replicas.comparison.obstacle() {
+            self.orders.push(Command::News(format!("the replicas don't agree yet: {why}")));
+        }
+    }
+
+    /// Whether a node can be asked for its copy now.
+    fn has_copy(&self, node: usize) -> bool {
+        self.is_reached(node) && self.nodes[node].stage == Stage::Ready && self.nodes[node].stopped_by.is_none()
+    }
+
+    fn begin_round(&mut self) {
+        let mut round = RoundEnd::default();
+        round.when = self.phases.replicas.occasion;
+        round.within_us = self.layout.replicas.within_us;
+        let longest_ns = if round.when == Occasion::Faults { BEFORE_HEAL_NS } else { u64::MAX };
+        let groups = self.layout.replicas.groups.iter();
+        let nodes = groups.flat_map(|group| group.nodes.iter().map(|node| (*node, group.limit_us * 1_000)));
+        for (node, limit_ns) in Vec::from_iter(nodes.filter(|(node, _)| self.has_copy(*node))) {
+            let replicas = &mut self.phases.replicas;
+            replicas.jobs += 1;
+            replicas.asked.insert(replicas.jobs, (node, self.now_ns + limit_ns.min(longest_ns)));
+            let job = JobId::Copy(replicas.jobs);
+            self.order_job(job, node, Admin::PrintCopy);
+        }
+        self.phases.replicas.round = Some(round);
+    }
+
+    /// Handles the outcome of a command, unless its time is over.
+    pub(in crate::run) fn printed_copy(&mut self, id: u32, outcome: &Outcome) {
+        let Some((node, _)) = self.phases.replicas.asked.remove(&id) else { return };
+        let answer = match (failure(outcome), outcome) {
+            (None, Outcome::Ran { output, .. }) => self.parse_answer(node, output),
+            (why, _) => Err(why.unwrap_or_default()),
+        };
+        self.take_answer(node, answer);
+    }
+
+    fn parse_answer(&self, node: usize, output: &str) -> Result<Parts, String> {
+        let layout = &self.layout.replicas;
+        let group = layout.groups.iter().find(|group| group.nodes.contains(&node)).expect("the node was asked");
+        let members = group.nodes.iter().filter(|member| self.is_member(**member));
+        let defaults = answers::Defaults {
+            members: members.map(|member| self.name(*member).to_owned()).collect(),
+            prefix: &group.prefix,
+            aliases: &layout.aliases,
+        };
+        answers::parse(output, &defaults)
+    }
+
+    /// Records the lines of an answer that have changed.
+    fn take_answer(&mut self, node: usize, answer: Result<Parts, String>) {
+        let name = self.name(node);
+        let is_excused = self.disk_excuse(node).is_some();
+        let is_there = self.has_copy(node);
+        let Replicas { latest, round: Some(round), .. } = &mut self.phases.replicas else { return };
+        round.excused.extend(is_excused.then(|| name.to_owned()));
+        let parts = match answer {
+            Ok(parts) => parts,
+            Err(why) => return round.failed.extend(is_there.then(|| (name.to_owned(), answers::clipped(&why)))),
+        };
+        let before = latest.insert(name.to_owned(), Arc::new(parts)).unwrap_or_default();
+        let parts = &latest[name];
+        for part in before.keys().filter(|part| !parts.contains_key(*part)) {
+            self.recorder.node(name, copies::COPY, &json!({ "part": part }));
+        }
+        for copy in parts.values().filter(|copy| before.get(&copy.part) != Some(copy)) {
+            self.recorder.node(name, copies::COPY, copy);
+        }
+        round.answered.push(name.to_owned());
+    }
+
+    /// Ends the round that is under way, if each command has answered or had its time. Returns whether it did.
+    fn end_round(&mut self) -> bool {
+        let is_over = |(node, until_ns): &(usize, u64)| *until_ns <= self.now_ns || !self.nodes[*node].is_up();
+        let overdue = self.phases.replicas.asked.iter().filter(|(_, asked)| is_over(asked));
+        for (id, node) in Vec::from_iter(overdue.map(|(id, (node, _))| (*id, *node))) {
+            self.phases.replicas.asked.remove(&id);
+            self.order_job(JobId::Copy(id), node, Admin::Cancel);
+            let limit_us = self
+                .layout
+                .replicas
+                .groups
+                .iter()
+                .find(|group| group.nodes.contains(&node))
+                .map_or(0, |of| of.limit_us);
+            let limit_us =
+                if self.is_comparing_before_heal() { limit_us.min(BEFORE_HEAL_NS / 1_000) } else { limit_us };
+            self.take_answer(node, Err(format!("it did not end within {} s", seconds(limit_us))));
+        }
+        let replicas = &mut self.phases.replicas;
+        let is_complete = replicas.asked.is_empty();
+        let Some(mut round) = replicas.round.take_if(|_| is_complete) else { return false };
+        round.answered.sort();
+        self.recorder.nemesis(Type::Info, copies::ROUND, &round);
+        replicas.comparison.add(self.now_ns, &round, &replicas.latest);
+        replicas.facts.rounds_under_faults += u64::from(round.when == Occasion::Faults && round.answered.len() > 1);
+        replicas.facts.differing_rounds += u64::from(replicas.comparison.has_difference());
+        let longest_ns = round.within_us * 1_000 / PAUSE_PARTS.1;
+        replicas.next_round_ns =
+            self.now_ns + ((self.now_ns - replicas.begun_ns) / PAUSE_PARTS.0).max(PAUSE_MIN_NS).min(longest_ns);
+        true
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads what the command of `[replicas]` prints: one line of JSON for each part.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+use serde_json::Value;
+use temblor_checkers::copies::{PARTS_MAX, PartCopy, Parts};
+
+use crate::host::text;
+use crate::run::truncate;
+
+/// The name of the part in a line that names none.
+const ONLY_PART: &str = "data";
+/// The longest line, in bytes.
+const LINE_MAX: usize = 32 << 10;
+/// How much of an error is kept, in columns.
+const ERROR_MAX: usize = 300;
+
+/// What a line may leave out.
+pub(super) struct Defaults<'a> {
+    pub members: BTreeSet<String>,
+    /// Starts the names of the parts that belong to one table.
+    pub prefix: &'a str,
+    /// The names of the nodes, by their addresses and host names.
+    pub aliases: &'a BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object such as {\"part\":\"data\",\"state\":...}")]
+struct Line {
+    part: Option<String>,
+    #[serde(default)]
+    position: Value,
+    members: Option<Vec<String>>,
+    state: Value,
+}
+
+/// The copies in an output, or what is wrong with it.
+pub(super) fn parse(output: &str, defaults: &Defaults<'_>) -> Result<Parts, String> {
+    let mut parts = Parts::new();
+    for (text, number) in output.lines().zip(1..).filter(|(text, _)| !text.trim().is_empty()) {
+        let copy = parse_line(text, defaults).map_err(|why| format!("line {number} of its output {why}"))?;
+        if parts.len() == PARTS_MAX {
+            return Err(format!("it printed more than {PARTS_MAX} parts"));
+        }
+        if let Some(PartCopy { part, .. }) = parts.insert(copy.part.clone(), copy) {
+            return Err(format!("it printed the part {part} twice"));
+        }
+    }
+    Ok(parts)
+}
+
+fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
+    if text.len() > LINE_MAX {
+        return Err(format!("is longer than {} KiB; print a hash in place of the data", LINE_MAX >> 10));
+    }
+    // A struct would also be read from a list.
+    let object = serde_json::from_str::<serde_json::Map<String, Value>>(text).map_err(|error| error.to_string());
+    let line = object.and_then(|object| Line::deserialize(Value::Object(object)).map_err(|error| error.to_string()));
+    let Line { part, position, members, state } = line.map_err(|error| format!("is invalid ({error}): {text}"))?;
+    // A script that has read nothing would otherwise agree with every other.
+    if state.is_null() {
+        return Err("has no `state`".to_owned());
+    }
+    // A name is shared between tables only if the line names both the part and its members.
+    let prefix = if part.is_some() && members.is_some() { "" } else { defaults.prefix };
+    let part = format!("{prefix}{}", part.as_deref().unwrap_or(ONLY_PART));
+    let node_name = |member: String| defaults.aliases.get(&member).cloned().unwrap_or(member);
+    let copy = match members {
+        Some(members) => PartCopy::new(part, position, members.into_iter().map(node_name).collect(), state),
+        None => PartCopy::new(part, position, defaults.members.clone(), state),
+    };
+    let value = serde_json::json!(copy);
+    if truncate::whole(&value) != value {
+        return Err("is too large or too deeply nested; print a hash in place of the data".to_owned());
+    }
+    Ok(copy)
+}
+
+pub(super) fn clipped(error: &str) -> String {
+    text::clipped(error, ERROR_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn read(output: &str) -> Result<Value, String> {
+        let aliases = BTreeMap::from([("10.0.0.2".to_owned(), "n2".to_owned())]);
+        let defaults = Defaults { members: ["n1".to_owned()].into(), prefix: "db/", aliases: &aliases };
+        parse(output, &defaults).map(|parts| json!(Vec::from_iter(parts.into_values())))
+    }
+
+    #[test]
+    fn a_line_gets_its_defaults_and_the_names_of_its_members() {
+        let output = "{\"state\":1}\n\n{\"part\":\"a\",\"position\":7,\"members\":[\"10.0.0.2\",\"n1\"],\"state\":{}}";
+        let expected = json!([
+            { "part": "a", "position": 7, "members": ["n1", "n2"], "state": {} },
+            { "part": "db/data", "members": ["n1"], "state": 1 },
+        ]);
+        assert_eq!(read(output), Ok(expected));
+    }
+
+    #[test]
+    fn an_invalid_output_names_its_line_and_its_mistake() {
+        let many = String::from_iter((0..=PARTS_MAX).map(|part| format!("{{\"part\":\"{part}\",\"state\":1}}\n")));
+        for (output, why) in [
+            ("{\"state\":1}\nOK", "line 2 of its output is invalid"),
+            ("[\"a\",1,null,2]", "line 1 of its output is invalid"),
+            ("{\"part\":\"a\"}", "missing field `state`"),
+            ("{\"state\":null}", "has no `state`"),
+            ("{\"state\":1,\"postion\":2}", "unknown field `postion`"),
+            ("{\"state\":1}\n{\"state\":2}", "the part db/data twice"),
+            (&format!("{{\"state\":\"{}\"}}", "x".repeat(LINE_MAX)), "longer than 32 KiB"),
+            (&format!("{{\"state\":{}1{}}}", "[".repeat(80), "]".repeat(80)), "too deeply nested"),
+            (&many, "more than 1000 parts"),
+        ] {
+            let error = read(output).unwrap_err();
+            assert!(error.contains(why), "{error}");
+        }
+    }
+}

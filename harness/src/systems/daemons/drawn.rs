@@ -1,0 +1,282 @@
+//! Drawn variants: the settings that a search varies, and the rules for which of them go together (`harness/docs/replicas.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use temblor_workloads::chance::{mix, of_bytes};
+use temblor_workloads::plan::Selection;
+use toml::{Spanned, Table, Value};
+
+use super::Description;
+use super::background::SOME;
+use super::features::check_name;
+use super::mistakes::within_variant;
+use super::placeholders::is_known;
+use crate::config::diagnostic::Mistake;
+use crate::host::text::suggested;
+
+/// The values of a variant that lists none.
+const OFF: &str = "off";
+pub(super) const ON: &str = "on";
+/// The keys of a variant that say how it is drawn.
+pub(super) const DRAW_KEYS: [&str; 4] = ["drawn", "values", "needs", "not-with"];
+/// What a drawn variant may change, at the top level or in a role. The other keys decide which faults and verdicts are fair.
+const CHANGEABLE: [&str; 9] = ["about", "nodes", "each", "file", "prepare", "process", "node", "ready", "setup"];
+const CHANGEABLE_IN_ADAPTER: [&str; 2] = ["command", "environment"];
+/// The most drawn variants, and the most values of one.
+const VARIANTS_MAX: usize = 64;
+const VALUES_MAX: usize = 32;
+/// A variant leaves its default in one of so many random plans.
+const ODDS: u64 = 5;
+/// Sets these draws apart from all others.
+const PURPOSE: u64 = 0x56_41_52_49_41_4E_54;
+
+/// The values of drawn variants and the kinds of background tests, by their names.
+pub(crate) type Choices = BTreeMap<String, String>;
+
+/// A variant with `drawn = true`.
+#[derive(Clone, Debug)]
+pub(super) struct DrawnVariant {
+    /// The first one is the default.
+    pub values: Vec<String>,
+    /// Whether it lists its values. Then it always applies, and its name is a placeholder.
+    pub has_values: bool,
+    /// Each entry is a variant, perhaps with a value: `single`, `batch-limit=1`.
+    needs: Vec<String>,
+    not_with: Vec<String>,
+}
+
+impl DrawnVariant {
+    pub fn is_default(&self, value: &str) -> bool {
+        self.values[0] == value
+    }
+
+    /// Reads the keys of a variant; `None` if it is not drawn.
+    fn read(name: &str, table: &Table) -> Result<Option<Self>, String> {
+        match table.get("drawn") {
+            Some(Value::Boolean(true)) => {}
+            Some(Value::Boolean(false)) | None => {
+                let key = DRAW_KEYS[1..].iter().find(|key| table.contains_key(**key));
+                return key.map_or(Ok(None), |key| Err(format!("`{key}` needs `drawn = true`")));
+            }
+            Some(_) => return Err("`drawn` must be true or false".to_owned()),
+        }
+        check_name(&Spanned::new(0..0, name.to_owned())).map_err(|mistake| mistake.message)?;
+        check_keys(table)?;
+        let (has_values, mut values) = (table.contains_key("values"), texts(table, "values")?);
+        if !has_values {
+            values = vec![OFF.to_owned(), ON.to_owned()];
+        }
+        if !(2..=VALUES_MAX).contains(&values.len()) || BTreeSet::from_iter(&values).len() < values.len() {
+            return Err(format!("`values` must list 2 to {VALUES_MAX} different values, the default first"));
+        }
+        if let Some(value) =
+            values.iter().find(|value| value.contains(|c: char| c == Selection::SEPARATOR || c.is_control()))
+        {
+            return Err(format!("the value {value:?} has a + or a control character"));
+        }
+        Ok(Some(Self { values, has_values, needs: texts(table, "needs")?, not_with: texts(table, "not-with")? }))
+    }
+}
+
+/// The entries of a list of numbers, booleans and strings.
+fn texts(table: &Table, key: &str) -> Result<Vec<String>, String> {
+    let text = |value: &Value| match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => Some(value.to_string()),
+        _ => None,
+    };
+    let Some(list) = table.get(key) else { return Ok(Vec::new()) };
+    let texts = list.as_array().and_then(|list| list.iter().map(text).collect());
+    texts.ok_or_else(|| format!("`{key}` must be a list of strings or numbers"))
+}
+
+fn check_keys(table: &Table) -> Result<(), String> {
+    for (key, value) in table {
+        let inner = value.as_table().into_iter().flatten();
+        let unchangeable = match key.as_str() {
+            "role" => {
+                inner.filter_map(|(_, role)| role.as_table()).try_for_each(check_keys)?;
+                None
+            }
+            "adapter" => inner.map(|(key, _)| key).find(|key| !CHANGEABLE_IN_ADAPTER.contains(&key.as_str())),
+            key if CHANGEABLE.contains(&key) || DRAW_KEYS.contains(&key) => None,
+            _ => Some(key),
+        };
+        if let Some(key) = unchangeable {
+            let allowed = CHANGEABLE[1..].join(", ");
+            return Err(format!(
+                "a drawn variant can't change `{key}`, only {allowed} and the adapter's command and environment"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl Description {
+    /// Reads and checks the keys that make variants drawn. `text` is the source of the description.
+    pub(super) fn gather_drawn(&mut self, text: &str) -> Result<(), Mistake> {
+        let located = |name: &str, message: String| within_variant(&Mistake { message, span: None }, "", name, text);
+        for (name, table) in &self.variant {
+            let variant = DrawnVariant::read(name, table).map_err(|message| located(name, message))?;
+            self.drawn.extend(variant.map(|variant| (name.clone(), variant)));
+            if self.drawn.len() > VARIANTS_MAX {
+                return Err(located(name, format!("a description can have at most {VARIANTS_MAX} drawn variants")));
+            }
+        }
+        for (name, variant) in &self.drawn {
+            let is_list = self.each.contains_key(name) || self.roles.iter().any(|role| role.each.contains_key(name));
+            if variant.has_values && (is_known(name) || is_list || ["kinds", "seed", "junit"].contains(&name.as_str()))
+            {
+                return Err(located(name, format!("{{{name}}} is already a placeholder; choose another name")));
+            }
+            let mut conditions = variant.needs.iter().chain(&variant.not_with);
+            conditions.try_for_each(|condition| self.check_condition(condition)).map_err(|why| located(name, why))?;
+        }
+        // A plan's `over` has to be readable without the description.
+        let has_choices = !self.drawn.is_empty() || self.background_tests().next().is_some();
+        match self.variant.keys().find(|name| has_choices && name.contains('=')) {
+            Some(name) => {
+                Err(located(name, "with drawn variants or `kinds`, a variant's name can't contain =".to_owned()))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks an entry of `needs` or `not-with`.
+    pub(super) fn check_condition(&self, condition: &str) -> Result<(), String> {
+        match condition.split_once('=') {
+            Some((name, value)) if self.drawn.contains_key(name) => self.check_value(name, value),
+            _ if self.variant.contains_key(condition) => Ok(()),
+            _ => Err(format!(
+                "unknown variant {condition}{}",
+                suggested(condition, self.variant.keys().map(String::as_str))
+            )),
+        }
+    }
+
+    /// Checks that a drawn variant has this value.
+    pub(super) fn check_value(&self, name: &str, value: &str) -> Result<(), String> {
+        let values = &self.drawn[name].values;
+        let is_size = self.size_variant() == Some(name) && value.parse::<u8>().is_ok_and(|size| size > 0);
+        if is_size || values.iter().any(|known| known == value) {
+            return Ok(());
+        }
+        Err(format!("{name} has no value {value:?}; write {name}=VALUE with one of {}", values.join(", ")))
+    }
+
+    /// Why the drawn variants of a selection don't go together, if they don't.
+    pub(super) fn conflict(&self, selection: &Selection) -> Option<String> {
+        for (name, value) in &selection.choices {
+            let Some(variant) = self.drawn.get(name).filter(|variant| !variant.is_default(value)) else { continue };
+            if let Some(other) = variant.needs.iter().find(|other| !self.is_selected(other, selection)) {
+                return Some(format!("the variant {name} needs {other}"));
+            }
+            if let Some(other) = variant.not_with.iter().find(|other| self.is_selected(other, selection)) {
+                return Some(format!("the variant {name} can't be combined with {other}"));
+            }
+        }
+        None
+    }
+
+    /// Whether a selection has this variant. A drawn one without a value means any but its default.
+    fn is_selected(&self, condition: &str, selection: &Selection) -> bool {
+        let (name, wanted) = condition.split_once('=').map_or((condition, None), |(name, value)| (name, Some(value)));
+        let Some(variant) = self.drawn.get(name) else { return selection.base.as_deref() == Some(condition) };
+        let value = selection.choices.get(name).unwrap_or(&variant.values[0]);
+        wanted.map_or(!variant.is_default(value), |wanted| wanted == value)
+    }
+
+    /// The size of the main role that a variant sets, if any.
+    fn size_in(&self, variant: &str) -> Option<&Value> {
+        let table = self.variant.get(variant)?;
+        table.get("nodes").or_else(|| table.get("role")?.get(&self.roles[0].name)?.get("nodes"))
+    }
+
+    /// Whether a variant sets the size of the main role.
+    pub(crate) fn sets_size(&self, variant: &str) -> bool {
+        self.size_in(variant).is_some()
+    }
+
+    /// The drawn variant whose value is the size of the main role, if any.
+    pub(crate) fn size_variant(&self) -> Option<&str> {
+        let is_size = |name: &&str| self.size_in(name).and_then(Value::as_str) == Some(&format!("{{{name}}}"));
+        self.drawn.keys().map(String::as_str).find(is_size)
+    }
+
+    /// The drawn variants that are not pinned. `is_sized`: the user has chosen the number of nodes.
+    fn open_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
+        let Selection { base, choices, .. } = &self.selection;
+        let is_sized = is_sized || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
+        self.drawn.iter().filter(move |(name, _)| !choices.contains_key(*name) && !(is_sized && self.sets_size(name)))
+    }
+
+    /// Its pinned choices with one more, and with what that one needs; `None` if they don't go together.
+    fn adding(&self, choices: &Choices, (name, value): (&str, &str), is_sized: bool) -> Option<Choices> {
+        let mut choices = choices.clone();
+        let mut missing = vec![(name, value)];
+        while let Some((name, value)) = missing.pop() {
+            let (_, variant) = self.open_variants(is_sized).find(|(open, _)| *open == name)?;
+            if choices.insert(name.to_owned(), value.to_owned()).is_some() {
+                return None;
+            }
+            let selection = self.selection.with_choices(choices.clone());
+            for needed in variant.needs.iter().filter(|needed| !self.is_selected(needed, &selection)) {
+                let first_other = || Some((needed.as_str(), self.drawn.get(needed)?.values[1].as_str()));
+                missing.push(needed.split_once('=').or_else(first_other)?);
+            }
+        }
+        self.conflict(&self.selection.with_choices(choices.clone())).is_none().then_some(choices)
+    }
+
+    /// For each value that a search can draw, the choices that try it alone.
+    pub(crate) fn single_values(&self, is_sized: bool) -> Vec<Choices> {
+        let mut all = Vec::new();
+        for (name, variant) in self.open_variants(is_sized) {
+            for value in &variant.values[1..] {
+                all.extend(self.adding(&self.selection.choices, (name, value), is_sized));
+            }
+        }
+        all
+    }
+
+    /// Draws the variants of a random plan in a search. No result is one that `is_avoided` rejects.
+    pub(crate) fn draw_variants(&self, seed: u64, is_sized: bool, is_avoided: impl Fn(&Choices) -> bool) -> Choices {
+        let chance = |name: &str, purpose: u64| mix(seed, &[PURPOSE, of_bytes(name.as_bytes()), purpose]);
+        let mut drawn =
+            Vec::from_iter(self.open_variants(is_sized).filter(|(name, _)| chance(name, 0).is_multiple_of(ODDS)));
+        // Of two that exclude each other, either may win.
+        drawn.sort_by_key(|(name, _)| chance(name, 1));
+        let mut choices = self.selection.choices.clone();
+        for (name, variant) in drawn {
+            let others = &variant.values[1..];
+            let value = &others[(chance(name, 2) % others.len() as u64) as usize];
+            let more = self.adding(&choices, (name, value), is_sized).filter(|more| !is_avoided(more));
+            choices = more.unwrap_or(choices);
+        }
+        choices
+    }
+
+    /// These choices, in which each background test that is not pinned draws its kinds.
+    pub(crate) fn with_background(&self, mut choices: Choices) -> Choices {
+        for test in self.background_tests() {
+            choices.entry(test.name.get_ref().clone()).or_insert_with(|| SOME.to_owned());
+        }
+        choices
+    }
+
+    /// Whether this is the default of a drawn variant.
+    pub(crate) fn is_default(&self, name: &str, value: &str) -> bool {
+        self.drawn.get(name).is_some_and(|variant| variant.is_default(value))
+    }
+
+    /// Whether its selection has a drawn variant that is not at its default.
+    pub(super) fn has_drawn_values(&self) -> bool {
+        let mut choices = self.selection.choices.iter();
+        choices.any(|(name, value)| self.drawn.get(name).is_some_and(|variant| !variant.is_default(value)))
+    }
+
+    /// Whether this is the name of a drawn variant.
+    pub(crate) fn is_drawn(&self, name: &str) -> bool {
+        self.drawn.contains_key(name)
+    }
+}

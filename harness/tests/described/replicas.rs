@@ -1,0 +1,201 @@
+//! `replicas-agree`, background requests and drawn variants, on a store with planted flaws.
+
+use serde_json::{Value, json};
+
+use super::{assert_says, trial};
+use crate::command::{Ended, Temblor, link};
+use crate::runner::Trial;
+
+const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
+
+pub fn trials() -> Vec<Trial> {
+    let mut trials = vec![
+        trial("replicas: a follower that lags for longer than the time to agree is correct", slow),
+        trial("replicas: copies that differ before any load are a mistake in the set-up", wrong_command),
+        trial("replicas: a node that is left down is not compared, and one node compares nothing", not_compared),
+        trial("replicas: the plan has the drawn kinds, and no fault for their machine", drawn_kinds),
+        trial("replicas: a drawn size is the number of nodes, in runs, replays and shrinking", drawn_size),
+        trial("replicas: a search warns of a command that prints nothing", silent_command),
+        trial("replicas: a search of a correct store avoids a draw that does not start", invalid_draw),
+        trial("replicas: a crash at the start is a violation, even with a draw", crashing_draw),
+        trial("replicas: a search finds a flaw that needs two kinds, and names them", two_kinds),
+        trial("replicas: a search finds a flaw that needs a drawn value, and names it", drawn_value),
+    ];
+    for flaw in ["none", "diverged", "stuck", "members"] {
+        trials.push(trial(format!("replicas: a restart shows the flaw {flaw}"), move || restart(flaw)));
+    }
+    for flaw in ["diverged", "stuck", "members"] {
+        trials.push(trial(format!("replicas: a search finds the flaw {flaw}"), move || {
+            assert_eq!(first_failure(&followers(flaw))["shape"], flaw);
+        }));
+    }
+    trials
+}
+
+/// A folder with `store.toml`, whose followers have this flaw.
+fn followers(flaw: &str) -> Temblor {
+    let temblor = Temblor::new();
+    temblor.write("followers.py", include_str!("../stores/followers.py"));
+    temblor.shell("chmod +x followers.py").expect(0);
+    link(concat!(env!("CARGO_MANIFEST_DIR"), "/systems/replicas.py").as_ref(), &temblor.file("replicas.py"));
+    temblor.write("store.toml", include_str!("../stores/followers.toml").replace("FLAW", flaw));
+    temblor
+}
+
+fn edit(temblor: &Temblor, old: &str, new: &str) {
+    let text = temblor.read("store.toml");
+    assert!(text.contains(old), "{old}");
+    temblor.write("store.toml", text.replace(old, new));
+}
+
+fn read(temblor: &Temblor, name: &str) -> Value {
+    serde_json::from_str(&temblor.read(&format!("results/latest/{name}"))).unwrap()
+}
+
+/// Searches with the defaults. The number of runs bounds it, which `--for` can't.
+fn search(temblor: &Temblor, lines: &str, code: i32) -> Ended {
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['kill']\ntime-limit = '2s'";
+    temblor.write("search.toml", format!("seed = 1\njobs = 2\ncanary = false\n{lines}\n{scenario}"));
+    temblor.run("campaign search.toml").expect(code)
+}
+
+fn first_failure(temblor: &Temblor) -> Value {
+    search(temblor, "runs = 60\nsearch.fail-fast = true", 1);
+    read(temblor, "campaign.json")["failures"][0].clone()
+}
+
+/// Shrinks the first failure of a search, and returns the output and the selection of the smallest plan.
+fn shrunk(temblor: &Temblor) -> (Ended, Value) {
+    assert_eq!(first_failure(temblor)["shape"], "diverged");
+    let ended = temblor.run("shrink results/latest").expect(1);
+    temblor.write("small.json", temblor.read("results/latest/plan.json"));
+    (ended, read(temblor, "plan.json")["over"].clone())
+}
+
+fn restart(flaw: &str) {
+    let temblor = followers(flaw);
+    let kill =
+        json!({ "id": 1, "when": { "at_us": 2_000_000 }, "for_us": 100_000, "fault": { "kill": { "node": "n3" } } });
+    temblor.write_plan("store.toml --time-limit 3s --variant background=put", &json!({ "faults": [kill] }));
+    let words = "run store.toml --plan plan.json";
+    let sentence = match flaw {
+        "none" => return assert_says(&temblor.run_in_time(words, 0), "replicas-agree"),
+        "diverged" => "n3 has diverged from n1 in changes of keys",
+        "stuck" => "n3 is stuck, and differs from n1 in changes of keys",
+        _ => "n3 lacks index, although n1 lists it as a member",
+    };
+    assert_says(&temblor.violate_in_time(words), sentence);
+    assert_says(&temblor.run("check results/latest/history.jsonl").expect(1), sentence);
+    assert_says(&temblor.run("explain results/latest").expect(0), "reports its copy of");
+}
+
+fn slow() {
+    let temblor = followers("slow");
+    edit(&temblor, "[replicas]", "[replicas]\nwithin = '3s'");
+    temblor.run_in_time("run store.toml --nemesis none --time-limit 5s --variant background=put", 0);
+    let ops = temblor.json_lines("results/latest/history.jsonl");
+    assert!(ops.iter().filter(|op| op["f"] == "compare" && op["value"]["when"] == "end").count() > 2);
+}
+
+fn wrong_command() {
+    let ended = followers("own-name").run_in_time(QUIET, 4);
+    assert_says(
+        &ended,
+        "the replicas did not agree before any load, so the set-up is wrong: the copies of keys differ in host",
+    );
+    let temblor = followers("none");
+    edit(&temblor, r#""bash", "-c""#, r#""echo""#);
+    assert_says(&temblor.run_in_time(QUIET, 4), "the command failed on n1: line 1 of its output is invalid");
+}
+
+fn not_compared() {
+    let temblor = followers("none");
+    let kill = json!({ "id": 1, "when": { "at_us": 500_000 }, "fault": { "kill": { "node": "n3" } } });
+    edit(&temblor, "settle = ", "crashes = 'stop', faulty = 'minority', settle = ");
+    temblor.write_plan("store.toml --time-limit 2s --variant background=put", &json!({ "faults": [kill] }));
+    temblor.run_in_time("run store.toml --plan plan.json", 0);
+    let ops = temblor.json_lines("results/latest/history.jsonl");
+    assert_eq!(ops.iter().rfind(|op| op["f"] == "compare").unwrap()["value"]["answered"], json!(["n1", "n2"]));
+
+    edit(&temblor, "[replicas]", "[[test]]\nname = 'passes'\ncommand = ['true']\n[replicas]");
+    temblor.run_in_time(&format!("{QUIET} --nodes 1"), 0);
+    assert!(!temblor.read("results/latest/history.jsonl").contains("replicas-agree"));
+}
+
+fn drawn_kinds() {
+    let temblor = followers("none");
+    let plan =
+        |seed| temblor.run(&format!("plan store.toml --nemesis partition,kill,pause --seed {seed}")).expect(0).out;
+    let plans = Vec::from_iter((1..=20).map(|seed| serde_json::from_str::<Value>(&plan(seed)).unwrap()));
+    assert!(plans.iter().all(|plan| !plan.to_string().contains("client1")));
+    let kinds: usize = plans.iter().map(|plan| plan["over"].as_str().unwrap().split(',').count()).sum();
+    assert!((45..=75).contains(&kinds), "{kinds} of 120");
+
+    let ended = temblor.run_in_time("run store.toml --nemesis none --time-limit 2s --variant background=put,rename", 0);
+    assert_says(&ended, "background requests that never succeeded: rename");
+    assert_eq!(read(&temblor, "plan.json")["over"], "background=put,rename");
+    assert_says(&temblor.run(&format!("{QUIET} --variant background=putt")).expect(2), "has no kind \"putt\"");
+}
+
+fn invalid_draw() {
+    let temblor = followers("none");
+    edit(&temblor, "values = [64, 1]", "values = [64, 0]");
+    assert_says(&temblor.run_in_time(&format!("{QUIET} --variant cache=0"), 4), "the cache can't be empty");
+    let ended = search(&temblor, "runs = 12\n[search]", 0);
+    assert_says(&ended, "does not start with cache=0, so the search avoided that draw");
+    let draws = &read(&temblor, "search.json")["invalid_draws"];
+    assert_eq!(draws[0]["choices"], json!({ "cache": "0" }));
+    assert!(draws[0]["error"].as_str().unwrap().contains("the cache can't be empty"), "{draws}");
+}
+
+fn crashing_draw() {
+    let temblor = followers("tiny-cache");
+    assert_says(&temblor.violate_in_time(&format!("{QUIET} --variant cache=1")), "VIOLATION of survives");
+    assert_eq!(first_failure(&temblor)["property"], "survives");
+    assert_eq!(read(&temblor, "search.json")["invalid_draws"], Value::Null);
+}
+
+fn two_kinds() {
+    let (ended, over) = shrunk(&followers("resurrects"));
+    assert_says(&ended, "it needs background=delete,compact");
+    assert_eq!(over, "background=delete,compact");
+}
+
+fn drawn_value() {
+    let temblor = followers("batch");
+    let (ended, over) = shrunk(&temblor);
+    assert_says(&ended, "and batch=1");
+    assert!(over.as_str().unwrap().ends_with("+batch=1"), "{over}");
+
+    edit(&temblor, "[replicas]", "[[expected]]\nshape = 'diverged'\nvariant = 'batch=1'\n[replicas]");
+    temblor.run_in_time("run store.toml --plan small.json --runs 2", 0);
+}
+
+fn drawn_size() {
+    let temblor = Temblor::new();
+    let fails = "test $0 = $(echo $TEMBLOR_NODES | tr , ' ' | wc -w) && ! { test $0 = 2 && test $1 = bad; }";
+    let text = format!(
+        "format = 1\nabout = 'a'\nmodel.settle = '500ms'\nprocess = [{{ name = 'd', command = ['sleep', '600'] }}]\n\
+         test = [{{ name = 'a', when = 'before', command = ['true'] }}, {{ name = 'b', command = ['sh', '-c', {fails:?}, '{{size}}', '{{mode}}'] }}]\n\
+         variant.size = {{ drawn = true, values = [3, 2], nodes = '{{size}}' }}\nvariant.mode = {{ drawn = true, values = ['good', 'bad'] }}"
+    );
+    temblor.write("store.toml", text);
+    let run = "run store.toml --nemesis kill --time-limit 1s --seed 1";
+    temblor.run_in_time(&format!("{QUIET} --nodes 4"), 0);
+    assert_says(
+        &temblor.run(&format!("{QUIET} --nodes 4 --variant size=2")).expect(2),
+        "size=2 sets the number of nodes",
+    );
+    temblor.violate_in_time(&format!("{run} --variant size=2+mode=bad"));
+    temblor.shell("cp -rL results/latest failed").expect(0);
+    temblor.run_in_time("replay failed --times 1 --variant mode=good", 0);
+    temblor.run("replay failed --times 1 --variant size=3").expect(2);
+    assert_says(&temblor.run("shrink failed").expect(1), "it needs mode=bad and size=2");
+}
+
+fn silent_command() {
+    let temblor = followers("none");
+    edit(&temblor, r#""bash", "-c""#, r#""true""#);
+    edit(&temblor, "[replicas]", "[[test]]\nname = 'passes'\ncommand = ['true']\n[replicas]");
+    assert_says(&search(&temblor, "runs = 2\n[search]", 0), "replicas-agree checked nothing");
+}
