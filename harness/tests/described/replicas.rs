@@ -8,6 +8,22 @@ use crate::runner::Trial;
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 
+/// Copies that differ only with two nodes and one mode. The command fails unless `{size}` is the number of nodes.
+const SIZED: &str = r#"format = 1
+about = "a"
+model.settle = "500ms"
+each.names = "{name}"
+process = [{ name = "d", command = ["sleep", "600"] }]
+variant.size = { drawn = true, values = [3, 2], nodes = "{size}" }
+variant.mode = { drawn = true, values = ["good", "bad"] }
+test = [{ name = "write", when = "during", on = "node.all", kinds = ["touch"], command = ["sh", "-c", "touch {data}/f; sleep 9"] }]
+replicas.command = ["sh", "-c", """
+test $# = {size} || exit 1
+state=0
+test -e {data}/f && state=1 && test {size}{mode} = 2bad && state={number}
+echo '{"state":'$state'}'""", "copy", "{names...}"]
+"#;
+
 pub fn trials() -> Vec<Trial> {
     let mut trials = vec![
         trial("replicas: a follower that lags for longer than the time to agree is correct", slow),
@@ -66,10 +82,12 @@ fn first_failure(temblor: &Temblor) -> Value {
 
 /// Shrinks the first failure of a search, and returns the output and the selection of the smallest plan.
 fn shrunk(temblor: &Temblor) -> (Ended, Value) {
-    assert_eq!(first_failure(temblor)["shape"], "diverged");
+    let failure = first_failure(temblor);
+    assert_eq!(failure["shape"], "diverged");
     let ended = temblor.run("shrink results/latest").expect(1);
-    temblor.write("small.json", temblor.read("results/latest/plan.json"));
-    (ended, read(temblor, "plan.json")["over"].clone())
+    let small = read(temblor, &format!("{}/shrunk.json", failure["folder"].as_str().unwrap()));
+    temblor.write("small.json", small.to_string());
+    (ended, small["over"].clone())
 }
 
 fn restart(flaw: &str) {
@@ -173,29 +191,21 @@ fn drawn_value() {
 
 fn drawn_size() {
     let temblor = Temblor::new();
-    let fails = "test $0 = $(echo $TEMBLOR_NODES | tr , ' ' | wc -w) && ! { test $0 = 2 && test $1 = bad; }";
-    let text = format!(
-        "format = 1\nabout = 'a'\nmodel.settle = '500ms'\nprocess = [{{ name = 'd', command = ['sleep', '600'] }}]\n\
-         test = [{{ name = 'a', when = 'before', command = ['true'] }}, {{ name = 'b', command = ['sh', '-c', {fails:?}, '{{size}}', '{{mode}}'] }}]\n\
-         variant.size = {{ drawn = true, values = [3, 2], nodes = '{{size}}' }}\nvariant.mode = {{ drawn = true, values = ['good', 'bad'] }}"
-    );
-    temblor.write("store.toml", text);
-    let run = "run store.toml --nemesis kill --time-limit 1s --seed 1";
+    temblor.write("store.toml", SIZED);
     temblor.run_in_time(&format!("{QUIET} --nodes 4"), 0);
     assert_says(
         &temblor.run(&format!("{QUIET} --nodes 4 --variant size=2")).expect(2),
         "size=2 sets the number of nodes",
     );
-    temblor.violate_in_time(&format!("{run} --variant size=2+mode=bad"));
+    temblor.violate_in_time(&format!("{QUIET} --variant size=2+mode=bad"));
     temblor.shell("cp -rL results/latest failed").expect(0);
     temblor.run_in_time("replay failed --times 1 --variant mode=good", 0);
     temblor.run("replay failed --times 1 --variant size=3").expect(2);
-    assert_says(&temblor.run("shrink failed").expect(1), "it needs mode=bad and size=2");
+    assert_says(&temblor.run("shrink failed").expect(1), "it needs mode=bad, size=2 and write=touch");
 }
 
 fn silent_command() {
     let temblor = followers("none");
     edit(&temblor, r#""bash", "-c""#, r#""true""#);
-    edit(&temblor, "[replicas]", "[[test]]\nname = 'passes'\ncommand = ['true']\n[replicas]");
-    assert_says(&search(&temblor, "runs = 2\n[search]", 0), "replicas-agree checked nothing");
+    assert_says(&search(&temblor, "runs = 2\n[search]", 4), "replicas-agree checked nothing");
 }

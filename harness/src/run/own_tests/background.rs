@@ -14,6 +14,8 @@ use crate::testbed::machines::control::{JobId, Successes};
 
 /// The pause before a command runs again after it has ended with code 0, and after anything else, in ns.
 const PAUSES_NS: [u64; 2] = [10_000_000, 200_000_000];
+/// The least time that they get, in ns. A shrunk plan may be shorter than a command needs to start.
+const SPAN_MIN_NS: u64 = 1_000_000_000;
 /// Sets the seeds of these commands apart from those of tests.
 const PURPOSE: u64 = 0x42_41_43_4B;
 /// How much of a command's last line a note shows, in columns.
@@ -25,6 +27,8 @@ pub(in crate::run) struct Background {
     count: u32,
     /// When each slot may run again, in ns.
     next_ns: BTreeMap<Slot, u64>,
+    /// When the first command was started, in ns.
+    begun_ns: Option<u64>,
     is_stopped: bool,
     /// How often each kind has succeeded, by the position of its test.
     successes: BTreeMap<usize, BTreeMap<String, u64>>,
@@ -79,6 +83,7 @@ impl Conductor<'_> {
         let test = &self.layout.background[slot.test];
         let until_ns = if test.until_end { u64::MAX } else { self.now_ns + test.limit_us * 1_000 };
         let background = &mut self.own_tests.background;
+        background.begun_ns.get_or_insert(self.now_ns);
         background.count += 1;
         let id = background.count;
         background
@@ -92,6 +97,12 @@ impl Conductor<'_> {
         let seed = (mix(seed, &[PURPOSE, id.into()]) >> 33) as u32;
         let admin = Admin::Test { test: slot.test, server: self.server_of(slot), seed };
         self.order_job(JobId::Background(id), slot.node, admin);
+    }
+
+    /// Until when the heal has to wait for background requests that have only just begun, in ns.
+    pub(in crate::run) fn background_awaited_ns(&self) -> Option<u64> {
+        let Background { begun_ns, is_stopped, .. } = &self.own_tests.background;
+        begun_ns.map(|begun_ns| begun_ns + SPAN_MIN_NS).filter(|until_ns| !is_stopped && *until_ns > self.now_ns)
     }
 
     /// Ends the background requests for good.

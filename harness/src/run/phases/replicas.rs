@@ -76,6 +76,10 @@ impl Conductor<'_> {
 
     /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be reading from the leader.
     pub(super) fn compare_and_heal(&mut self) {
+        if let Some(until_ns) = self.background_awaited_ns().filter(|_| !self.is_in_a_hurry()) {
+            self.phases.current = Phase::Main(until_ns);
+            return;
+        }
         if !self.is_comparing_before_heal() {
             if !self.compares_replicas() || self.is_nemesis_idle() || self.is_in_a_hurry() || self.is_in_first_start() {
                 return self.heal();

@@ -207,7 +207,7 @@ impl Description {
     fn open_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
         let Selection { base, choices, .. } = &self.selection;
         let is_sized = is_sized || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
-        self.drawn.iter().filter(move |(name, _)| !choices.contains_key(*name) && !(is_sized && self.sets_size(name)))
+        self.drawn.iter().filter(move |(name, _)| !(choices.contains_key(*name) || is_sized && self.sets_size(name)))
     }
 
     /// Its pinned choices with one more, and with what that one needs; `None` if they don't go together.
