@@ -71,7 +71,10 @@ fn tests_and_programs() {
         "wanted 42",
     );
     let (reader, files, listing) = sent(sender);
-    assert_eq!(files, ["my-test/my.toml", "tests/check.py", "tests/expected.py"]);
+    assert_eq!(
+        files,
+        ["my-test/my-replicas.py", "my-test/my.toml", "my-test/replicas.py", "tests/check.py", "tests/expected.py"]
+    );
     assert!(listing.contains("not packed: napper, a program or image of the system"), "{listing}");
     assert_says(&reader.run("replay run.zip --trust").expect(2), "the archive is missing the system's napper");
     link("/bin/sleep".as_ref(), &reader.file("napper"));
