@@ -21,6 +21,7 @@ const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\neach.all = '{nam
 const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion = ['echo', '1']\nnodes = 4\nmin-nodes = 4\n\
     max-nodes = 2\nnemesis = ['pause']\neach.all = '{number}'\nvariant.v.nodes = 5\npromises.echo = []\n\
     file = { path = '{data}/g', text = 'a', others = 'b', mode = '400' }\nupgrade.downgrade = true\n\
+    replicas.command = ['true']\n\
     membership.remove = ['true']\nsetup = [{ command = ['sh'] }]\nrole.more.process = [{ name = 'm', command = ['true'] }]\n\
     prepare = { all = ['true'], first = ['true'], others = ['true'], environment.A = 'b' }\n\
     process = { name = 'e', command = ['sh'], environment.A = 'b', leader = [], events.e = ['x'], notable = ['x'], restart = 'always' }\n\
