@@ -21,7 +21,7 @@ pub struct SystemArgs {
     /// unique-ids do
     #[arg(value_name = "SYSTEM", default_value = "", hide_default_value = true)]
     pub algorithm: String,
-    /// The variant of a real system, or the layer that an algorithm runs on
+    /// The variant of a real system, or the layer that an algorithm runs on. Add drawn values and background requests with +, as in size=5+background
     #[arg(long = "variant", visible_alias = "over", value_name = "NAME")]
     pub over: Option<String>,
     /// Number of peers that gossip forwards each message to [default: 3]
