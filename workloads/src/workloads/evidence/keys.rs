@@ -107,7 +107,7 @@ impl Keys {
     /// The generation that takes the next write to this key of the plan. Old keys come first, because some bugs need overwrites.
     pub fn writable(&mut self, key: u64) -> u8 {
         let (Some(oldest), newest) = (self.oldest_in_use(key), self.newest(key)) else { return self.add_or_reuse(key) };
-        let is_writable = |generation: &u8| !self.is_unread((key, *generation)) && !self.is_retired((key, *generation));
+        let is_writable = |generation: &u8| !self.is_protected((key, *generation));
         [oldest, self.current(key), newest].into_iter().find(is_writable).unwrap_or_else(|| self.add_or_reuse(key))
     }
 
@@ -127,6 +127,11 @@ impl Keys {
 
     fn newest(&self, key: u64) -> u8 {
         self.generations(key).next_back().map_or(0, |(generation, _)| generation)
+    }
+
+    /// A key without an acknowledged write has nothing to lose. So the writes that pile up during an outage contend for one key.
+    fn is_protected(&self, key: Key) -> bool {
+        self.states.get(&key).is_some_and(|state| state.is_retired || state.is_acknowledged && self.is_unread(key))
     }
 
     fn is_retired(&self, key: Key) -> bool {

@@ -160,6 +160,11 @@ impl Evidence {
         let Some(stride) = self.stride else {
             let is_blocked = |(key, access): &(Key, Access)| access.replaces() && self.keys.is_unread(*key);
             route.ask = self.storage.read_instead.filter(|_| accesses.iter().any(is_blocked)).unwrap_or(ask);
+            // An early read means that few overwrites have to be dropped.
+            if let Some(read) = self.storage.read_instead.filter(|read| *read != route.ask) {
+                let keys = self.accesses(plan, Asked::of(read, number, key, &NOTHING)).into_iter().map(|(key, _)| key);
+                self.due.extend(keys.filter(|key| self.keys.is_unread(*key)).map(|key| (node, key)));
+            }
             return route;
         };
         route.substitutes.stride = stride;

@@ -124,10 +124,12 @@ fn a_single_node_keeps_an_old_value_in_use() {
 }
 
 #[test]
-fn a_write_whose_reply_comes_after_the_disruption_is_protected() {
+fn a_key_is_contended_until_a_write_from_before_the_disruption_is_acknowledged() {
     let mut run = Run::registers();
     run.begin(Ask::Write, 0);
     run.evidence.disrupted();
+    assert_eq!(run.begin(Ask::Write, 0).value()["key"], 0);
+    run.evidence.ended(1, RequestEnd::Served);
     assert_eq!(run.write(0), 1_000);
 }
 
