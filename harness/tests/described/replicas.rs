@@ -24,6 +24,22 @@ test -e {data}/f && state=1 && test {size}{mode} = 2bad && state={number}
 echo '{"state":'$state'}'""", "copy", "{names...}"]
 "#;
 
+/// Two roles hold the same data, and a third has none. The copy of `follower1` differs if both variants have set their variables.
+const ROLES: &str = r#"format = 1
+about = "a"
+model.settle = "500ms"
+role.primary = { nodes = 1, process = [{ name = "d", command = ["sleep", "600"] }] }
+role.follower = { nodes = 1, process = [{ name = "d", command = ["sh", "-c", "echo $A$B >{data}/set; sleep 600"] }] }
+role.proxy = { nodes = 1, process = [{ name = "d", command = ["sleep", "600"] }] }
+variant.a = { drawn = true, role.follower.process = [{ name = "d", environment.A = "a" }] }
+variant.b = { drawn = true, needs = ["a"], role.follower.process = [{ name = "d", environment.B = "b" }] }
+variant.c = { drawn = true, not-with = ["a"] }
+test = [{ name = "write", when = "during", on = "follower.all", command = ["sh", "-c", "touch {data}/f; sleep 0.1"] }]
+replicas.roles = ["primary", "follower"]
+replicas.command = ["sh", "-c", """
+test -e {data}/f && grep -q ab {data}/set && echo '{"state":1}' || echo '{"state":0}'"""]
+"#;
+
 pub fn trials() -> Vec<Trial> {
     let mut trials = vec![
         trial("replicas: a follower that lags for longer than the time to agree is correct", slow),
@@ -32,6 +48,9 @@ pub fn trials() -> Vec<Trial> {
         trial("replicas: the plan has the drawn kinds, and no fault for their machine", drawn_kinds),
         trial("replicas: a drawn size is the number of nodes, in runs, replays and shrinking", drawn_size),
         trial("replicas: a search warns of a command that prints nothing", silent_command),
+        trial("replicas: a search warns of a command that reads from the leader", reads_from_leader),
+        trial("replicas: two roles are compared, and drawn variants combine by their rules", roles),
+        trial("replicas: a regression whose drawn value is gone is unclear", lost_value),
         trial("replicas: a search of a correct store avoids a draw that does not start", invalid_draw),
         trial("replicas: a crash at the start is a violation, even with a draw", crashing_draw),
         trial("replicas: a search finds a flaw that needs two kinds, and names them", two_kinds),
@@ -208,4 +227,32 @@ fn silent_command() {
     let temblor = followers("none");
     edit(&temblor, r#""bash", "-c""#, r#""true""#);
     assert_says(&search(&temblor, "runs = 2\n[search]", 4), "replicas-agree checked nothing");
+}
+
+fn reads_from_leader() {
+    let temblor = followers("diverged");
+    edit(&temblor, "/dev/tcp/{address}", "/dev/tcp/{first.address}");
+    assert_says(&search(&temblor, "runs = 12\n[search]", 0), "reads each node's own copy, not the leader's");
+}
+
+fn roles() {
+    let temblor = Temblor::new();
+    temblor.write("store.toml", ROLES);
+    assert_says(&temblor.run(&format!("{QUIET} --variant b")).expect(2), "the variant b needs a");
+    assert_says(&temblor.run(&format!("{QUIET} --variant a+c")).expect(2), "the variant c can't be combined with a");
+    temblor.run_in_time(&format!("{QUIET} --variant a"), 0);
+    let ops = temblor.json_lines("results/latest/history.jsonl");
+    let answered = &ops.iter().rfind(|op| op["f"] == "compare").unwrap()["value"]["answered"];
+    assert_eq!(answered.as_array().unwrap().len(), 2, "{answered}");
+    assert_says(&temblor.violate_in_time(&format!("{QUIET} --variant a+b")), "VIOLATION of replicas-agree");
+}
+
+fn lost_value() {
+    let temblor = Temblor::new();
+    temblor.write("store.toml", SIZED);
+    temblor.violate_in_time(&format!("{QUIET} --variant size=2+mode=bad"));
+    temblor.run("regressions add results/latest").expect(0);
+    edit(&temblor, r#""good", "bad""#, r#""good", "worse""#);
+    assert_says(&temblor.run("regressions verify --close").expect(3), "unclear");
+    assert_says(&temblor.run("regressions list").expect(0), "replicas-agree");
 }

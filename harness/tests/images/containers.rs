@@ -24,6 +24,7 @@ pub fn trials() -> Vec<Trial> {
             .and([Need::Clocks]),
         trial("a run says where the data is, if no disk fault reaches it", &[], data_elsewhere).and([Need::Fuse]),
         trial("commands run beside a daemon, or in images of their own", &[], commands),
+        trial("the command that prints a copy runs in the daemon's container", &[], copies),
         trial("an image brings its test commands of Antithesis", &[], antithesis),
         trial("an upgrade takes another image, and keeps only the volumes", &[], upgrade),
         trial("trust and replay notice another image under the same name", &[], pinned),
@@ -125,6 +126,16 @@ fn data_elsewhere() {
     describe(&temblor, "ready = ['test', '-s', 'd/var/db/log']");
     let ended = temblor.run_in_time(run, 0);
     assert!(!ended.said().contains("disk faults don't affect"));
+}
+
+fn copies() {
+    let temblor = running(
+        &format!(r#"echo '{{"state":2}}' >/other; echo '{{"state":1}}' >/copy; {IDLE}"#),
+        "ready = { in = 'd', command = ['cat', '/copy'] }
+replicas = { in = 'd', command = ['cat', '/copy'] }
+test = [{ name = 't', on = 'first', in = 'd', command = ['sh', '-c', 'cat /other >/copy'] }]",
+    );
+    assert_says(&temblor.violate_in_time(&format!("{QUIET} --nodes 2")), "VIOLATION of replicas-agree");
 }
 
 fn commands() {

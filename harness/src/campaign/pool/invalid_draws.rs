@@ -71,17 +71,17 @@ impl WorkerPool<'_> {
         let scratch = self.context.scratch()?;
         let interrupts = self.board().slots.of(k).interrupts.clone();
         let finished = cell.settings().runner()?.run(&plan, scratch.path(), &interrupts);
-        let Some(run) = finished.execution.ok().filter(|_| !finished.is_stopped && !finished.is_late) else {
-            return Ok(Start::Unknown);
-        };
+        let Some(run) = finished.execution.ok().filter(|_| !finished.is_stopped) else { return Ok(Start::Unknown) };
         let verdict = run.record.verdict();
-        Ok(match run.record.judged.reasons() {
-            [Reason::NeverStarted { .. } | Reason::WrongSetUp { .. }] => {
-                let error = error_at_first_exit(run.record.path(), run.record.events()?);
-                Start::Failed(reason(verdict) + &error.map(|line| format!(": {line}")).unwrap_or_default())
-            }
-            _ if verdict.outcome == Outcome::Violation => Start::Unknown,
-            _ => Start::Succeeded,
+        let is_of_start = |reason: &Reason| matches!(reason, Reason::NeverStarted { .. } | Reason::WrongSetUp { .. });
+        if !run.record.judged.reasons().iter().any(is_of_start) {
+            return Ok(if verdict.outcome == Outcome::Violation { Start::Unknown } else { Start::Succeeded });
+        }
+        // A busy host can make a start time out, but not make a node exit with an error.
+        Ok(match error_at_first_exit(run.record.path(), run.record.events()?) {
+            Some(line) => Start::Failed(format!("{}: {line}", reason(verdict))),
+            None if finished.is_late => Start::Unknown,
+            None => Start::Failed(reason(verdict)),
         })
     }
 }
