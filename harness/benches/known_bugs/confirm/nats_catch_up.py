@@ -1,12 +1,14 @@
 #!/usr/bin/env python3
-"""nats_catch_up.py NATS_SERVER [control]: shows without temblor that two of three servers can be left without a stream leader.
+"""nats_catch_up.py NATS_SERVER [empty] [control]: shows without temblor that two of three servers can be left without a stream leader.
 
-A replica acknowledges a message while it is still catching up, and then the leader dies. With `control`, it finishes first.
+A replica acknowledges a message while it is still catching up, and then the leader dies. With `empty`, the replica has missed
+the whole stream instead. With `control`, it catches up first.
 The servers listen on the loopback interface."""
 
 from __future__ import annotations
 
 import json
+import signal
 import socket
 import subprocess
 import sys
@@ -59,11 +61,14 @@ def leader_seen_by(name: str) -> str:
     return request(name, "$JS.API.STREAM.INFO.S")["cluster"]["leader"]
 
 
-def show() -> None:
-    for name in NAMES:
-        start(name)
-    request("a", "$JS.API.STREAM.CREATE.S", json.dumps({"name": "S", "subjects": ["log"], "num_replicas": 3}))
-    leader = leader_seen_by("a")
+def create_stream(name: str) -> str:
+    request(name, "$JS.API.STREAM.CREATE.S", json.dumps({"name": "S", "subjects": ["log"], "num_replicas": 3}))
+    return leader_seen_by(name)
+
+
+def interrupt_catch_up() -> tuple[str, str]:
+    """Returns the stream's leader, which is down, and the server that has all its messages but the last."""
+    leader = create_stream("a")
     follower, laggard = (name for name in NAMES if name != leader)
     kill(laggard)
     for _ in range(BATCHES):  # enough for the leader to compact its log
@@ -75,6 +80,29 @@ def show() -> None:
     time.sleep(30 if "control" in sys.argv else 0)
     kill(leader)
     start(follower)
+    return leader, follower
+
+
+def leave_replica_empty() -> tuple[str, str]:
+    """Returns the stream's leader, which is down, and the only other server that has its messages."""
+    request("a", "$JS.API.INFO")
+    time.sleep(5)  # until the servers know each other
+    servers["c"].send_signal(signal.SIGSTOP)
+    leader = create_stream("a")
+    kill("c")
+    if "control" in sys.argv:
+        start("c")
+        time.sleep(30)
+        kill("c")
+    kill(leader)
+    start("c")
+    return leader, "b" if leader == "a" else "a"
+
+
+def show() -> None:
+    for name in NAMES:
+        start(name)
+    leader, follower = leave_replica_empty() if "empty" in sys.argv else interrupt_catch_up()
     begun = time.monotonic()
     reply = request(follower, "log", "after") or "no acknowledgement"
     print(f"with only {leader} down, after {time.monotonic() - begun:.0f} s: {reply}")
