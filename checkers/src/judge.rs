@@ -328,6 +328,9 @@ impl Judge {
     /// Passes a broadcast to the checkers, in the node's own order.
     fn pass_broadcast(&mut self, node: Node, id: Id) {
         self.ledger.messages.get_mut(id).mark(MessageFlag::Judged);
+        if self.ledger.logs.has_deliveries {
+            self.ledger.logs.gaps.broadcast(node, id);
+        }
         for checker in &self.broadcast_checkers {
             self.checkers[*checker].broadcast(&self.ledger, node, id);
         }
@@ -381,6 +384,14 @@ impl Judge {
             checker.reported(&self.ledger, report);
         }
         self.ledger.reported.take(&report.what);
+        if self.ledger.logs.are_declared()
+            && let ReportContent::Leads(_)
+            | ReportContent::Claims { .. }
+            | ReportContent::StepsDown(_)
+            | ReportContent::Follows(..) = report.what
+        {
+            self.ledger.logs.gaps.note_role(report.node, report.at.index);
+        }
         // A leader may name itself as the one that it follows.
         let follows_itself = matches!(report.what, ReportContent::Follows(_, leader) if leader == self.ledger.members.first(report.node));
         if report.group.is_none() && !follows_itself {
@@ -391,7 +402,8 @@ impl Judge {
     /// Passes a delivery to the checkers, in the node's own order, once the position of its message is known.
     #[inline]
     fn pass(&mut self, node: Node, id: Id, at: Moment) {
-        let remote = self.ledger.messages.get(id).sender != node;
+        let sender = self.ledger.messages.get(id).sender;
+        let remote = sender != node;
         // A log does not say when its events happened, so each may have met a fault.
         let disturbed = remote && (!self.ledger.faults.calm_since(id.at()) || self.ledger.logs.has_deliveries);
         let contested = disturbed || remote && self.ledger.nodes.get(node).late > id.at();
@@ -401,8 +413,10 @@ impl Judge {
         }
         let again = !self.ledger.nodes.deliver(node, id);
         let place = self.ledger.place(id);
-        let is_partial =
-            self.ledger.nodes.get(node).owes_from.is_some() || self.ledger.logs.is_partial_before(node, at.index);
+        let logs = &mut self.ledger.logs;
+        let lacks_lines = logs.has_deliveries
+            && (logs.delivered((node, at.index), id, sender, again) || logs.is_partial_before(node, at.index));
+        let is_partial = lacks_lines || self.ledger.nodes.get(node).owes_from.is_some();
         let delivery = Delivery { node, id, place, at, again, is_partial, disturbed, contested };
         self.orders.deliver(&self.ledger, &delivery);
         for checker in &self.delivery_checkers {

@@ -4,6 +4,7 @@
 //! A system is linearizable if each of its objects is, so each is judged on its own. The problem is NP-complete, so some
 //! histories take too long. The search has a limit; beyond it the answer is [`SearchResult::Unknown`].
 
+pub(crate) mod alternatives;
 pub mod brute_force;
 mod chains;
 mod configuration;

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The `f` of a node's op: lines of its log may be missing here.
 pub const CUT: &str = "log-cut";
+/// The same: lines of its log are missing here, although the program went on. With `"anywhere":true`, also before each later line.
+pub const GAP: &str = "log-gap";
 /// The same: from here on, some of its deliveries are left out, because they fit several incarnations of their sender.
 pub const AMBIGUOUS: &str = "log-ambiguous";
 /// The same: its next broadcasts are not ordered after anything that it did before.
@@ -44,4 +46,23 @@ pub struct Summary {
     /// Whether log files were checked, and all their lines are of one node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub single_node: bool,
+    /// Whether the logs are files from a run that temblor did not make.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub of_files: bool,
+    /// How many delivered messages have no broadcast in any log, which only a [`GAP`] can explain.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub in_gaps: u64,
+    /// Whether some delivered message has no broadcast, and nothing explains that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_invention: bool,
+    /// What shows that lines are missing between others. Nothing can then be said to have held throughout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hole: Option<String>,
+    /// A node whose numbers seem to begin anew, although its log shows no such restart. It may be in a [`GAP`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unseen_restart: Option<String>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

@@ -9,7 +9,7 @@ use crate::header::{Acknowledges, Condition};
 use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::Unproven;
+use crate::ledger::logs::{Unproven, gaps};
 use crate::ledger::messages::Id;
 pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 pub use crate::ledger::requests::RecordedRequest;
@@ -174,10 +174,10 @@ impl Finding {
     }
 
     /// Adds the deliveries that logs lack without proving a violation.
-    pub fn with_unproven(self, Unproven { explained, undecided }: Unproven) -> Finding {
+    pub fn with_unproven(self, Unproven { explained, undecided, in_gaps }: Unproven) -> Finding {
         let why = "lines may be unflushed, or messages still on their way; if neither can be, set `settled = true`";
         let unknown = (undecided > 0).then(|| format!("the logs lack deliveries ({undecided}), but {why}"));
-        self.or_unknown(unknown).noting([(explained > 0)
+        self.or_unknown(unknown.or(gaps::unproven(in_gaps, "deliveries"))).noting([(explained > 0)
             .then(|| format!("missing deliveries that a kill or the end of the run can explain: {explained}"))])
     }
 }
@@ -191,6 +191,24 @@ impl Ending<'_> {
     /// A message's name.
     pub fn message(&self, id: Id) -> String {
         format!("m{}", self.ledger.messages.get(id).number)
+    }
+
+    /// A node's name, which tells the nodes apart if one left and another joined under its name.
+    pub(crate) fn distinct_name(&self, node: Node) -> String {
+        let name = self.name(node);
+        let is_later = (0..node.0).any(|earlier| self.name(Node(earlier)) == name);
+        match (is_later, self.names.find(name) == Some(node)) {
+            (false, true) => name.to_owned(),
+            (true, true) => format!("the new {name}"),
+            (_, false) => format!("an earlier {name}"),
+        }
+    }
+
+    /// The exception to "these nodes never delivered the message", if one of them reported it in a conflict with its own log.
+    pub(crate) fn except_in_conflict(&self, nodes: &[Node], id: Id) -> &'static str {
+        let message = self.ledger.messages.get(id).number;
+        let is_reported = nodes.iter().any(|node| self.ledger.nodes.get(*node).log.is_conflicting(message));
+        if is_reported { " (except at a position that already held another message)" } else { "" }
     }
 
     /// The `drained` line as the last step of a proof that an event never happened.

@@ -15,8 +15,13 @@ impl Judge {
             return;
         }
         self.counts.deliveries += u64::from(f == "deliver");
-        if let Some(message) = value["message"].as_u64() {
+        if !self.ledger.recovery.is_idle()
+            && let Some(message) = value["message"].as_u64()
+        {
             self.follow_recovery(node, message);
+        }
+        if self.ledger.logs.gaps.is_anywhere(node) {
+            self.ledger.applied.restart(node, self.last);
         }
         let steps = self.ledger.applied.take(node, f, value, self.last);
         self.held.push_applied(node, steps);

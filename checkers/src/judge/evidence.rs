@@ -4,7 +4,7 @@
 //! stops being a proof only if the judge or a log has lost the lines that could refute it.
 
 use crate::header::Header;
-use crate::ledger::logs::{BROADCAST, DELIVER};
+use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
 use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::reads::ReadValue;
 use crate::properties::applied_log;
@@ -75,12 +75,17 @@ impl Evidence<'_> {
         finding.unknown = doubt.clone().or(finding.unknown).or_else(|| {
             self.dropped(checker)
                 .or_else(|| self.uncompared(checker))
+                .or_else(|| self.uncovered(checker, is_by_index))
                 .or_else(|| self.overdue(checker).filter(|_| is_promised))
                 .map(Unknown::from)
         });
         finding.doubt = doubt.or(finding.doubt);
         if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
             finding = finding.or_doubt(self.end.ledger.logs.reused());
+        }
+        if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !is_by_index {
+            let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
+            finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
         }
         finding
     }
@@ -237,6 +242,9 @@ impl Evidence<'_> {
         if feed.is_of_messages() && self.limits.lacks_indexes {
             return Some("snapshots are reported with an index, but deliveries are not".to_owned());
         }
+        if let Some(why) = ledger.logs.unseen_restart().filter(|_| feed.is_of_messages()) {
+            return Some(why);
+        }
         // Two leaders of a term, and two entries at an index, are wrong whatever other lines say.
         let rests_on_absence = is_liveness
             || feed.is_of_messages()
@@ -280,6 +288,27 @@ impl Evidence<'_> {
             .contains(&checker.name);
         let why = "it compares nodes, but the logs show only one (if nodes share a file, add --text 'node=PATTERN' with <node>)";
         (compares_nodes && self.end.ledger.logs.summary.single_node).then(|| why.to_owned())
+    }
+
+    /// Why a property can't hold: the logs don't cover all that it is about.
+    fn uncovered(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
+        let (logs, feed) = (&self.end.ledger.logs, checker.feed);
+        let summary = &logs.summary;
+        if summary.hole.is_some() && feed.report().is_some() {
+            return summary.hole.clone();
+        }
+        if !feed.is_of_messages() || is_by_index {
+            return None;
+        }
+        if summary.of_files && summary.has_invention && !self.end.promises.contains_key("no-creation") {
+            let why = "it skips deliveries whose broadcast is in no log (if logs lack lines, add --cut; if not, check no-creation)";
+            return Some(why.to_owned());
+        }
+        if summary.ambiguous > 0 && !logs.gaps.is_empty() {
+            return logs.left_out();
+        }
+        let needs_broadcasts = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
+        gaps::unproven(summary.in_gaps, "broadcasts").filter(|_| needs_broadcasts)
     }
 
     /// Why a property that needs replicas to catch up has not held in time.

@@ -119,9 +119,14 @@ impl Judge {
         };
         self.report_at(node, at, what);
         let id = self.ledger.messages.find(message);
-        if there.is_none() && !id.is_some_and(|id| self.ledger.nodes.has(node, id)) {
+        if id.is_some_and(|id| self.ledger.nodes.has(node, id)) {
+            return;
+        }
+        match there {
             // The snapshot was opened without this message, because no other node had reported it.
-            self.held.put_first(node, vec![WaitingLine::Delivery(message, at)]);
+            None => self.held.put_first(node, vec![WaitingLine::Delivery(message, at)]),
+            // It was opened with the different message that another node had reported there.
+            Some(_) => self.ledger.nodes.get_mut(node).log.note_conflict(message),
         }
     }
 

@@ -25,6 +25,10 @@ impl Judge {
             "forbidden-line" => self.forbidden_line(node, &other.value),
             copies::COPY => return self.ledger.copies.take_copy(names.name(node), self.last, &other.value),
             "assertion" => Some(ReportContent::Asserted(other.value.clone())),
+            logs::GAP if self.ledger.logs.are_declared() => {
+                self.ledger.logs.gaps.add(node, self.last.index, other.value["anywhere"] == true);
+                return self.ledger.applied.restart(node, self.last);
+            }
             logs::CUT | logs::AMBIGUOUS | logs::NEW_SEQUENCE if self.ledger.logs.are_declared() => {
                 return self.log_mark(node, other);
             }

@@ -65,18 +65,30 @@ pub enum Content {
 impl AppliedLogs {
     /// Takes an op for which [`crate::applied::has_index`] holds. Returns the number of its node's steps.
     pub fn take(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
-        let kind = match (f, value["message"].as_u64()) {
+        // One pass over the few fields costs less than a hash of each name.
+        let [mut message, mut entry, mut state, mut index, mut script] = [&Value::Null; 5];
+        for (name, field) in value.as_object().into_iter().flatten() {
+            match name.as_str() {
+                "message" => message = field,
+                "entry" => entry = field,
+                "state" => state = field,
+                "index" => index = field,
+                "script" => script = field,
+                _ => {}
+            }
+        }
+        let kind = match (f, message.as_u64()) {
             (INSTALLED, _) => StepKind::Snapshot,
             (STATE, _) => StepKind::State,
             (_, Some(message)) => StepKind::Entry(Content::Message(message)),
-            (_, None) => StepKind::Entry(self.number(&value["entry"]).map_or(Content::Nothing, Content::Command)),
+            (_, None) => StepKind::Entry(self.number(entry).map_or(Content::Nothing, Content::Command)),
         };
-        let state = self.number(&value["state"]);
+        let state = self.number(state);
         self.entries += u64::from(matches!(kind, StepKind::Entry(_)));
         self.len += 1;
-        self.is_scripted |= value["script"] == true;
+        self.is_scripted |= *script == true;
         let steps = self.nodes.entry(node).or_default();
-        steps.push(Step { kind, index: value["index"].as_u64().unwrap_or(0), state, at });
+        steps.push(Step { kind, index: index.as_u64().unwrap_or(0), state, at });
         steps.len()
     }
 

@@ -4,7 +4,7 @@
 //! can't know which of its reports were read, so it reports some positions again. Only the log counts: each position keeps its
 //! message for good, and no position is skipped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use crate::op::Message;
@@ -18,6 +18,8 @@ pub struct DeliveryLog {
     last: u64,
     /// Ranges of positions that only a snapshot covered when it was installed, in rising order.
     covered: Vec<(u64, u64)>,
+    /// Messages that were reported at a position that already held another. Such a report is not a delivery.
+    conflicting: BTreeSet<Message>,
 }
 
 /// How a reported position fits the log.
@@ -47,7 +49,10 @@ impl DeliveryLog {
         let there = if position < next { self.at(position) } else { None };
         match there {
             Some(there) if there == message => return PositionFit::Again,
-            Some(there) => return PositionFit::Other(there),
+            Some(there) => {
+                self.note_conflict(message);
+                return PositionFit::Other(there);
+            }
             None => self.put(position, message),
         }
         self.last = self.last.max(position);
@@ -58,6 +63,16 @@ impl DeliveryLog {
             // It is the next one, or follows a gap that was already reported.
             _ => PositionFit::Next,
         }
+    }
+
+    /// Notes that the message was reported at a position that already held another.
+    pub(crate) fn note_conflict(&mut self, message: Message) {
+        self.conflicting.insert(message);
+    }
+
+    /// Whether the message was reported at a position that already held another.
+    pub(crate) fn is_conflicting(&self, message: Message) -> bool {
+        self.conflicting.contains(&message)
     }
 
     /// A snapshot covers the positions up to `through`. Their messages are not known.

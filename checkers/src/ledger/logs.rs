@@ -1,7 +1,13 @@
 //! What the logs of programs leave open. A killed program's log is only a prefix of what it did.
 
+pub mod gaps;
+pub mod neighbours;
+
 use std::collections::BTreeMap;
 
+use self::gaps::Gaps;
+use self::neighbours::Neighbours;
+use super::messages::Id;
 use crate::logs::Summary;
 use crate::op::{Names, Node};
 use crate::text::quoted;
@@ -17,6 +23,8 @@ pub struct Logs {
     /// Whether deliveries come from logs.
     pub has_deliveries: bool,
     nodes: BTreeMap<Node, NodeLog>,
+    pub gaps: Gaps,
+    pub neighbours: Neighbours,
     pub summary: Summary,
     pub has_summary: bool,
     /// How many messages are known from their deliveries alone.
@@ -48,6 +56,8 @@ pub struct Unproven {
     pub explained: u64,
     /// The user could have these decided.
     pub undecided: u64,
+    /// They may be in a gap of a log.
+    pub in_gaps: u64,
 }
 
 impl Logs {
@@ -95,6 +105,19 @@ impl Logs {
             && self.get(node).is_some_and(|log| log.cut.iter().chain(&log.ambiguous).any(|at| *at < line))
     }
 
+    /// Takes a delivery, in its node's own order. Returns whether a gap precedes it.
+    pub fn delivered(&mut self, (node, line): (Node, u64), id: Id, sender: Node, again: bool) -> bool {
+        let stretch = self.gaps.stretch(node, line);
+        if self.declares(BROADCAST) {
+            self.gaps.delivered(node, id, sender, line);
+        }
+        self.gaps.may_replay |= stretch > 0 && (self.is_cut_before(node, line) || again && self.declares("start"));
+        if !again && !self.is_partial_before(node, line) {
+            self.neighbours.delivered(node, id, stretch);
+        }
+        stretch > 0
+    }
+
     pub fn has_sequences(&self) -> bool {
         self.nodes.values().any(|log| !log.sequences.is_empty())
     }
@@ -117,6 +140,9 @@ impl Logs {
             _ => lacking,
         };
         unproven.explained += u64::from((lacking ^ owed).count_ones());
+        let covered = self.gaps.covered(node, word);
+        unproven.in_gaps += u64::from((owed & !covered).count_ones());
+        let owed = owed & covered;
         if in_time == 0 || self.get(node).is_some_and(|log| log.is_unflushed) {
             unproven.undecided += u64::from(owed.count_ones());
             return 0;
@@ -140,8 +166,9 @@ impl Logs {
             key => key,
         };
         let name = quoted(self.summary.unknown_names.get(key)?);
+        let missing = if self.summary.of_files { "; for a node without a log, pass NAME=empty.log" } else { "" };
         Some(format!(
-            "a `{key}` line names {name}, which is not a known node (an `identity` pattern can name each node)"
+            "a `{key}` line names {name}, which is not a known node (an `identity` pattern can name each node{missing})"
         ))
     }
 
@@ -153,6 +180,12 @@ impl Logs {
     pub fn reused(&self) -> Option<String> {
         let id = quoted(self.summary.reused.as_ref()?);
         Some(format!("the id {id} was broadcast twice (name such messages by <sender> and <number>)"))
+    }
+
+    /// Why one number may name two messages.
+    pub fn unseen_restart(&self) -> Option<String> {
+        let node = self.summary.unseen_restart.as_ref()?;
+        Some(format!("the numbers of {node} go back, and it may have restarted in the missing lines of its log"))
     }
 
     /// Why the history lacks events that the logs have.

@@ -208,7 +208,8 @@ impl Missing {
         let deliverer = sides.correct.iter().chain(&sides.faulty).find(delivered).copied();
         let others = lacking(self.id, sides, end).filter(|node| *node != self.node);
         let lacking: Vec<Node> = [self.node].into_iter().chain(others).collect();
-        let names = listed(lacking.iter().map(|node| end.name(*node).to_owned()).collect());
+        let names = listed(lacking.iter().map(|node| end.distinct_name(*node)).collect());
+        let except = end.except_in_conflict(&lacking, self.id);
         let (who, second) = match deliverer {
             Some(node) => {
                 let fate = match end.ledger.faulty(node) {
@@ -234,7 +235,7 @@ impl Missing {
             Cause::Agreement => format!("{message} already violates agreement"),
         });
         Proof {
-            sentence: format!("{who}, but {names} never did"),
+            sentence: format!("{who}, but {names} never did{except}"),
             points: vec![
                 Point::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
                 second,

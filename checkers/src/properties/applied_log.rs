@@ -120,7 +120,9 @@ impl Comparison {
                 .map(|step| step.at.index);
             let may_lack_lines = ledger.logs.get(node).is_some_and(|log| log.is_unflushed || log.last_cut > last_line);
             let proof = wording.lacking(node, entry);
-            if may_lack_lines || !has_early_entries {
+            if ledger.logs.gaps.is_after(node, last_line.unwrap_or(0)) {
+                unknown = Some(format!("{}, as far as its log shows; it lacks lines", proof.sentence));
+            } else if may_lack_lines || !has_early_entries {
                 unknown = Some(format!(
                     "{}, as far as its log shows; its last lines may be lost or unflushed",
                     proof.sentence

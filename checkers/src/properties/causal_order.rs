@@ -18,6 +18,7 @@ use crate::flight::Flight;
 use crate::header::Crashes;
 use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
+use crate::ledger::logs::gaps;
 use crate::ledger::members::UNANNOUNCED;
 use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
@@ -43,6 +44,8 @@ struct CausalOrder {
     exercised: u64,
     /// Whether a new node delivered a message whose frontier was gone.
     has_forgotten: bool,
+    /// The deliveries whose causes may be in a gap of their log.
+    in_gaps: u64,
     /// The events for the graph, until every node is known to report its broadcasts.
     trace: Option<graph::Trace>,
 }
@@ -85,6 +88,7 @@ pub fn causal_order(gaps: FifoGaps) -> Box<dyn Property> {
         tally,
         exercised: 0,
         has_forgotten: false,
+        in_gaps: 0,
         trace: Some(Default::default()),
     })
 }
@@ -140,6 +144,12 @@ impl Property for CausalOrder {
             && ledger.stream(place.sender).reporting == Reporting::Reports
             && self.frontiers.get(delivery.id).is_none();
 
+        if delivery.is_partial
+            && self.gaps == FifoGaps::Forbidden
+            && ledger.logs.gaps.stretch(delivery.node, delivery.at.index) > 0
+        {
+            self.in_gaps += u64::from(self.lacks_causes(ledger, delivery, place));
+        }
         let complete = match if delivery.is_partial { FifoGaps::Allowed } else { self.gaps } {
             FifoGaps::Forbidden => self.compare(ledger, delivery, place) && !ledger.straggled,
             FifoGaps::Allowed => self.late(ledger, delivery, place),
@@ -169,7 +179,7 @@ impl Property for CausalOrder {
             (_, true) => Some("by their own reports, nodes delivered each other's messages before they were broadcast"),
             _ => self.has_forgotten.then_some(UNANNOUNCED),
         };
-        let unknown = unknown.map(str::to_owned);
+        let unknown = unknown.map(str::to_owned).or(gaps::unproven(self.in_gaps, "the causes of deliveries"));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         Finding::of_safety(tally, self.exercised)
             .or_unknown(unknown)
@@ -228,10 +238,20 @@ impl CausalOrder {
     /// Compares a delivery with the frontier of its message. Returns whether no cause is missing.
     #[inline]
     fn compare(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
+        let lacks_causes = self.lacks_causes(ledger, delivery, place);
+        if lacks_causes {
+            self.skipped(ledger, delivery);
+        }
+        !lacks_causes
+    }
+
+    /// Whether a node lacks causes of the message that it delivers. If so, they are in `lacking`.
+    #[inline]
+    fn lacks_causes(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
         let (first, needs) = needs(&self.frontiers, delivery.id, &place);
         let view = &mut self.views[delivery.node.at()];
         if within(needs, &view.reached[first..]) {
-            return true;
+            return false;
         }
         self.lacking.clear();
         for (of, needed) in (first as u16..).map(Node).zip(needs.iter().copied()) {
@@ -239,10 +259,7 @@ impl CausalOrder {
                 self.lacking.extend(view.lacks(ledger, delivery.node, of, needed).map(|rank| (of, rank)));
             }
         }
-        if !self.lacking.is_empty() {
-            self.skipped(ledger, delivery);
-        }
-        self.lacking.is_empty()
+        !self.lacking.is_empty()
     }
 
     /// A delivery without some of its causes.
@@ -324,7 +341,12 @@ impl Inversion {
             (_, true) => format!("which {p} had delivered before it broadcast {m2}"),
             _ => format!("which precedes {m2}"),
         };
-        let how = if came { "before" } else { "but never" };
+        let sentence = if came {
+            format!("{q} delivered {m2} before {m}, {why}")
+        } else {
+            let (node, except) = (end.distinct_name(self.node), end.except_in_conflict(&[self.node], cause));
+            format!("{node} delivered {m2} but never {m}{except}, {why}")
+        };
         let mut points = vec![Point::find(OpRef::Broadcast(number(cause)), "this is the cause".to_owned())];
         if seen {
             let fact = format!("everything that {p} broadcasts after this depends on {m}");
@@ -342,7 +364,7 @@ impl Inversion {
             None => {}
         }
         Proof {
-            sentence: format!("{q} delivered {m2} {how} {m}, {why}"),
+            sentence,
             points,
             nodes: vec![self.node, of(effect), of(cause)],
             messages: vec![number(cause), number(effect)],

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::final_leader::UNFLUSHED;
+use super::final_leader::{HIDDEN, UNFLUSHED};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -110,8 +110,12 @@ impl Property for EventualLeadership {
             .has_resigned
             .then_some("the last leader may have stepped down because it was stopped")
             .or(is_unflushed.then_some(UNFLUSHED));
-        finding = finding.or_doubt(doubt);
-        finding
+        let (hidden, shown): (Vec<Node>, Vec<Node>) =
+            correct(None).into_iter().partition(|node| end.ledger.logs.gaps.hides_role(*node));
+        if !hidden.is_empty() && !shown.iter().any(|node| self.leads(end.ledger, *node)) {
+            finding = finding.or_unknown(Some(HIDDEN.to_owned())).or_doubt(Some(HIDDEN));
+        }
+        finding.or_doubt(doubt)
     }
 }
 
@@ -135,8 +139,8 @@ fn leaderless(seen: &EventualLeadership, correct: &[Node], end: &Ending<'_>) -> 
     let role = end.ledger.members.roles.get(end.ledger.members.role(correct[0])).and_then(|role| role.name.as_ref());
     let sentence = match (role.filter(|_| !seen.electing.is_empty()), &led) {
         (Some(role), _) => format!("no {role} node leads any more, though {names} {are} up"),
-        (None, Some(_)) => format!("no node leads any more, though {names} {are} up"),
-        (None, None) => format!("no node ever led, though {names} {are} up"),
+        (None, None) if seen.claimed.is_empty() => format!("no node ever led, though {names} {are} up"),
+        (None, _) => format!("no node leads any more, though {names} {are} up"),
     };
     let last = end.last_point("no node that is up leads".to_owned()).about(end.listed_nodes(correct.iter().copied()));
     Proof {

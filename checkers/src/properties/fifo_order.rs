@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 use crate::header::Crashes;
 use crate::ledger::faults::Moment;
+use crate::ledger::logs::gaps;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::Reporting;
 use crate::ledger::{Ledger, StreamPosition};
@@ -38,12 +39,25 @@ struct FifoOrder {
     exercised: u64,
     /// Gaps at nodes whose logs lack lines.
     explained: u64,
+    /// For the strict form: the stretch of the node's log that has its latest delivery.
+    stretches: Each<u64>,
+    /// How often a stretch begins without the previous message.
+    in_gaps: u64,
 }
 
 /// A checker of FIFO order in this form.
 pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
-    let (cursors, callers) = (Each::default(), Each::default());
-    Box::new(FifoOrder { gaps, cursors, callers, tally: Tally::new(), exercised: 0, explained: 0 })
+    let (cursors, callers, stretches) = Default::default();
+    Box::new(FifoOrder {
+        gaps,
+        cursors,
+        callers,
+        tally: Tally::new(),
+        exercised: 0,
+        explained: 0,
+        stretches,
+        in_gaps: 0,
+    })
 }
 
 /// One value per node and life of a sender.
@@ -101,8 +115,12 @@ impl Property for FifoOrder {
             self.delivered_in_order(ledger, delivery, place);
         } else if ledger.logs.is_cut_before(delivery.node, delivery.at.index) {
             let previous = || ledger.stream(place.sender).at(place.after - 1);
-            self.explained += u64::from(preceded && !ledger.nodes.has(delivery.node, previous()));
+            let has_gap = ledger.logs.gaps.stretch(delivery.node, delivery.at.index) > 0;
+            let count = if has_gap { &mut self.in_gaps } else { &mut self.explained };
+            *count += u64::from(preceded && !ledger.nodes.has(delivery.node, previous()));
             self.delivered_in_order(ledger, delivery, place);
+        } else if delivery.is_partial {
+            self.delivered_in_stretch(ledger, delivery, place);
         } else {
             self.delivered_without_gap(ledger, delivery, place);
         }
@@ -117,7 +135,12 @@ impl Property for FifoOrder {
         let gaps =
             (self.explained > 0).then(|| format!("gaps that the lost end of a log can explain: {}", self.explained));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
-        Finding::of_safety(tally, self.exercised).noting([unordered(end.ledger), gaps, end.ledger.logs.left_out()])
+        let unknown = gaps::unproven(self.in_gaps, "skipped deliveries");
+        Finding::of_safety(tally, self.exercised).or_unknown(unknown).noting([
+            unordered(end.ledger),
+            gaps,
+            end.ledger.logs.left_out(),
+        ])
     }
 }
 
@@ -172,6 +195,20 @@ impl FifoOrder {
         if place.after < called {
             self.came_late(delivery, place.sender);
         }
+    }
+
+    /// The strict form for a log with gaps. The first delivery of a stretch vouches for all earlier messages of its sender.
+    fn delivered_in_stretch(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
+        let stretch = ledger.logs.gaps.stretch(delivery.node, delivery.at.index);
+        if std::mem::replace(self.stretches.get_mut(delivery.node, place), stretch) != stretch {
+            let cursor = self.cursors.get_mut(delivery.node, place);
+            self.in_gaps += u64::from(place.after > cursor.next.max(place.first));
+            cursor.next = cursor.next.max(place.after);
+            self.delivered_in_order(ledger, delivery, place);
+        } else if let Some(rank) = ledger.rank(delivery.id) {
+            self.perhaps_late(delivery, place, rank);
+        }
+        self.delivered_without_gap(ledger, delivery, place);
     }
 
     /// A delivery that skips earlier messages: `first` is the first of them, `fresh` one that no earlier delivery
@@ -268,7 +305,15 @@ impl Inversion {
                 let step = Point::delivery(at, node, numbers[1], "too late");
                 (format!("{node} delivered {early} before {late}, {why}"), "swap", Some(step))
             }
-            None => (format!("{node} delivered {early} but never {late}, {why}"), "gap", None),
+            None if end.ledger.logs.gaps.is_after(self.node, 0)
+                || end.ledger.nodes.get(self.node).ever(self.late.0) =>
+            {
+                (format!("{node} skipped {late} and delivered {early}, {why}"), "gap", None)
+            }
+            None => {
+                let (node, except) = (end.distinct_name(self.node), end.except_in_conflict(&[self.node], self.late.0));
+                (format!("{node} delivered {early} but never {late}{except}, {why}"), "gap", None)
+            }
         };
         let mut points = order_at_the_sender(numbers, end.ledger.stream(sender).reporting);
         let fact = format!("{node} has not delivered {late} yet");

@@ -17,6 +17,7 @@ use crate::text::shortened;
 
 const NAME: &str = "one-leader-in-the-end";
 pub(super) const UNFLUSHED: &str = "a log may lack its last lines (if it can't, set `settled = true`)";
+pub(super) const HIDDEN: &str = "the missing lines of a log may show that its node began or ceased to lead";
 
 #[derive(Default)]
 struct OneLeaderInTheEnd {
@@ -82,6 +83,8 @@ impl Property for OneLeaderInTheEnd {
                 unknown = why.map(|why| format!("{}, but {why}", several(group.as_deref(), &all, end).sentence));
             }
         }
+        let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
+        let unknown = unknown.or(is_hidden.then(|| HIDDEN.to_owned()));
         end.finding_of_liveness(tally, self.elections.saturating_sub(1)).or_unknown(unknown)
     }
 }
@@ -115,6 +118,8 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
         Some("the log has no `steps-down` pattern")
     } else if logs.get(node).is_some_and(|log| log.is_unflushed) {
         Some(UNFLUSHED)
+    } else if logs.gaps.is_after(node, claim.at.index) && logs.gaps.hides_role(node) {
+        Some(HIDDEN)
     } else if claim.began_late || claim.ended_late {
         Some("the leaders changed in lines that came after SIGTERM")
     } else {

@@ -8,8 +8,12 @@
 //! Every delivery without one is a violation. It violates no other property, because those
 //! only consider messages that were broadcast.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::header::Crashes;
 use crate::ledger::Ledger;
+use crate::ledger::messages::Id;
+use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Delivery, Ending, Finding, Invention, Property};
 use crate::tally::{Rank, Tally};
@@ -20,11 +24,13 @@ struct NoDuplication {
     exercised: u64,
     /// Repetitions by a later life in mode `recover`, without positions. They may report the same delivery again.
     reported_again: u64,
+    /// By node: the stretch of its log after its latest gap, and the messages in it. A gap may hide a `start` line.
+    since_gap: BTreeMap<Node, (u64, BTreeSet<Id>)>,
 }
 
 /// A checker of no duplication.
 pub fn no_duplication() -> Box<dyn Property> {
-    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0 })
+    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0, since_gap: BTreeMap::new() })
 }
 
 impl Property for NoDuplication {
@@ -34,12 +40,14 @@ impl Property for NoDuplication {
 
     fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
         self.exercised += u64::from(delivery.disturbed);
+        let may_have_restarted = delivery.is_partial && self.is_first_since_gap(ledger, delivery);
         if !delivery.again {
             return;
         }
         let state = ledger.nodes.get(delivery.node);
         let positioned = state.log.next() > 1;
-        let is_restarted = state.later_life || ledger.logs.is_cut_before(delivery.node, delivery.at.index);
+        let is_restarted =
+            state.later_life || may_have_restarted || ledger.logs.is_cut_before(delivery.node, delivery.at.index);
         if ledger.crashes == Crashes::Recover && is_restarted && !positioned {
             self.reported_again += 1;
             return;
@@ -58,6 +66,21 @@ impl Property for NoDuplication {
             )
         });
         Finding::of_safety(tally, self.exercised).or_unknown(unknown)
+    }
+}
+
+impl NoDuplication {
+    /// Whether a gap that may hide a restart lies between a delivery and all earlier ones of its message.
+    fn is_first_since_gap(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
+        let stretch = ledger.logs.gaps.stretch(delivery.node, delivery.at.index);
+        if stretch == 0 || !ledger.logs.declares("start") {
+            return false;
+        }
+        let since_gap = self.since_gap.entry(delivery.node).or_default();
+        if since_gap.0 != stretch {
+            *since_gap = (stretch, BTreeSet::new());
+        }
+        since_gap.1.insert(delivery.id)
     }
 }
 

@@ -101,7 +101,7 @@ impl Property for Invented {
                 let name = topics.values.text(*message);
                 tally.add(None, Rank::First, *line, || {
                     let sentence =
-                        format!("{} returned {name} from log {key:?}, which no client had sent", end.name(*node));
+                        format!("{} returned {name} from log {key:?}, which no client had sent there", end.name(*node));
                     let points = vec![Point::find(OpRef::Line(*line), format!("the reply includes {name}"))];
                     proof(sentence, points, vec![*node], "invented-message")
                 });

@@ -294,6 +294,7 @@ fn applied(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
 fn invented_element(id: Id, answer: &RecordedReply, elements: &Elements, end: &Ending<'_>) -> Proof {
     let (name, node) = (elements.name(id), end.name(answer.node));
     let asked = if elements.is_set { "added" } else { "asked to broadcast" };
+    let asked = if elements.get(id).asked == NEVER { asked.to_owned() } else { format!("had {asked} by then") };
     let sentence = format!("{} of {node} holds {name}, which no client {asked}", which(answer, end));
     let points = vec![answered(answer, format!("{name} is there"), end)];
     Proof {

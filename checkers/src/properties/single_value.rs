@@ -184,7 +184,7 @@ impl Property for Termination {
 }
 
 fn undecided(node: Node, proposal: Id, end: &Ending<'_>) -> Proof {
-    let name = end.name(node);
+    let name = end.distinct_name(node);
     let entry = end.ledger.messages.get(proposal);
     let fact = format!("{name} has not decided, and never will");
     Proof {

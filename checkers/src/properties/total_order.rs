@@ -9,6 +9,8 @@
 //! Hadzilacos and Toueg 1994 (total order, uniform and local); Défago, Schiper and Urbán 2004; the lectures, "Total order
 //! broadcast". [`crate::orders`] records the delivery orders.
 
+use crate::ledger::logs::gaps;
+use crate::ledger::logs::neighbours::Step;
 use crate::ledger::members::UNANNOUNCED;
 use crate::ledger::messages::Id;
 use crate::op::Node;
@@ -94,10 +96,41 @@ impl Property for GapFree {
             }
         } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.owes_from.is_some()) {
             // A node that joined without a past, or whose log lacks lines, has no positions to compare, but it has an order.
-            return Box::new(OneOrder).finish(end);
+            return with_neighbours(Box::new(OneOrder).finish(end), end);
         }
         Finding::of_safety(tally, end.orders.exercised)
     }
+}
+
+/// Adds what logs with gaps show about skipped messages.
+fn with_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
+    let logs = &end.ledger.logs;
+    if logs.gaps.is_empty() {
+        return finding;
+    }
+    if let Some(steps) = logs.neighbours.fork.filter(|_| finding.tally.count(|_| true) == 0) {
+        finding.tally.add(None, Rank::First, end.last.index, || parted(steps, end));
+    }
+    let unseen = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).ever(*id));
+    finding.or_unknown(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
+}
+
+/// A message has different neighbours at two nodes.
+fn parted(steps: [Step; 2], end: &Ending<'_>) -> Proof {
+    let number = |id: Id| end.ledger.messages.get(id).number;
+    let place = |step: &Step| step.from.map_or("first".to_owned(), |from| format!("right after {}", end.message(from)));
+    let [one, other] =
+        steps.map(|step| format!("{} delivered {} {}", end.name(step.node), end.message(step.to), place(&step)));
+    let (mut points, mut messages) = (Vec::new(), Vec::new());
+    for step in &steps {
+        let before = step.from.map(|from| (from, "no line is missing after this one".to_owned()));
+        for (id, fact) in before.into_iter().chain([(step.to, format!("it comes {}", place(step)))]) {
+            points.push(Point::find(OpRef::DeliveryAt(number(id), step.node), fact));
+            messages.extend(Some(number(id)).filter(|message| !messages.contains(message)));
+        }
+    }
+    let (sentence, nodes) = (format!("{one}, but {other}"), vec![steps[1].node, steps[0].node]);
+    Proof { sentence, points, nodes, messages, shape: "gap", consequence_of: None }
 }
 
 /// The finding of a checker that compares pairs of nodes.

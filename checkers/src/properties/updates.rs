@@ -39,8 +39,9 @@ impl Property for NoLostUpdate {
         for load in &resources.loads {
             let Some(value) = load.value else { continue };
             loaded.entry((load.key, value)).or_insert(load.line);
-            if asked.get(&(load.key, value)).is_none_or(|asked| *asked > load.line) {
-                tally.add(None, Rank::First, load.line, || invented(load, end));
+            let asked = asked.get(&(load.key, value));
+            if asked.is_none_or(|asked| *asked > load.line) {
+                tally.add(None, Rank::First, load.line, || invented(load, asked.is_some(), end));
             }
         }
         let updates = possible().filter_map(|store| {
@@ -80,11 +81,13 @@ fn lost(first: Update<'_>, second: Update<'_>, end: &Ending<'_>) -> Proof {
     Proof { sentence, points, nodes, messages: Vec::new(), shape: "lost-update", consequence_of: None }
 }
 
-fn invented(load: &Load, end: &Ending<'_>) -> Proof {
+fn invented(load: &Load, is_stored_later: bool, end: &Ending<'_>) -> Proof {
     let resources = &end.ledger.resources;
     let text = |id| resources.values.text(id);
     let (name, value, key) = (end.name(load.node), load.value.map(text).unwrap_or_default(), text(load.key));
-    let sentence = format!("{name} returned {value} for resource {key}, though no accepted request stored it");
+    let why =
+        if is_stored_later { "before any accepted request stored it" } else { "though no accepted request stored it" };
+    let sentence = format!("{name} returned {value} for resource {key}, {why}");
     let is_refused =
         |store: &&Store| store.request.kind == Kind::Fail && (store.key, Some(store.value)) == (load.key, load.value);
     let refused = resources.stores.values().find(is_refused);

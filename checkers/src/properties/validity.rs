@@ -85,14 +85,15 @@ fn breach(id: Id, entry: &MessageState, sender: Node, correct: &[Node], end: &En
 
 fn broken(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
-    let (name, message) = (end.name(sender), end.message(id));
+    let (name, message) = (end.distinct_name(sender), end.message(id));
+    let except = end.except_in_conflict(&[sender], id);
     let (sentence, shape, fact) = match breach {
         Breach::Undelivered if entry.is(MessageFlag::Broadcast) => {
-            let sentence = format!("{name} broadcast {message} but never delivered it");
+            let sentence = format!("{name} broadcast {message} but never delivered it{except}");
             (sentence, "undelivered", format!("{name} must deliver its own message"))
         }
         Breach::Undelivered => {
-            let sentence = format!("{name} acknowledged {message} but never delivered it");
+            let sentence = format!("{name} acknowledged {message} but never delivered it{except}");
             (sentence, "undelivered", format!("{name} must deliver the message that it acknowledged"))
         }
         Breach::NotTaken => {

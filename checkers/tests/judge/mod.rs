@@ -6,6 +6,7 @@ mod applied;
 mod bank;
 mod batches;
 pub mod cases;
+mod claims;
 mod clients;
 mod commits;
 mod conditions;

@@ -26,6 +26,34 @@ fn line() -> impl Strategy<Value = String> {
     })
 }
 
+/// Each step moves a client on: it asks, its operation takes effect, or it gets the reply.
+fn correct_history(steps: &[(usize, bool)]) -> Vec<String> {
+    let (mut lines, mut held, mut written) = (Vec::new(), "-".to_owned(), 0);
+    let mut open: [Option<(Option<u32>, Option<String>)>; 3] = Default::default();
+    for &(client, writes) in steps {
+        open[client] = match open[client].take() {
+            None if writes => {
+                written += 1;
+                lines.push(format!("c{client} puts n1 x1 {written}"));
+                Some((Some(written), None))
+            }
+            None => {
+                lines.push(format!("c{client} gets n1 x1"));
+                Some((None, None))
+            }
+            Some((value, None)) => {
+                held = value.map_or(held, |value| value.to_string());
+                Some((value, Some(format!("c{client} {} n1 x1 {held}", if value.is_some() { "put" } else { "got" }))))
+            }
+            Some((_, Some(reply))) => {
+                lines.push(reply);
+                None
+            }
+        };
+    }
+    lines
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -38,6 +66,24 @@ proptest! {
         let header = Header { refusals, ..header(3, &names) };
         let lines: Vec<String> = lines.into_iter().chain(["nemesis ok drained".to_owned()]).collect();
         agrees_with_twins(&lines, &header, &Options::default())?;
+    }
+
+    #[test]
+    fn one_bad_read_in_a_correct_history_has_a_true_explanation(
+        steps in prop::collection::vec((0..3_usize, any::<bool>()), 10..30), bad in any::<prop::sample::Index>(), value in 0..6_u8,
+    ) {
+        let mut lines = correct_history(&steps);
+        let reads = Vec::from_iter((0..lines.len()).filter(|at| lines[*at].contains(" got ")));
+        if !reads.is_empty() {
+            let line = &mut lines[*bad.get(&reads)];
+            let value = if value == 0 { "-".to_owned() } else { value.to_string() };
+            *line = format!("{} {value}", line.rsplit_once(' ').unwrap().0);
+        }
+        // The judge of scripts checks the claims.
+        let verdict = judge(Some(&header(1, &["linearizable"])), &ops(&lines.join("\n")), &Options::default());
+        for witness in &find(&verdict, "linearizable").witnesses {
+            prop_assert!(!witness.sentence.contains("fits no order"), "{}", witness.sentence);
+        }
     }
 
     #[test]

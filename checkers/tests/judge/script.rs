@@ -299,7 +299,9 @@ pub fn judge(header: Option<&Header>, ops: &[Op], options: &Options) -> Verdict 
         }
         findings.locate(op, &names);
     }
-    findings.into_verdict(&names)
+    let verdict = findings.into_verdict(&names);
+    crate::judge::claims::assert_true(&verdict, header, ops);
+    verdict
 }
 
 /// A verdict in words, without its LF if it is a single line, so that it fits beside its history.

@@ -42,7 +42,7 @@ use temblor_checkers::op::Kind;
 
 pub use causal_order::circular;
 pub use evidence::is_unfed;
-pub use linearizable::could_be_stale;
+pub use linearizable::{could_be_stale, possible_values};
 pub use members::separated;
 pub use past::Past;
 

@@ -47,7 +47,7 @@ fn of_a_large_core_the_last_operations_are_shown() {
         &lost.chain(reads).collect::<String>(),
         expect![[r#"
             a register, from Jepsen's ops in JSON: Violation
-            client 200 read 1 from key 0, which fits no order of the operations; the search shows this, but there are too many orders to confirm it by trying them all; the proof takes 241 operations, and here are the last 100
+            client 200 read 1 from key 0, but only 2 was possible; the search shows this, but there are too many orders to confirm it by trying them all; the proof takes 241 operations, and here are the last 100
         "#]],
     );
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::batches::{Batch, Batches, Entry, NodeStep};
-use super::{Content, StepKind};
+use super::{Content, Step, StepKind};
 use crate::ledger::Ledger;
 use crate::op::Node;
 
@@ -49,7 +49,7 @@ pub enum AnomalyKind {
     /// Different hashes at one index.
     State,
     /// The node of `wrong` came from this step, and skipped the index of `other`.
-    Gap(super::Step),
+    Gap(Step),
     /// A lower index after a higher one.
     Reordered,
     /// One index twice in a life.
@@ -69,14 +69,16 @@ impl Comparison {
             let state = ledger.nodes.get(*node);
             // A script reports at its own pace, so temblor's restarts don't divide its reports.
             let is_scripted = ledger.applied.is_scripted;
-            if matches!(steps[0].kind, StepKind::Entry(_)) {
+            if matches!(steps[0].kind, StepKind::Entry(_)) && ledger.logs.gaps.stretch(*node, steps[0].at.index) == 0 {
                 firsts.push(batches.all.len());
             }
             batches.add(*node, steps, logs_starts || state.program_starts > 0 || state.lives > 0 && !is_scripted);
+            batches.has_long_ones |= has_split_batch(*node, steps, ledger);
             let has_finished =
                 ledger.logs.summary.settled && ledger.logs.get(*node).is_none_or(|log| !log.is_unflushed);
             if let (Some(batch), Some(step)) = (batches.all.last_mut(), steps.last())
                 && has_finished
+                && !ledger.logs.gaps.is_anywhere(*node)
                 && matches!(step.kind, StepKind::Entry(_))
             {
                 batch.may_lack_tail = false;
@@ -221,6 +223,16 @@ impl Comparison {
             }
         }
     }
+}
+
+/// Whether a gap in a node's log lies between two entries at one index.
+fn has_split_batch(node: Node, steps: &[Step], ledger: &Ledger) -> bool {
+    let gaps = &ledger.logs.gaps;
+    let entries = || steps.iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
+    let is_split = |(one, other): (&Step, &Step)| {
+        one.index == other.index && gaps.stretch(node, one.at.index) != gaps.stretch(node, other.at.index)
+    };
+    !gaps.is_empty() && entries().zip(entries().skip(1)).any(is_split)
 }
 
 fn contents<'a>(batch: &Batch, batches: &'a Batches) -> impl DoubleEndedIterator<Item = Content> + use<'a> {

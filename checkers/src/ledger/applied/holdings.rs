@@ -137,7 +137,7 @@ fn covers(steps: &[Step]) -> impl Iterator<Item = u64> {
 pub fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
     let may_lack_lines =
         ledger.nodes.iter().any(|(node, state)| state.crashes + state.falls > 0 || ledger.logs.get(node).is_some());
-    if !may_lack_lines {
+    if !may_lack_lines && ledger.logs.gaps.is_empty() {
         return None;
     }
     let mut known: Vec<(u64, u64)> = batches.all.iter().map(|batch| (batch.index, batch.index)).collect();
@@ -147,6 +147,7 @@ pub fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
         if let Some(first) = steps.first()
             && first.kind != StepKind::Snapshot
             && !ledger.logs.is_cut_before(*node, first.at.index)
+            && ledger.logs.gaps.stretch(*node, first.at.index) == 0
         {
             known.push((0, first.index));
         }

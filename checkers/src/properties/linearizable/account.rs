@@ -4,26 +4,27 @@
 
 use super::problem::Problem;
 use crate::ledger::registers::{Access, RegisterRequest};
-use crate::linearizability::brute_force::{ObjectState, has_order, possible};
+use crate::linearizability::alternatives::alternatives;
+use crate::linearizability::brute_force::has_order;
 use crate::linearizability::core::core;
 use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
 use crate::op::{NULL, Node};
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, listed};
+use crate::property::Ending;
 use crate::steps;
 use crate::text::shortened;
 use crate::verdict::Bar;
 
 /// How many characters of a text to show.
 const SHOWN: usize = 24;
+/// How many possible values to name.
+const NAMED: usize = 10;
 /// How many operations of the core to show.
 const LAST: usize = 100;
 
 /// A violation, and the operations that prove it.
 struct Account<'a> {
     problem: &'a Problem<'a>,
-    /// The object of the core: a register, or a text reduced to what matters.
-    object: Object,
     /// The operations without a valid order.
     core: Vec<TimedOperation>,
     /// The one that does not fit the others: the last to return.
@@ -31,6 +32,10 @@ struct Account<'a> {
     /// The write of the value that it saw, and the change that had replaced it.
     written: Option<TimedOperation>,
     replaced: Option<TimedOperation>,
+    /// The first write of that value, if all of them began after it had returned.
+    written_later: Option<TimedOperation>,
+    /// The values that were possible instead, in words.
+    alternatives: Option<String>,
 }
 
 /// The proof that a register is not linearizable, or the reason why we can't show one.
@@ -46,7 +51,9 @@ pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String>
         ));
     };
     let (written, replaced) = if core.len() == 1 { replacement(problem, &wrong) } else { (None, None) };
-    let account = Account { problem, object, core, wrong, written, replaced };
+    let written_later = if core.len() == 1 { later_write(problem, &wrong) } else { None };
+    let alternatives = if replaced.is_none() { possible(problem, &wrong) } else { None };
+    let account = Account { problem, core, wrong, written, replaced, written_later, alternatives };
     let mut sentence = account.sentence();
     if let Some(fate) = account.fate() {
         sentence += &fate;
@@ -89,6 +96,32 @@ fn replacement(problem: &Problem<'_>, seen: &TimedOperation) -> (Option<TimedOpe
     (written.copied(), between.copied())
 }
 
+/// The first write of the value that an operation saw, if none began before it returned.
+fn later_write(problem: &Problem<'_>, seen: &TimedOperation) -> Option<TimedOperation> {
+    let value = problem.original(seen).action.needs()?;
+    let first = problem.operations.iter().find(|one| !one.action.is_read() && one.action.makes() == Some(value))?;
+    (first.call > seen.end).then_some(*first)
+}
+
+/// The values that an operation could have found instead, in words. The core can't tell, since it lacks writes.
+fn possible(problem: &Problem<'_>, wrong: &TimedOperation) -> Option<String> {
+    let wrong = problem.original(wrong);
+    let values = (problem.object == Object::Register).then(|| alternatives(&problem.operations, wrong))??;
+    let is_fine = |value: &u32| match wrong.action {
+        Action::Differs(from) => *value != from,
+        action => action.needs() == Some(*value),
+    };
+    if values.iter().any(is_fine) {
+        return None;
+    }
+    if values.len() > NAMED {
+        return Some(format!("one of {} other values", values.len()));
+    }
+    let mut words = Vec::from_iter(values.into_iter().map(|value| problem.value(value)));
+    let last = words.pop()?;
+    Some(if words.is_empty() { last } else { format!("{} or {last}", words.join(", ")) })
+}
+
 impl Account<'_> {
     fn shape(&self) -> &'static str {
         match (self.replaced, self.core.len()) {
@@ -102,7 +135,8 @@ impl Account<'_> {
     /// weakened.
     fn shown(&self) -> impl Iterator<Item = &TimedOperation> {
         let last = &self.core[self.core.len().saturating_sub(LAST)..];
-        let all = last.iter().chain([&self.wrong]).chain(&self.written).chain(&self.replaced);
+        let all =
+            last.iter().chain([&self.wrong]).chain(&self.written).chain(&self.replaced).chain(&self.written_later);
         let calls: Vec<u32> = all.map(|operation| operation.call).collect();
         self.problem.operations.iter().filter(move |operation| calls.contains(&operation.call))
     }
@@ -128,9 +162,11 @@ impl Account<'_> {
             (1, Some(new)) => {
                 format!("{did}, though {} had been replaced by {} before {began} began", value(seen), value(new))
             }
-            (1, None) if self.is_written_later(seen) => format!("{did}, before any client wrote it"),
-            (1, None) => format!("{did}, though no accepted request wrote it"),
-            _ => match (self.rival(seen), self.alternatives()) {
+            (1, None) if self.written_later.is_some() => format!("{did}, before any client wrote it"),
+            (1, None) if wrong.action.needs().is_some() && !self.is_written(seen) => {
+                format!("{did}, though no accepted request wrote it")
+            }
+            _ => match (self.rival(seen), &self.alternatives) {
                 (Some(rival), _) => format!("{did}, and client {rival} replaced it too"),
                 (None, Some(others)) => format!("{did}, but only {others} was possible"),
                 (None, None) => format!("{did}, which fits no order of the operations"),
@@ -141,7 +177,7 @@ impl Account<'_> {
     /// The refused request to write the value that was read, if nothing else could have written it.
     fn refused(&self) -> Option<&RegisterRequest> {
         let seen = self.wrong.action.needs().filter(|_| self.shape() == "unwritten")?;
-        if self.is_written_later(seen) {
+        if self.is_written(seen) {
             return None;
         }
         // Of texts there are more than those that somebody wrote.
@@ -165,18 +201,21 @@ impl Account<'_> {
         // Once another change may have replaced the value, its absence proves nothing.
         let others = changes().filter(|one| one.end > missed.call && one.call != missed.call);
         let replaced = others.map(|one| one.call).min().unwrap_or(NEVER);
-        let later = self.problem.operations.iter().filter(|one| one.call > wrong.call && one.returned());
+        let later = self.problem.operations.iter().filter(|one| one.call > wrong.end && one.returned());
         let reads = |one: &&TimedOperation| matches!(one.action, Action::Read(_));
         let (later, shown) = (later.filter(reads), self.problem.value(value));
         if later.clone().any(|one| one.action.needs() == Some(value)) {
             return Some(format!("; a later read returned {shown}, so this one was stale"));
         }
-        let is_lost = later.clone().any(|one| one.end < replaced);
+        // A concurrent read or a cas may still have found it.
+        let is_found =
+            |one: &TimedOperation| one.returned() && one.end > wrong.call && one.action.needs() == Some(value);
+        let is_lost = later.clone().any(|one| one.end < replaced) && !self.problem.operations.iter().any(is_found);
         is_lost.then(|| format!("; no later read returned {shown} either, so that write is probably lost"))
     }
 
-    fn is_written_later(&self, value: u32) -> bool {
-        self.problem.operations.iter().any(|operation| operation.action.makes() == Some(value))
+    fn is_written(&self, value: u32) -> bool {
+        self.problem.operations.iter().any(|one| !one.action.is_read() && one.action.makes() == Some(value))
     }
 
     /// An append that the text lacks, though it was acknowledged or read earlier.
@@ -225,25 +264,6 @@ impl Account<'_> {
         Some(self.problem.request(rival).client)
     }
 
-    /// The values that were possible instead, in words.
-    fn alternatives(&self) -> Option<String> {
-        let held = possible(&self.object, &self.core, self.wrong.call)?;
-        // Its observation was possible, but its effect was not.
-        if held.iter().any(|held| self.wrong.action.needs().is_some_and(|seen| *held == ObjectState::Value(seen))) {
-            return None;
-        }
-        let words: Vec<String> = held
-            .iter()
-            .map(|held| match held {
-                ObjectState::Value(number) => self.problem.value(*number),
-                ObjectState::Text(text) => abridged(&String::from_utf8_lossy(text)),
-            })
-            .collect();
-        // A text in the core is reduced to what matters, so it is not what the client could have read.
-        let is_known = !words.is_empty() && self.object == Object::Register;
-        is_known.then(|| listed(words).replace(" and ", " or "))
-    }
-
     fn point(&self, operation: &TimedOperation, end: &Ending<'_>) -> Point {
         let request = self.problem.request(operation);
         let (node, what) = (end.name(request.node), self.problem.label(operation));
@@ -255,9 +275,11 @@ impl Account<'_> {
         let fact = match (is_wrong, has_answer) {
             (true, _) if self.replaced.is_some() => "no client can have written it again since".to_owned(),
             (true, _) => self
-                .alternatives()
+                .alternatives
+                .as_ref()
                 .map_or("this is impossible".to_owned(), |others| format!("only {others} was possible")),
             _ if is(self.replaced) => "the old value is gone from here on".to_owned(),
+            _ if is(self.written_later) => "this began only after that had ended".to_owned(),
             (_, false) => "it may or may not have taken effect".to_owned(),
             _ => String::new(),
         };

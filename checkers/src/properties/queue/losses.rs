@@ -22,6 +22,8 @@ struct Missing {
     /// The line of its acknowledgement.
     acknowledged: u64,
     by: Node,
+    /// How many copies of it were dequeued.
+    dequeued: usize,
 }
 
 /// The losses of a queue.
@@ -69,7 +71,8 @@ fn missing(record: &Record) -> (usize, Vec<Missing>) {
         copies.sort_unstable();
         returned += copies.len().min(element.dequeues.len());
         let left = copies.into_iter().skip(element.dequeues.len());
-        missing.extend(left.map(|(acknowledged, by)| Missing { name: name(), acknowledged, by }));
+        let dequeued = element.dequeues.len();
+        missing.extend(left.map(|(acknowledged, by)| Missing { name: name(), acknowledged, by, dequeued }));
     }
     missing.sort_by_key(|missing| missing.acknowledged);
     (returned, missing)
@@ -100,12 +103,16 @@ fn empties(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, String> {
 impl Missing {
     fn proof(&self, gone: usize, unanswered: usize, empties: &[Reply], end: &Ending<'_>) -> Proof {
         let (name, by) = (&self.name, end.name(self.by));
+        let again = if self.dequeued > 0 { " again" } else { "" };
         let mut shown: Vec<&Reply> = empties.iter().take(SHOWN).collect();
         shown.sort_by_key(|reply| reply.at);
         let mut points = vec![Point::find(OpRef::Line(self.acknowledged), format!("{name} must survive"))];
-        points.extend(shown.iter().map(|reply| Point::find(OpRef::Line(reply.at), format!("no client got {name}"))));
+        points.extend(
+            shown.iter().map(|reply| Point::find(OpRef::Line(reply.at), format!("no client got {name}{again}"))),
+        );
         let nodes = listed(empties.iter().map(|reply| end.name(reply.node).to_owned()).collect());
-        let mut sentence = format!("{by} acknowledged {name}, but no client got it, and the queue is empty on {nodes}");
+        let mut sentence =
+            format!("{by} acknowledged {name}{again}, but no client got it{again}, and the queue is empty on {nodes}");
         if unanswered > 0 {
             sentence +=
                 &format!("; {gone} elements are missing, and dequeues without a reply explain only {unanswered}");

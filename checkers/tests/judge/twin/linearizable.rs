@@ -34,6 +34,22 @@ pub fn could_be_stale(past: &Past) -> u64 {
     by_key(past).values().map(count).sum()
 }
 
+/// The values that the operation with its reply in this line could have found, in all of the history before any later violation.
+/// `effect` is what it leaves, unless it only reads.
+pub fn possible_values(past: &Past, key: u32, line: usize, effect: Option<u64>, values: &[u64]) -> Vec<u64> {
+    let until = |end: usize| {
+        let shorter = Past { ops: &past.ops[..end], ..*past };
+        let is_possible = |value: u64| {
+            let mut operations = by_key(&shorter).remove(&key).unwrap();
+            let wrong = operations.iter_mut().find(|one| one.answered == Some(line)).unwrap();
+            wrong.takes = Box::new(move |held| (held == value).then_some(effect.unwrap_or(held)));
+            fits(&operations.iter().collect::<Vec<_>>(), NULL)
+        };
+        Vec::from_iter(values.iter().copied().filter(|value| is_possible(*value)))
+    };
+    (line + 1..=past.ops.len()).rev().map(until).find(|values| !values.is_empty()).unwrap_or_default()
+}
+
 fn by_key(past: &Past) -> BTreeMap<u32, Vec<Operation>> {
     let mut keys: BTreeMap<u32, Vec<Operation>> = BTreeMap::new();
     for (asked, op) in past.ops.iter().enumerate() {
