@@ -15,12 +15,23 @@ pub fn seen_from(folder: &Path, path: &Path) -> io::Result<PathBuf> {
     Ok(up.chain(path.iter().skip(shared)).collect())
 }
 
+/// The name of a description's file without `.toml`, in any case; `None` if it has another ending.
+pub(crate) fn description_stem(name: &str) -> Option<&str> {
+    let (stem, ending) = name.rsplit_once('.')?;
+    ending.eq_ignore_ascii_case("toml").then_some(stem)
+}
+
+/// Whether the name of a system is the path of a description.
+pub(crate) fn is_description(name: &str) -> bool {
+    description_stem(name).is_some()
+}
+
 /// The name of a system in a file of `folder`, for a file of `other`: a description is named by its path.
 ///
 /// # Errors
 /// The current folder is gone.
 pub fn system_seen_from(other: &Path, folder: &Path, name: &str) -> io::Result<String> {
-    match name.ends_with(".toml") && Path::new(name).is_relative() {
+    match is_description(name) && Path::new(name).is_relative() {
         true => Ok(seen_from(other, &folder.join(name))?.to_string_lossy().into_owned()),
         false => Ok(name.to_owned()),
     }

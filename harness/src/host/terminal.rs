@@ -7,7 +7,9 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, IsTerminal as _, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -66,6 +68,33 @@ pub(crate) fn follow_runs() {
 pub(crate) fn news(text: &str) {
     if FOLLOWS_RUNS.load(Ordering::Relaxed) {
         progress(text);
+    }
+}
+
+/// Prints every few seconds what a long step is doing, until it is dropped.
+pub(crate) struct Ticker {
+    activity: Arc<Mutex<String>>,
+    _alive: mpsc::Sender<()>,
+}
+
+impl Ticker {
+    const INTERVAL: Duration = Duration::from_secs(3);
+
+    pub(crate) fn start(activity: &str) -> Self {
+        let (activity, (_alive, dropped)) = (Arc::new(Mutex::new(activity.to_owned())), mpsc::channel());
+        let (shown, began) = (Arc::clone(&activity), Instant::now());
+        // Without a thread there is only no progress.
+        let _ = thread::Builder::new().name("progress".to_owned()).spawn(move || {
+            while dropped.recv_timeout(Self::INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                let activity = shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                progress(&format!("{activity}: {} s so far", began.elapsed().as_secs()));
+            }
+        });
+        Self { activity, _alive }
+    }
+
+    pub(crate) fn set(&self, activity: String) {
+        *self.activity.lock().unwrap_or_else(PoisonError::into_inner) = activity;
     }
 }
 

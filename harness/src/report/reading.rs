@@ -6,6 +6,7 @@ use temblor_checkers::verdict::Verdict;
 
 use crate::host::text::{harmless, wrap};
 use crate::store::history::History;
+use crate::store::ranking::violations;
 
 /// The sentences for people; none for a history in temblor's format.
 pub(crate) fn sentences(history: &History) -> Vec<String> {
@@ -28,6 +29,19 @@ pub(crate) fn sentences(history: &History) -> Vec<String> {
 /// The same as lines for a terminal.
 pub(crate) fn text(history: &History) -> String {
     sentences(history).iter().map(|sentence| wrap(sentence, 2) + "\n").collect()
+}
+
+/// The log lines behind the first witness of a verdict, for a terminal. They show whether the patterns mean what the user thinks.
+pub(crate) fn quoted_lines(history: &History, verdict: &Verdict) -> String {
+    let quotes = violations(verdict).first().map(|(_, witness)| history.quotes(witness)).unwrap_or_default();
+    let mut lines = Vec::new();
+    for (_, quote) in quotes {
+        let line = format!("  {}\n", harmless(&format!("{}:{}: {}", quote.file, quote.line, quote.text)));
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+    if lines.is_empty() { String::new() } else { format!("the lines behind the first violation:\n{}", lines.concat()) }
 }
 
 /// A verdict as JSON. For a converted history, the indices of its witnesses are the lines of the file, counted from 0, and the key

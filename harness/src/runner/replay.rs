@@ -19,6 +19,7 @@ use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, RECORD_MAX, is_there, read_text};
 use crate::host::info;
+use crate::host::paths::is_description;
 use crate::host::terminal::note;
 use crate::host::text::{quoted, quoted_path, wrap};
 use crate::runner::engine::settings::RunSettings;
@@ -186,7 +187,7 @@ impl PastRun {
 
     /// The file of its description, if that is the user's own.
     pub(crate) fn description(&self) -> Option<PathBuf> {
-        self.plan.algorithm.ends_with(".toml").then(|| PathBuf::from(&self.plan.algorithm))
+        is_description(&self.plan.algorithm).then(|| PathBuf::from(&self.plan.algorithm))
     }
 
     /// The system that ran.

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 use crate::config::options::{Executor, Gaps, JudgeArgs};
 use crate::host::exit::usage;
 use crate::host::files::{is_there, open_regular};
+use crate::host::terminal::Ticker;
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::event_logs::files::{self, Source};
@@ -129,6 +130,7 @@ impl History {
         let ask = |checker: &OwnChecker, ops| {
             Some(Program::of(&self.at_hand(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
         };
+        let _ticker = self.source.as_ref().map(|_| Ticker::start("checking the events"));
         let typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
         let dissent =
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));

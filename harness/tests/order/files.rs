@@ -8,12 +8,13 @@ const CASES: &[(&str, &str, i32, &str)] = &[
     ("b 1,d 1 1,|d 1 1,", "", 0, "not checked: liveness"),
     ("b 1,b 2,|d 1 2,d 1 1,", "", 0, "--require fifo-order"),
     ("b 1,d 1 1,|", "", 0, "1 broadcast, 1 delivery"),
-    ("b 1,d 1 1,|", "--settled", 1, "but p2 never did"),
+    ("b 1,d 1 1,|", "--settled", 3, "the log is missing, since the file is empty"),
+    ("b 1,d 1 1,|", "--settled --whole", 1, "but p2 never did"),
     ("b 1,d 1 1,|", "--settled --crashed 2", 0, "OK"),
     ("b 1,d 1 1,|", "--require agreement", 3, "add --settled"),
     ("b 1,d 1 1,|", "--require fifo-order", 3, "in the log of p2"),
     ("b 1,d 1 1,|", "--crashed p3", 2, "no such node"),
-    ("b 1,d 1 1,|", "--settled --crashed p1 --require uniform-agreement", 1, "p1, which crashed, delivered"),
+    ("b 1,d 1 1,|", "--settled --whole --crashed p1 --require uniform-agreement", 1, "p1, which crashed, delivered"),
     // A crashed node's log is a prefix.
     ("b 1,|d 1 1,d 1 2,", "", 1, "which nobody broadcast"),
     ("b 1,|d 1 1,d 1 2,", "--crashed p1.txt", 0, "the lost end of a log: 1"),
@@ -51,7 +52,7 @@ const CASES: &[(&str, &str, i32, &str)] = &[
     ("hello,", "--logs", 3, "no log line matched"),
 ];
 
-fn write(logs: &str) -> Temblor {
+pub(super) fn write(logs: &str) -> Temblor {
     let temblor = Temblor::new();
     (1..)
         .zip(logs.split('|'))

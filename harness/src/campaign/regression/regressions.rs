@@ -24,7 +24,7 @@ use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_text, replace};
 use crate::host::info;
-use crate::host::paths::system_seen_from;
+use crate::host::paths::{is_description, system_seen_from};
 use crate::runner::engine::cause::Cause;
 use crate::runner::trial::Failure;
 use crate::systems::System;
@@ -344,7 +344,7 @@ pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
     let mut all = load(folder)?;
     for name in all.iter_mut().map(|regression| &mut regression.plan.algorithm) {
         let path = Path::new(name);
-        if name.ends_with(".toml") && !path.exists() {
+        if is_description(name) && !path.exists() {
             let mut described = cells.iter().map(|cell| cell.system.algorithm());
             let there = described.find(|there| Path::new(there).file_name() == path.file_name());
             *name = there.unwrap_or(name).to_owned();

@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Args, value_parser};
 use temblor_checkers::options::Options;
 
 use crate::host::exit::usage;
-use crate::store::event_logs::files::{Settings, are_of_course};
+use crate::store::event_logs::files::{Cut, Settings, are_of_course};
 use crate::store::event_logs::texts::Key;
 use crate::store::history::History;
 use crate::systems::daemons::Real;
@@ -33,6 +33,13 @@ pub(crate) struct LogArgs {
     /// Nodes that crashed, whose logs may be missing their last lines
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     crashed: Vec<String>,
+    /// Logs that lack lines: NODE:start, NODE:end, NODE:LINE for a hole after that line, or NODE if
+    /// you don't know where. NODE can be `all`
+    #[arg(long, value_name = "CUTS", value_delimiter = ',')]
+    cut: Vec<Cut>,
+    /// Assume that the logs are whole, even if they are empty or seem to begin late
+    #[arg(long)]
+    whole: bool,
     /// Assume that the system had time to settle, and check liveness too
     #[arg(long)]
     settled: bool,
@@ -44,19 +51,22 @@ pub(crate) struct LogArgs {
 impl LogArgs {
     /// Whether these paths are the logs of one run.
     pub fn are_meant(&self, paths: &[PathBuf]) -> bool {
-        let Self { logs, text, texts_from, crashed, settled, more: _ } = self;
-        *logs || !text.is_empty() || texts_from.is_some() || !crashed.is_empty() || *settled || are_of_course(paths)
+        let Self { logs, text, texts_from, crashed, cut, whole, settled, more: _ } = self;
+        let is_described = !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
+        *logs || !text.is_empty() || texts_from.is_some() || is_described || are_of_course(paths)
     }
 
     /// The arguments after the first path with which another command reads the same logs.
     pub fn words(&self) -> Vec<String> {
-        let Self { logs, text, texts_from, crashed, settled, more } = self;
+        let Self { logs, text, texts_from, crashed, cut, whole, settled, more } = self;
         let mut words: Vec<String> = more.iter().map(|path| path.display().to_string()).collect();
         for (key, pattern) in text {
             words.extend(["--text".to_owned(), format!("{}={pattern}", key.name())]);
         }
         words.extend(texts_from.iter().map(|system| format!("--texts-from={system}")));
         words.extend(crashed.iter().map(|node| format!("--crashed={node}")));
+        words.extend(cut.iter().map(|cut| format!("--cut={cut}")));
+        words.extend(whole.then(|| "--whole".to_owned()));
         words.extend(logs.then(|| "--logs".to_owned()));
         words.extend(settled.then(|| "--settled".to_owned()));
         words
@@ -64,7 +74,8 @@ impl LogArgs {
 
     pub fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
         let (texts, crashed, options) = (self.text.clone(), self.crashed.clone(), options.clone());
-        let mut settings = Settings { texts, promises: Vec::new(), crashed, is_settled: self.settled, options };
+        let (cuts, are_whole, is_settled) = (self.cut.clone(), self.whole, self.settled);
+        let mut settings = Settings { texts, promises: Vec::new(), crashed, cuts, are_whole, is_settled, options };
         if let Some(name) = &self.texts_from {
             let real = Real::find(name, None)?.filter(|real| !real.description.texts().is_empty());
             let description = real

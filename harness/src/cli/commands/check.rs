@@ -55,8 +55,9 @@ pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
                 format!("{}{system}", path.display()).replace('\n', "\\n") + "\n"
             };
             let (reading, nodes) = (reading::text(&history), roster::text(&history)?);
+            let quotes = reading::quoted_lines(&history, &verdict);
             answer(&format!(
-                "{title}{reading}{nodes}{}",
+                "{title}{reading}{nodes}{quotes}{}",
                 summary::verdict_with(&summary::with_named_faults(&verdict, &history), history.outages().as_deref())
             ))?;
         }

@@ -4,6 +4,7 @@
 use temblor_checkers::verdict::{Outcome, Verdict};
 
 use crate::cli::RunArgs;
+use crate::host::paths::is_description;
 use crate::host::text::quoted;
 use crate::systems::upgrade::names_upgrade;
 
@@ -13,7 +14,7 @@ const RUNS: &str = "20";
 /// What to do next; `None` where nothing follows, or where another line says it already.
 pub fn next(args: &RunArgs, verdict: &Verdict) -> Option<String> {
     let typed: Vec<String> = std::env::args().skip(1).collect();
-    let is_own = args.foreign().is_some() || args.system.algorithm.ends_with(".toml");
+    let is_own = args.foreign().is_some() || is_description(&args.system.algorithm);
     let is_plain = is_own && args.plan.is_none();
     if !is_plain || verdict.outcome != Outcome::Clean {
         return None;

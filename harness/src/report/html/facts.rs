@@ -8,6 +8,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::host::files::open_regular;
 use crate::host::info;
+use crate::host::paths::is_description;
 use crate::host::text::{counted, quoted};
 use crate::store::record::facts::RunFile;
 
@@ -80,7 +81,7 @@ impl Facts {
             ("Machine", (!machine.is_empty()).then_some(machine)),
         ];
         facts.rows = rows.into_iter().filter_map(|(title, value)| Some((title, value?))).collect();
-        let is_own = plan.as_ref().is_some_and(|plan| plan.algorithm.ends_with(".toml"));
+        let is_own = plan.as_ref().is_some_and(|plan| is_description(&plan.algorithm));
         let has_programs = is_own || run.bin.is_some() || run.script.is_some() || run.upgrade.is_some();
         let trust = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
         let is_in_folder = invocation.is_packed && invocation.path.as_deref() == Some(".");

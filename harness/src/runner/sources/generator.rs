@@ -24,6 +24,7 @@ use temblor_workloads::setting::Setting;
 use crate::config::options::{Executor, WishArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
+use crate::host::paths::is_description;
 use crate::host::terminal::note;
 use crate::host::text::{seconds, suggested, wrap};
 use crate::run::envelope::is_client_or_service;
@@ -273,7 +274,7 @@ pub fn read(system: &System, wishes: &WishArgs, path: &Path) -> Result<Plan> {
         (plan.algorithm, plan.over, plan.fanout) = (algorithm, over, fanout);
     }
     system.check_nodes(&plan.nodes)?;
-    let is_for_real_system = plan.algorithm.ends_with(".toml") || bundled().any(|(name, _)| name == plan.algorithm);
+    let is_for_real_system = is_description(&plan.algorithm) || bundled().any(|(name, _)| name == plan.algorithm);
     if is_for_real_system && system.real().is_some() {
         // Users check a finding by running its plan on another variant or version, so the plan takes the name of this system.
         let (algorithm, over) = (system.algorithm().to_owned(), system.selection_for(&plan));

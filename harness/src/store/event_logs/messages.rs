@@ -1,6 +1,6 @@
 //! Decides which message each line means, and adds the broadcasts that killed programs did not get to log.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::json;
 use temblor_checkers::applied::START;
@@ -8,7 +8,7 @@ use temblor_checkers::logs::{AMBIGUOUS, NEW_SEQUENCE};
 
 use super::senders::Sender;
 use super::texts::Key;
-use super::{Arrival, Event, EventLogs, Op, Promised, Segment, What};
+use super::{Arrival, Event, EventLogs, HashMap, Op, Promised, Segment, What};
 
 /// What tells one message from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -46,10 +46,12 @@ struct Resolver<'a> {
     called: HashMap<u32, Option<usize>>,
     positions: HashMap<Name, u32>,
     messages: Vec<Name>,
-    /// By node and segment: the broadcasts after its last line, by their numbers.
+    /// By node and segment: the broadcasts that it lacks, by their numbers.
     unlogged: BTreeMap<(usize, usize), BTreeMap<u64, u32>>,
     /// Whether some delivery has no broadcast, and missing lines can't explain that.
     has_invention: bool,
+    /// The messages whose missing broadcast they can explain, but not place.
+    anonymous: BTreeSet<u32>,
 }
 
 impl EventLogs {
@@ -73,7 +75,7 @@ impl EventLogs {
         }
         self.summary.separate_streams |= naming.has_numbers && !naming.has_broadcasts;
         let senders = all.iter().map(|of| Sender::new(of, naming.has_numbers, naming.has_broadcasts)).collect();
-        let (called, positions, messages, unlogged) = Default::default();
+        let (called, positions, messages, unlogged, anonymous) = Default::default();
         let mut resolver = Resolver {
             logs: self,
             promised,
@@ -84,6 +86,7 @@ impl EventLogs {
             messages,
             unlogged,
             has_invention: false,
+            anonymous,
         };
         all.iter_mut().enumerate().for_each(|(node, segments)| resolver.name_broadcasts(node, segments));
         let drafts =
@@ -92,7 +95,9 @@ impl EventLogs {
         let each = all.iter().zip(drafts).enumerate();
         let ops =
             each.map(|(node, (segments, drafts))| resolver.complete(node, segments, drafts, &mut is_pending)).collect();
-        resolver.logs.summary.anonymous &= !resolver.has_invention;
+        let summary = &mut resolver.logs.summary;
+        summary.anonymous &= !resolver.has_invention;
+        summary.has_invention = resolver.has_invention;
         Resolved { ops, messages: resolver.messages }
     }
 
@@ -161,12 +166,14 @@ impl Resolver<'_> {
     fn translate(&mut self, node: usize, segments: &mut [Segment]) -> Vec<Vec<(Arrival, Op)>> {
         let (mut drafts, mut is_marked) = (Vec::new(), false);
         for (nth, segment) in segments.iter_mut().enumerate() {
+            let is_whole = nth == 0 && !self.senders[node].has_gaps();
             let (mut refuted, mut ops) =
-                (self.refutations(segment, nth == 0), Vec::with_capacity(segment.events.len()));
+                (self.refutations(segment, is_whole), Vec::with_capacity(segment.events.len()));
             for Event { at, what, .. } in std::mem::take(&mut segment.events) {
                 let op = match what {
                     What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
                     What::Start => Some(Op::other(START, json!({}))),
+                    What::Gap => Some(Op::Gap { is_anywhere: self.logs.nodes[node].is_sparse }),
                     What::Applied(applied) => {
                         let name = applied.id.and_then(|id| self.meant(applied.sender, id.into(), at, &mut refuted));
                         Some(Op::Applied(name.map(|name| self.delivered(name, at)), applied))
@@ -229,20 +236,30 @@ impl Resolver<'_> {
             return position;
         }
         let is_explained = match name.origin {
-            Origin::Any => self.senders.iter().any(|sender| sender.lost_in(0, name.key, at).is_some()),
+            Origin::Any if self.senders.iter().any(|sender| sender.lost_in(0, name.key, at).is_some()) => true,
+            Origin::Any => {
+                let has_gaps = self.senders.iter().any(Sender::has_gaps);
+                self.logs.summary.in_gaps += u64::from(has_gaps);
+                has_gaps
+            }
             Origin::Unknown(_) => true,
             Origin::Node { node, epoch } => {
                 let (node, epoch) = (usize::from(node), epoch as usize);
-                let segment = self.senders[node].lost_in(epoch, name.key, at);
+                let lost_end = self.senders[node].lost_in(epoch, name.key, at);
+                let segment = lost_end.or_else(|| self.senders[node].gap_with(epoch, name.key));
+                self.logs.summary.in_gaps += u64::from(segment != lost_end);
                 if let Some(segment) = segment.filter(|_| self.senders[node].is_rising()) {
                     self.infer(node, segment, name.key, position);
-                    self.infer_previous(node, epoch, segment, name.key, at);
+                    if lost_end.is_some() {
+                        self.infer_previous(node, epoch, segment, name.key, at);
+                    }
                     return position;
                 }
                 segment.is_some()
             }
         };
         self.has_invention |= !is_explained;
+        self.anonymous.extend(is_explained.then_some(position));
         self.logs.summary.anonymous |= is_explained;
         self.logs.summary.unlogged += u64::from(is_explained);
         position
@@ -266,6 +283,34 @@ impl Resolver<'_> {
         }
     }
 
+    /// Puts each missing broadcast into the first gap that its number allows, or else at the end. A later place would give it false causes.
+    fn with_unlogged(
+        &self,
+        draft: Vec<(Arrival, Op)>,
+        unlogged: BTreeMap<u64, u32>,
+        ended: Arrival,
+    ) -> Vec<(Arrival, Op)> {
+        let number =
+            |op: &Op| if let Op::Broadcast(position) = op { Some(self.messages[*position as usize].key) } else { None };
+        let mut logged = VecDeque::from_iter(draft.iter().filter_map(|(_, op)| number(op)));
+        let mut unlogged = unlogged.into_iter().peekable();
+        let mut ops = Vec::with_capacity(draft.len() + unlogged.len());
+        for (at, op) in draft {
+            if number(&op).is_some() {
+                logged.pop_front();
+            }
+            while let Op::Gap { .. } = op
+                && let Some((_, position)) =
+                    unlogged.next_if(|(number, _)| logged.front().is_none_or(|next| number < next))
+            {
+                ops.push((at, Op::Broadcast(position)));
+            }
+            ops.push((at, op));
+        }
+        ops.extend(unlogged.map(|(_, position)| (ended, Op::Broadcast(position))));
+        ops
+    }
+
     /// All ops of a node, with the broadcasts that it did not log and the marks between its segments.
     fn complete(
         &mut self,
@@ -277,8 +322,13 @@ impl Resolver<'_> {
         let mut ops = VecDeque::with_capacity(drafts.iter().map(Vec::len).sum::<usize>() + 2);
         let has_one_order = self.logs.naming.has_numbers && self.senders[node].epochs[0].len() == segments.len();
         for (nth, (segment, mut draft)) in segments.iter().zip(drafts).enumerate() {
-            let unlogged = self.unlogged.remove(&(node, nth)).unwrap_or_default();
-            draft.extend(unlogged.into_values().map(|position| (segment.ended, Op::Broadcast(position))));
+            if let Some(unlogged) = self.unlogged.remove(&(node, nth)) {
+                draft = self.with_unlogged(draft, unlogged, segment.ended);
+            }
+            // The judge would take them for inventions too, and might show one of them as its witness.
+            if self.has_invention {
+                draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) if self.anonymous.contains(position)));
+            }
             let broadcast = |(at, op): &(Arrival, Op)| {
                 if let Op::Broadcast(position) = op { Some((at.quote, *position)) } else { None }
             };

@@ -5,6 +5,7 @@
 
 mod elections;
 pub(crate) mod files;
+mod gaps;
 mod json;
 pub(crate) mod matches;
 mod messages;
@@ -17,14 +18,14 @@ mod streams;
 pub(crate) mod texts;
 mod writer;
 
-use std::collections::HashMap;
-
 use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_checkers::logs::{CUT, Summary};
 use temblor_checkers::options::FifoGaps;
 
 use texts::{Fact, Key, Naming};
+
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 
 /// The most events of all logs together.
 const EVENTS_MAX: usize = if cfg!(test) { 20_000 } else { 30_000_000 };
@@ -46,6 +47,8 @@ pub(crate) struct EventLogs {
 struct NodeLog {
     name: String,
     segments: Vec<Segment>,
+    /// Whether lines may be missing before and after each of its lines.
+    is_sparse: bool,
 }
 
 /// What a node logged between one start of its program and the next.
@@ -89,11 +92,18 @@ struct Event {
 /// `key` is a message's number, or the word of its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum What {
-    Broadcast { key: u64 },
-    Deliver { sender: Option<u32>, key: u64 },
+    Broadcast {
+        key: u64,
+    },
+    Deliver {
+        sender: Option<u32>,
+        key: u64,
+    },
     Applied(Box<Applied>),
     Election(Box<Fact>),
     Start,
+    /// Lines are missing here, although the program went on.
+    Gap,
 }
 
 /// An entry, a snapshot or a state at an index of a replicated log. Its texts are words of the logs.
@@ -111,6 +121,7 @@ struct Applied {
 #[derive(Debug)]
 enum Op {
     Broadcast(u32),
+    Gap { is_anywhere: bool },
     Deliver(u32),
     Applied(Option<u32>, Box<Applied>),
     Other(Box<(&'static str, Value)>),
@@ -146,7 +157,7 @@ impl EventLogs {
 
     fn add_node(&mut self, name: &str) {
         self.alias(self.nodes.len(), name);
-        self.nodes.push(NodeLog { name: name.to_owned(), segments: Vec::new() });
+        self.nodes.push(NodeLog { name: name.to_owned(), segments: Vec::new(), is_sparse: false });
     }
 
     /// Whether it takes no more events.
@@ -243,7 +254,7 @@ impl Op {
         match self {
             Self::Deliver(message) => Some(*message),
             Self::Applied(message, _) => *message,
-            Self::Broadcast(_) | Self::Other(_) => None,
+            Self::Broadcast(_) | Self::Gap { .. } | Self::Other(_) => None,
         }
     }
 

@@ -6,6 +6,8 @@
 use std::cell::OnceCell;
 use std::ops::Range;
 
+use memchr::memmem::Finder;
+
 use super::numbers;
 use super::texts::{ANY, Fact, Key, SELF};
 use crate::host::info;
@@ -18,6 +20,7 @@ pub(super) struct Pattern {
     parts: Vec<Part>,
     /// Its longest plain word, which rules out most lines quickly.
     pub keyword: String,
+    finder: Finder<'static>,
     /// `d 2 7` is not in `send 2 7`.
     begins_word: bool,
     /// `n1` is not in `n10`.
@@ -64,8 +67,10 @@ impl Pattern {
             parts[at] = Part::Phrase("<group>");
         }
         let literals = parts.iter().filter_map(|part| if let Part::Literal(text) = part { Some(text) } else { None });
+        let keyword = literals.max_by_key(|text| text.len()).cloned().unwrap_or_default();
         Self {
-            keyword: literals.max_by_key(|text| text.len()).cloned().unwrap_or_default(),
+            finder: Finder::new(&keyword).into_owned(),
+            keyword,
             begins_word: (written.starts_with('{') || key != Key::Leader)
                 && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
             ends_number: written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()),
@@ -74,21 +79,31 @@ impl Pattern {
         }
     }
 
+    pub fn has_keyword(&self, line: &str) -> bool {
+        self.finder.find(line.as_bytes()).is_some()
+    }
+
     /// Looks for the pattern anywhere in a line, and puts its placeholders into `fact`.
     pub fn find(&self, line: &str, fact: &mut Fact) -> bool {
-        if !line.contains(&self.keyword) {
-            return false;
-        }
+        let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
         let mut search = Search::new(self, line, false, fact);
         let is_in_word = |at: usize| line[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
-        let first_byte = match self.parts.first() {
-            Some(Part::Literal(text)) => text.bytes().next(),
-            _ => None,
-        };
-        let mut starts = (0..line.len())
-            .filter(|at| first_byte.is_none_or(|byte| line.as_bytes()[*at] == byte) && line.is_char_boundary(*at));
+        let begins_with_keyword = matches!(self.parts.first(), Some(Part::Literal(text)) if *text == self.keyword);
+        let earliest = if begins_with_keyword { keyword } else { 0 };
+        let mut starts = (earliest..line.len()).filter(|at| self.may_match(0, line, *at));
         let matches = |at: usize| !(self.begins_word && is_in_word(at)) && search.matches(0, at);
         if self.begins_late { starts.rev().any(matches) } else { starts.any(matches) }
+    }
+
+    /// Whether a part can begin at this byte. That rules out most places without a call.
+    #[inline]
+    fn may_match(&self, part: usize, line: &str, at: usize) -> bool {
+        let byte = line.as_bytes().get(at);
+        match self.parts.get(part) {
+            Some(Part::Literal(text)) => byte == text.as_bytes().first(),
+            Some(Part::Space) => matches!(byte, Some(b' ' | b'\t')),
+            _ => line.is_char_boundary(at),
+        }
     }
 
     /// Whether the line has it in the middle of a word. A short pattern is there too often by chance.
@@ -203,7 +218,8 @@ impl<'a> Search<'a> {
     fn first_end(&mut self, part: usize, at: usize, ends: Range<usize>) -> Option<usize> {
         let tried = &self.failed[part];
         let last = if tried.end == ends.end && at < tried.start { tried.start } else { ends.end };
-        let found = (ends.start..=last).find(|end| self.line.is_char_boundary(*end) && self.matches(part + 1, *end));
+        let found = (ends.start..last + 1)
+            .find(|end| self.pattern.may_match(part + 1, self.line, *end) && self.matches(part + 1, *end));
         self.failed[part] = at..ends.end;
         found
     }
@@ -289,7 +305,8 @@ impl Fact {
             SELF => &mut self.owner,
             _ => &mut self.node,
         };
-        *field = Some(match word.char_indices().nth(WORD_MAX) {
+        let excess = if word.len() > WORD_MAX { word.char_indices().nth(WORD_MAX) } else { None };
+        *field = Some(match excess {
             // Long words may differ only at their ends.
             Some((end, _)) => format!("{}...{}", &word[..end], info::hash(word.as_bytes())),
             None => word.to_owned(),

@@ -42,11 +42,15 @@ impl Quotes {
             Some(spool) => spool,
             none => none.insert(BufWriter::with_capacity(1 << 16, tempfile::tempfile()?)),
         };
-        let text = text.char_indices().nth(WIDTH).map_or(text, |(end, _)| &text[..end]);
-        let record = format!("{}\t{line}\t{text}\n", file.replace(['\t', '\n'], " "));
-        spool.write_all(record.as_bytes())?;
+        let excess = if text.len() > WIDTH { text.char_indices().nth(WIDTH) } else { None };
+        let text = excess.map_or(text, |(end, _)| &text[..end]);
+        let has_separator = memchr::memchr2(b'\t', b'\n', file.as_bytes()).is_some();
+        let file = if has_separator { &file.replace(['\t', '\n'], " ") } else { file };
         self.offsets.push(self.length);
-        self.length += record.len() as u64;
+        for part in [file, "\t", itoa::Buffer::new().format(line), "\t", text, "\n"] {
+            spool.write_all(part.as_bytes())?;
+            self.length += part.len() as u64;
+        }
         Ok(self.offsets.len() as u32)
     }
 

@@ -66,7 +66,8 @@ impl LineReader {
         if self.rules.is_empty() {
             return Vec::new();
         }
-        let line = if line.contains(NO_BREAK_SPACE) { &line.replace(NO_BREAK_SPACE, " ") } else { line };
+        let line =
+            if !line.is_ascii() && line.contains(NO_BREAK_SPACE) { &line.replace(NO_BREAK_SPACE, " ") } else { line };
         let mut facts = self.facts_in(line);
         // A kill may have cut off a line, to which the next life has appended its first.
         let is_appended = |rule: &Rule| rule.key == Key::Start && rule.text.is_appended_in(line);
@@ -85,7 +86,7 @@ impl LineReader {
     pub fn facts_in(&self, text: &str) -> Vec<Fact> {
         let line = Line::new(text);
         let mut strings = Vec::new();
-        if text.contains('\\')
+        if memchr::memchr(b'\\', text.as_bytes()).is_some()
             && let Some(fields) = line.fields()
         {
             strings = json::escaped_strings(fields)
@@ -100,6 +101,9 @@ impl LineReader {
         for rule in &self.rules {
             if facts.last().is_some_and(|last| last.key == rule.key || is_exclusive(last.key) && is_exclusive(rule.key))
             {
+                continue;
+            }
+            if rule.object.is_none() && wrapped.is_empty() && !rule.text.has_keyword(text) {
                 continue;
             }
             let within = wrapped.iter().find_map(|line| rule.fact_in(line));
@@ -176,8 +180,8 @@ impl<'a> Line<'a> {
 
 /// A text without the escape sequences that set colours or move the cursor (ECMA-48).
 pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
-    let Some((first, rest)) = text.split_once('\x1b') else { return text.into() };
-    let mut plain = first.to_owned();
+    let Some(escape) = memchr::memchr(0x1b, text.as_bytes()) else { return text.into() };
+    let (mut plain, rest) = (text[..escape].to_owned(), &text[escape + 1..]);
     for sequence in rest.split('\x1b') {
         let parameters =
             sequence.strip_prefix(['[', '(']).map(|rest| rest.trim_start_matches(|c| (' '..='?').contains(&c)));

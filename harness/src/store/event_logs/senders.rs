@@ -24,6 +24,8 @@ pub(super) struct Sender {
 struct Span {
     /// The first and the last number that was logged.
     numbers: Option<(u64, u64)>,
+    /// For each gap, the numbers that were logged before and after it. Gaps between the same two count once.
+    gaps: Vec<(Option<u64>, Option<u64>)>,
     began: Arrival,
     ended: Arrival,
     ending: Ending,
@@ -36,14 +38,23 @@ impl Sender {
             Self { spans: Vec::new(), epochs: Vec::new(), is_rising: has_numbers, is_consecutive: has_numbers };
         for &Segment { ref events, began, ended, ending } in segments {
             let mut numbers: Option<(u64, u64)> = None;
+            let mut gaps = Vec::new();
             for event in events {
+                let is_open = matches!(gaps.last(), Some((_, None)));
+                if event.what == What::Gap && !is_open {
+                    gaps.push((numbers.map(|(_, last)| last), None));
+                }
                 let What::Broadcast { key } = event.what else { continue };
+                if let Some((_, after @ None)) = gaps.last_mut() {
+                    *after = Some(key);
+                }
                 sender.is_rising &= numbers.is_none_or(|(_, last)| last < key);
                 sender.is_consecutive &= numbers.is_none_or(|(_, last)| last.checked_add(1) == Some(key));
                 numbers = Some((numbers.map_or(key, |(first, _)| first), key));
             }
             sender.spans.push(Span {
                 numbers,
+                gaps,
                 began,
                 ended,
                 ending: if has_broadcasts { ending } else { Ending::Killed },
@@ -51,15 +62,40 @@ impl Sender {
         }
         let base = sender.spans.first().and_then(|span| span.numbers).map_or(1, |(first, _)| first.max(1));
         let mut later = sender.spans.iter().skip(1).filter_map(|span| span.numbers).peekable();
-        let may_broadcast =
-            |at: &usize| sender.spans[*at].numbers.is_some() || sender.spans[*at].ending > Ending::Flushed;
-        if has_numbers && (later.peek().is_none() || later.any(|(first, _)| first <= base)) {
+        let may_broadcast = |at: &usize| {
+            let span = &sender.spans[*at];
+            span.numbers.is_some() || span.ending > Ending::Flushed || !span.gaps.is_empty()
+        };
+        // A gap may hide the first numbers of a life.
+        let logged = Vec::from_iter(sender.spans.iter().filter_map(|span| span.numbers));
+        let goes_back = sender.has_gaps() && logged.windows(2).any(|pair| pair[1].0 <= pair[0].1);
+        if has_numbers && (goes_back || later.peek().is_none() || later.any(|(first, _)| first <= base)) {
             sender.epochs = (0..segments.len()).filter(may_broadcast).map(|at| at..at + 1).collect();
         }
         if sender.epochs.is_empty() {
             sender.epochs.push(0..segments.len());
         }
         sender
+    }
+
+    pub fn has_gaps(&self) -> bool {
+        self.spans.iter().any(|span| !span.gaps.is_empty())
+    }
+
+    /// The first segment with a gap that can have the broadcast of this message.
+    pub fn gap_with(&self, epoch: usize, key: u64) -> Option<usize> {
+        let mut segments = self.epochs[epoch].clone();
+        if !self.is_rising {
+            return segments.find(|at| !self.spans[*at].gaps.is_empty());
+        }
+        let numbers = |at: usize| self.spans[at].numbers;
+        let from = segments.clone().rfind(|at| numbers(*at).is_some_and(|(first, _)| first < key));
+        let until = segments.clone().find(|at| numbers(*at).is_some_and(|(_, last)| last > key));
+        (from.unwrap_or(segments.start)..until.map_or(segments.end, |until| until + 1)).find(|at| {
+            let gaps = &self.spans[*at].gaps;
+            let passed = gaps.partition_point(|(_, after)| after.is_some_and(|after| after < key));
+            gaps.get(passed).is_some_and(|(before, _)| *before < Some(key))
+        })
     }
 
     pub fn epoch_of(&self, segment: usize) -> usize {
@@ -100,6 +136,7 @@ impl Sender {
     pub fn refutation(&self, delivered: &[(u64, Arrival)], promised: Promised, is_first: bool) -> Option<Vec<usize>> {
         let is_strict = promised.fifo.filter(|_| self.is_rising)? == FifoGaps::Forbidden
             && is_first
+            && !self.has_gaps()
             && self.is_consecutive
             && self.base().is_some();
         let (mut lasts, mut taken) = (vec![None; self.epochs.len()], HashSet::new());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_checkers::logs::Summary;
 
+use super::gaps::FIRST_NUMBER;
 use super::texts::Key;
 use super::{Ending, Event, Segment, What};
 
@@ -14,7 +15,7 @@ impl Event {
             What::Broadcast { .. } => Key::Broadcast,
             What::Deliver { .. } => Key::Deliver,
             What::Applied(applied) => applied.key,
-            What::Start => Key::Start,
+            What::Start | What::Gap => Key::Start,
             What::Election(fact) if fact.key == Key::Vote => Key::Vote,
             What::Election(_) => Key::Leader,
         }
@@ -50,20 +51,35 @@ impl Segment {
 
     /// Splits it where its numbers begin anew, because something other than temblor restarted the program.
     pub(super) fn split_at_restarts(mut self) -> Vec<Self> {
-        let broadcasts = self.events.iter().enumerate().filter_map(|(at, event)| match event.what {
-            What::Broadcast { key } => Some((at, key)),
-            _ => None,
-        });
-        let first = broadcasts.clone().next().map(|(_, key)| key);
-        // The restart may have come anywhere between the two broadcasts.
-        let pairs = broadcasts.clone().zip(broadcasts.skip(1)).filter(|(_, (_, key))| Some(*key) == first);
         let mut segments = Vec::new();
-        for last in Vec::from_iter(pairs.map(|((at, _), _)| at)).into_iter().rev() {
+        // The restart may have come anywhere between two broadcasts.
+        for last in self.last_broadcasts().into_iter().rev() {
             segments.push(Self { events: self.events.split_off(last + 1), ..self });
             (self.ended, self.ending) = (self.events[last].at, Ending::Killed);
         }
         segments.push(self);
         segments.reverse();
         segments
+    }
+
+    /// The positions of the broadcasts after which the numbers begin anew.
+    fn last_broadcasts(&self) -> Vec<usize> {
+        let mut lasts = Vec::new();
+        let (mut first, mut previous) = (None, None);
+        let (mut follows_gap, mut lacks_first) = (false, false);
+        for (at, event) in self.events.iter().enumerate() {
+            follows_gap |= event.what == What::Gap;
+            let Some(key) = event.what.broadcast() else { continue };
+            match previous.replace((at, key)) {
+                None => (first, lacks_first) = (Some(key), follows_gap),
+                Some((last, last_key)) => {
+                    let is_first =
+                        if lacks_first { key <= FIRST_NUMBER && key <= last_key } else { Some(key) == first };
+                    lasts.extend((is_first || follows_gap && key < last_key).then_some(last));
+                }
+            }
+            follows_gap = false;
+        }
+        lasts
     }
 }

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use temblor_checkers::applied::STATE;
 use temblor_checkers::header::Header;
-use temblor_checkers::logs::{STOP, SUMMARY};
+use temblor_checkers::logs::{GAP, STOP, SUMMARY};
 
 use super::messages::Resolved;
 use super::texts::Key;
@@ -110,7 +110,7 @@ impl<'a> Writer<'a> {
         };
         let (nodes, ids) =
             (logs.nodes.iter().map(|node| json!(node.name).to_string()), (NUMBERED..).zip(messages).map(id));
-        let out = BufWriter::with_capacity(1 << 18, out);
+        let out = BufWriter::with_capacity(1 << 16, out);
         Self {
             out,
             line: Vec::new(),
@@ -161,8 +161,9 @@ impl<'a> Writer<'a> {
                 ("broadcast", &self.ids[message as usize])
             }
             Op::Deliver(message) => ("deliver", &self.ids[message as usize]),
-            Op::Applied(message, applied) if applied.key == Key::State => (STATE, &self.value_of(message, &applied)),
-            Op::Applied(message, applied) => (applied.key.name(), &self.value_of(message, &applied)),
+            Op::Gap { is_anywhere: true } => (GAP, &json!({ "anywhere": true }).to_string()),
+            Op::Gap { is_anywhere: false } => (GAP, &json!({}).to_string()),
+            Op::Applied(message, applied) => return self.write_applied(node, message, &applied),
             Op::Other(other) => (other.0, &other.1.to_string()),
         };
         for part in [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":"#, value] {
@@ -171,17 +172,21 @@ impl<'a> Writer<'a> {
         self.end("}")
     }
 
-    fn value_of(&self, message: Option<u32>, applied: &Applied) -> String {
-        let mut value = match message {
-            Some(message) => format!(r#"{{"message":{},"index":{}"#, self.ids[message as usize], applied.index),
-            None => format!(r#"{{"index":{}"#, applied.index),
-        };
-        for (key, word) in [("entry", applied.entry), ("state", applied.hash)] {
+    fn write_applied(&mut self, node: usize, message: Option<u32>, applied: &Applied) -> io::Result<()> {
+        let f = if applied.key == Key::State { STATE } else { applied.key.name() };
+        let message = message.map_or([""; 3], |message| [r#""message":"#, &self.ids[message as usize], ","]);
+        let head = [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":{"#];
+        for part in head.into_iter().chain(message).chain([r#""index":"#]) {
+            self.line.extend_from_slice(part.as_bytes());
+        }
+        write_number(&mut self.line, applied.index);
+        for (key, word) in [(r#","entry":"#, applied.entry), (r#","state":"#, applied.hash)] {
             if let Some(word) = word {
-                value += &format!(r#","{key}":{}"#, json!(self.words[word as usize]));
+                self.line.extend_from_slice(key.as_bytes());
+                serde_json::to_writer(&mut self.line, &self.words[word as usize])?;
             }
         }
-        value + "}"
+        self.end("}}")
     }
 
     fn begin(&mut self, time_ns: u64, quote: u32) {

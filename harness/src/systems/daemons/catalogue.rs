@@ -17,6 +17,7 @@ use super::description::Description;
 use super::python::Python;
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
+use crate::host::paths::is_description;
 
 /// Embeds files of `harness/systems`, each as its name and its text.
 macro_rules! files {
@@ -146,7 +147,7 @@ impl Real {
             let description = Description::parse(text, variant).map_err(|mistake| usage(mistake.show(name, text)))?;
             return Ok(Some(Self::new(description, text.to_owned(), None)));
         }
-        if !name.ends_with(".toml") {
+        if !is_description(name) {
             return Ok(None);
         }
         let path = Path::new(name);

@@ -18,6 +18,7 @@ use super::placeholders::Words;
 use super::roles::Role;
 use super::{Real, catalogue};
 use crate::host::exit::usage;
+use crate::host::paths::is_description;
 use crate::host::programs::file_in;
 use crate::host::text::{quoted_path, suggested};
 
@@ -97,8 +98,7 @@ impl Real {
         let started =
             self.commands().filter_map(|command| self.located(&command[0])).map(|path| path.display().to_string());
         let entries = self.folder.iter().flat_map(fs::read_dir).flatten().flatten();
-        let neighbours =
-            entries.map(|entry| entry.path().display().to_string()).filter(|path| !path.ends_with(".toml"));
+        let neighbours = entries.map(|entry| entry.path().display().to_string()).filter(|path| !is_description(path));
         let paths = arguments.chain(started).chain(neighbours);
         paths.filter_map(|path| self.script(&path)).any(|script| mention(&script, name).is_some())
     }

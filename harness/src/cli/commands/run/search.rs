@@ -46,7 +46,8 @@ pub(super) fn search(args: &RunArgs, search: &SearchArgs, system: &System) -> Re
 
 /// The name of the campaign of a verb.
 pub(super) fn named(verb: &str, system: &System) -> String {
-    format!("{verb}-{}", system.name().rsplit('/').next().unwrap_or_default().replace(".toml", "").replace(' ', "-"))
+    let file = system.name().rsplit('/').next().unwrap_or_default().replace(".toml", "");
+    format!("{verb}-{}", crate::host::paths::description_stem(&file).unwrap_or(&file).replace(' ', "-"))
 }
 
 /// A scenario that names a system, with the layer or the variant that the user has chosen.

@@ -25,6 +25,8 @@ pub(super) struct Inputs {
 pub(super) struct Log {
     /// Empty until it is named.
     pub name: String,
+    /// Whether the user gave it its name.
+    pub is_named: bool,
     pub paths: Vec<PathBuf>,
     /// Whether it was found in a directory, and nothing in its name says that it is a log.
     pub is_guessed: bool,
@@ -81,7 +83,12 @@ impl Inputs {
         }
         match self.logs.iter_mut().find(|log| !name.is_empty() && log.name == name) {
             Some(log) => log.paths.push(path.to_owned()),
-            None => self.logs.push(Log { name: name.to_owned(), paths: vec![path.to_owned()], is_guessed: false }),
+            None => self.logs.push(Log {
+                name: name.to_owned(),
+                is_named: !name.is_empty(),
+                paths: vec![path.to_owned()],
+                is_guessed: false,
+            }),
         }
         Ok(())
     }
@@ -101,7 +108,7 @@ impl Inputs {
             if candidates.len() <= NODES_MAX && rotated_from(path, &candidates).is_some() {
                 self.left_out.push(path.clone());
             } else {
-                self.logs.push(Log { name: String::new(), paths: vec![path.clone()], is_guessed: ending.is_none() });
+                self.logs.push(Log { paths: vec![path.clone()], is_guessed: ending.is_none(), ..Log::default() });
             }
         }
         Ok(())

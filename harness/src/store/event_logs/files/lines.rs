@@ -39,7 +39,7 @@ impl Lines {
     pub fn open(path: &Path) -> io::Result<Self> {
         let input: Box<dyn Read> = if path == Path::new("-") {
             Box::new(io::stdin())
-        } else if is_pipe(path) {
+        } else if is_pipe(path) || path == Path::new("/dev/null") {
             Box::new(File::open(path)?)
         } else {
             Box::new(open_regular(path)?)

@@ -1,16 +1,18 @@
 //! Makes a history from the log files of a run that temblor did not make.
 
 mod clues;
+mod cuts;
 mod excerpts;
 mod inputs;
 mod lines;
+mod notices;
 mod reading;
 mod test_runs;
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _};
-use std::path::PathBuf;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use serde_json::{Map, Value, json};
@@ -21,9 +23,12 @@ use temblor_checkers::header::{FORMAT, Header};
 use temblor_checkers::logs::SUMMARY;
 use temblor_checkers::options::Options;
 use temblor_checkers::table::{PropertyKind, find};
-use temblor_checkers::verdict::Outcome;
+use temblor_checkers::verdict::{Outcome, Verdict};
+use tempfile::{SpooledData, SpooledTempFile};
 
-use self::inputs::Inputs;
+pub(crate) use self::cuts::Cut;
+use self::cuts::{Place, Reason, Reasons};
+use self::inputs::{Inputs, number_in};
 use self::reading::{LogNode, Reading, TestRun};
 use self::test_runs::TestRuns;
 use super::quotes::{Quote, Quotes};
@@ -32,13 +37,16 @@ use super::writer::Writer;
 use super::{Arrival, Ending, EventLogs, Promised};
 use crate::host::exit::usage;
 use crate::host::files::open_regular;
-use crate::host::text::listed;
+use crate::host::terminal::Ticker;
+use crate::host::text::{counted, listed};
 use crate::store::decompression::{FromStart, unpacked_from};
 
 /// The form of university courses.
 const COURSE: [(Key, &str); 2] = [(Key::Broadcast, "b <number>"), (Key::Deliver, "d <sender> <number>")];
 /// As many as the judge supports.
 const NODES_MAX: usize = 1_024;
+/// The history of one of many test runs stays in memory up to so many bytes.
+const IN_MEMORY_MAX: usize = 1 << 20;
 /// What is judged by default, if there are patterns with this key.
 const USUAL: [(&str, Key); 6] = [
     ("no-duplication", Key::Deliver),
@@ -57,6 +65,9 @@ pub(crate) struct Settings {
     /// Without any, the usual ones.
     pub promises: Vec<String>,
     pub crashed: Vec<String>,
+    pub cuts: Vec<Cut>,
+    /// Whether logs are whole even if they are empty or seem to begin late.
+    pub are_whole: bool,
     pub is_settled: bool,
     pub options: Options,
 }
@@ -78,6 +89,7 @@ struct Conversion<'a> {
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
     crashed: BTreeSet<usize>,
+    cuts: Reasons,
     is_truncated: bool,
 }
 
@@ -148,26 +160,54 @@ fn history_of(
     settings: &Settings,
 ) -> Result<(File, Source)> {
     let is_truncated = reading.is_full();
+    let has_beginning = !reading.runs.contains_key(&0);
     let mut runs: Vec<TestRun> = std::mem::take(&mut reading.runs).into_values().collect();
-    let members =
+    runs.iter_mut().for_each(|run| run.add_nodes(&reading.nodes));
+    let mut members =
         if settings.has_shared_files() { members(&reading.nodes, &runs) } else { (0..reading.nodes.len()).collect() };
-    let crashed = crashed(&settings.crashed, &reading.nodes, inputs)?;
-    let conversion = Conversion { settings, texts, reading: &reading, members, crashed, is_truncated };
+    members.extend((0..reading.nodes.len()).filter(|node| reading.is_empty(*node)));
+    let find = |flag: &str, name: &str| node_called(flag, name, &reading.nodes, inputs);
+    let crashed = settings.crashed.iter().map(|name| find("--crashed", name)).collect::<Result<_>>()?;
+    let mut cuts = Reasons::new();
+    for (position, cut) in settings.cuts.iter().enumerate() {
+        if inputs.logs.iter().flat_map(|log| log.paths.windows(2)).any(|files| cut.is_between(&files[0], &files[1])) {
+            continue;
+        }
+        let nodes = cuts.entry(Reason::Declared(cut.place)).or_default();
+        match cut.node() {
+            Some(name) => {
+                nodes.extend(find("--cut", name).map(|node| with_neighbours(node, name, &reading, &members))?)
+            }
+            None => nodes.extend(&members),
+        }
+        if matches!(cut.place, Place::After(_)) && !reading.applied_cuts.contains(&position) && !is_truncated {
+            return Err(usage(format!("--cut {cut}: the log has no such line")));
+        }
+    }
+    let mut conversion = Conversion { settings, texts, reading: &reading, members, crashed, cuts, is_truncated };
+    conversion.infer_cuts(runs.first().filter(|_| !has_beginning));
     let mut sentences = conversion.sentences(inputs);
-    let write = |run| conversion.write(run).context("failed to write a temporary file");
-    let (file, numbers) = if runs.len() == 1 {
-        write(runs.remove(0))?
+    let count = runs.len();
+    (0..).zip(&mut runs).for_each(|(nth, run)| conversion.apply_cuts(run, nth == 0, nth + 1 == count));
+    let failed = "failed to write a temporary file";
+    let ticker = Ticker::start("ordering the events");
+    let (file, numbers) = if count == 1 {
+        let mut file = tempfile::tempfile().context(failed)?;
+        let numbers = conversion.write(runs.remove(0), &mut file).context(failed)?;
+        (file, numbers)
     } else {
         let mut results = TestRuns::new();
-        for run in runs {
-            let title = run.title.clone();
-            let history = write(run)?;
-            let verdict = check(|| Ok(FromStart { file: &history.0, at: 0 }), &settings.options)?;
-            results.add(title, history, &verdict);
+        for (nth, run) in (1..).zip(runs) {
+            ticker.set(format!("checking run {nth} of {}", counted(count, "test run", "test runs")));
+            let (title, mut history) = (run.title.clone(), SpooledTempFile::new(IN_MEMORY_MAX));
+            let numbers = conversion.write(run, &mut history).context(failed)?;
+            let history = history.into_inner();
+            let verdict = judged(&history, &settings.options)?;
+            results.add(title, (history, numbers), &verdict);
         }
-        let (history, about_all) = results.finish();
+        let ((history, numbers), about_all) = results.finish();
         sentences.extend(about_all);
-        history
+        (into_file(history).context(failed)?, numbers)
     };
     Ok((file, Source { quotes: reading.quotes, numbers, sentences }))
 }
@@ -179,14 +219,38 @@ fn members(nodes: &[LogNode], runs: &[TestRun]) -> BTreeSet<usize> {
     (0..nodes.len()).filter(|node| stems.contains(&stem(*node))).collect()
 }
 
-fn crashed(names: &[String], nodes: &[LogNode], inputs: &Inputs) -> Result<BTreeSet<usize>> {
-    let find = |name: &String| {
-        let is_meant = |node: &LogNode| inputs.logs[node.log].paths.iter().any(|path| node.is_called(name, path));
-        let known = || listed(nodes.iter().map(|node| node.name.as_str()));
-        let node = nodes.iter().position(|node| node.name == *name).or_else(|| nodes.iter().position(is_meant));
-        node.ok_or_else(|| usage(format!("--crashed {name}: no such node; the nodes are {}", known())))
-    };
-    names.iter().map(find).collect()
+/// The node that the value of a flag means.
+fn node_called(flag: &str, name: &str, nodes: &[LogNode], inputs: &Inputs) -> Result<usize> {
+    let is_meant = |node: &LogNode| inputs.logs[node.log].paths.iter().any(|path| node.is_called(name, path));
+    let known = || listed(nodes.iter().map(|node| node.name.as_str()));
+    let node = nodes.iter().position(|node| node.name == name).or_else(|| nodes.iter().position(is_meant));
+    node.ok_or_else(|| usage(format!("{flag} {name}: no such node; the nodes are {}", known())))
+}
+
+/// That node, and all others in its file if the name is that of the file.
+fn with_neighbours(node: usize, name: &str, reading: &Reading<'_>, members: &BTreeSet<usize>) -> Vec<usize> {
+    let nodes = &reading.nodes;
+    if nodes[node].is_called(name, Path::new("")) {
+        return vec![node];
+    }
+    members.iter().copied().filter(|other| nodes[*other].log == nodes[node].log).collect()
+}
+
+fn judged(history: &SpooledData, options: &Options) -> Result<Verdict> {
+    Ok(match history {
+        SpooledData::InMemory(bytes) => check(|| Ok(bytes.get_ref().as_slice()), options)?,
+        SpooledData::OnDisk(file) => check(|| Ok(FromStart { file, at: 0 }), options)?,
+    })
+}
+
+fn into_file(history: SpooledData) -> io::Result<File> {
+    match history {
+        SpooledData::InMemory(bytes) => {
+            let mut file = tempfile::tempfile()?;
+            file.write_all(bytes.get_ref()).map(|()| file)
+        }
+        SpooledData::OnDisk(file) => Ok(file),
+    }
 }
 
 impl Conversion<'_> {
@@ -228,6 +292,17 @@ impl Conversion<'_> {
         if let Some(word) = self.reading.clues.group_word {
             sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
         }
+        sentences.extend(self.cut_sentences());
+        if self.texts.iter().all(|(key, _)| *key != Key::Run) {
+            let advice = "if the logs have several tests, add --text 'run=PATTERN'";
+            sentences.push(format!("assumed: all lines are of one life of one cluster ({advice})"));
+        }
+        let has_no_content = |text: &str| text.contains("<pos") && !text.contains("<entry>") && !text.contains("<id>");
+        if let Some((_, text)) = self.texts.iter().find(|(key, text)| *key == Key::Deliver && has_no_content(text)) {
+            sentences.push(format!(
+                "not checked: whether nodes apply the same entries, since {text:?} has no <entry> or <id>"
+            ));
+        }
         if self.crashed.is_empty() {
             sentences.push("assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned());
         }
@@ -241,26 +316,44 @@ impl Conversion<'_> {
     /// The number by which logs may call a member, unless another one has it too.
     fn number_of(&self, node: usize) -> Option<u64> {
         let nodes = &self.reading.nodes;
-        let is_shared = self.members.iter().any(|other| *other != node && nodes[*other].number == nodes[node].number);
-        if is_shared { None } else { nodes[node].number }
+        let unique = |number: &dyn Fn(&LogNode) -> Option<u64>| {
+            let is_shared =
+                self.members.iter().any(|other| *other != node && number(&nodes[*other]) == number(&nodes[node]));
+            if is_shared { None } else { number(&nodes[node]) }
+        };
+        let is_compose =
+            self.settings.has_shared_files() && self.members.iter().all(|node| self.service_of(*node).is_some());
+        unique(&|node| node.number).or_else(|| unique(&|node| number_in(node.service()?)).filter(|_| is_compose))
     }
 
-    /// The history of a test run, and the number of each op's quote.
-    fn write(&self, mut run: TestRun) -> io::Result<(File, Vec<u32>)> {
-        run.add_nodes(&self.reading.nodes);
-        let TestRun { mut events, present, .. } = run;
+    /// The Compose service that a node is, unless another node or replica has that name too.
+    fn service_of(&self, node: usize) -> Option<&str> {
+        let nodes = &self.reading.nodes;
+        let service = nodes[node].service()?;
+        let is_rival = |other: &LogNode| {
+            let replica = other.name.strip_prefix(service).and_then(|rest| rest.strip_prefix(['-', '_']));
+            other.name == service || replica.is_some_and(|replica| replica.parse::<u64>().is_ok())
+        };
+        (nodes.iter().filter(|other| is_rival(other)).count() == 1).then_some(service)
+    }
+
+    /// Writes the history of a test run. Returns the number of each op's quote.
+    fn write(&self, run: TestRun, out: &mut dyn Write) -> io::Result<Vec<u32>> {
+        let TestRun { mut events, present, may_have_restarted, .. } = run;
         self.finish(&mut events);
+        events.summary.unseen_restart =
+            events.restarted_sender(&may_have_restarted).map(|node| events.nodes[node].name.clone());
         let names: Vec<String> = events.nodes.iter().map(|node| node.name.clone()).collect();
-        let taking_part =
-            self.members.iter().filter(|node| present.contains(node) || !self.settings.has_shared_files());
+        let taking_part = self.members.iter().filter(|node| {
+            present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
+        });
         let taking_part: Vec<String> = taking_part.map(|node| names[*node].clone()).collect();
         let mut guarantees = Guarantees::default();
         guarantees.logs = self.texts.iter().map(|(key, _)| (key.name().to_owned(), taking_part.clone())).collect();
         let header = self.header(&names, events.naming);
 
-        let mut file = tempfile::tempfile()?;
         let resolved = events.resolve(Promised::of(&header), false, false);
-        let mut writer = Writer::new(&mut file, &events, resolved, false);
+        let mut writer = Writer::new(out, &events, resolved, false);
         writer.op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
         writer.events_until(0, 0)?;
         for name in self.crashed.iter().map(|node| &names[*node]) {
@@ -271,12 +364,12 @@ impl Conversion<'_> {
         let unsettled =
             (!self.settings.is_settled).then_some("the run may not have settled (if it had, add --settled)");
         writer.op("nemesis", "ok", "drained", &json!({ "unsettled": unsettled }))?;
-        let numbers = writer.finish()?;
-        Ok((file, numbers))
+        writer.finish()
     }
 
     /// Adds what is known only once all files are read.
     fn finish(&self, events: &mut EventLogs) {
+        events.summary.of_files = true;
         events.summary.truncated = self.is_truncated;
         events.summary.single_node = self.members.len() == 1;
         for (key, why) in &self.reading.unused {
@@ -284,10 +377,11 @@ impl Conversion<'_> {
         }
         for (at, node) in self.reading.nodes.iter().enumerate() {
             // An `identity` line knows better.
-            if let Some(number) = self.number_of(at).map(|number| number.to_string())
-                && events.node_called(&number).is_none()
-            {
-                events.alias(at, &number);
+            let number = self.number_of(at).map(|number| number.to_string());
+            for alias in number.as_deref().into_iter().chain(self.service_of(at)) {
+                if events.node_called(alias).is_none() {
+                    events.alias(at, alias);
+                }
             }
             let ending = match node.is_unfinished {
                 _ if self.crashed.contains(&at) => Ending::Killed,

@@ -1,6 +1,7 @@
 //! Reads log files, and gives each event to its node and its test run.
 
 mod damage;
+mod holes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -49,6 +50,14 @@ pub(super) struct Reading<'a> {
     events: usize,
     /// What was not read, in words.
     pub notes: Vec<String>,
+    /// Whether a line says that others are missing.
+    pub has_holes: bool,
+    /// The positions of the logs that have no line but blank ones.
+    empty_logs: BTreeSet<usize>,
+    /// Those that say that their beginning is gone.
+    rotated_logs: BTreeSet<usize>,
+    /// The positions of the declared cuts whose line has come.
+    pub applied_cuts: BTreeSet<usize>,
     /// By key: why a matching line was not used.
     pub unused: BTreeMap<Key, String>,
     shown: Instant,
@@ -73,6 +82,10 @@ pub(super) struct TestRun {
     /// The nodes that have lines in it, and those that have events.
     pub present: BTreeSet<usize>,
     pub active: BTreeSet<usize>,
+    /// The nodes that have lost lines at unknown places.
+    pub sparse: BTreeSet<usize>,
+    /// The nodes whose missing lines may have a restart.
+    pub may_have_restarted: BTreeSet<usize>,
 }
 
 /// The place of the current line.
@@ -91,6 +104,14 @@ struct Cursor {
     paragraph: Paragraph,
     /// Whether the number at the end of this line goes on in the next.
     is_wrapped: bool,
+    /// The previous line, for a notice that repeats it, and such a notice while its copies are read.
+    previous: String,
+    has_previous_event: bool,
+    notice: Option<String>,
+    /// Whether this test run has had a gap for all nodes. One that has had no line yet needs it too.
+    has_common_gap: bool,
+    /// The names in the declared cuts that it has passed.
+    cut_names: Vec<String>,
 }
 
 impl<'a> Reading<'a> {
@@ -118,6 +139,10 @@ impl<'a> Reading<'a> {
             clues: Clues::default(),
             events: 0,
             notes: Vec::new(),
+            has_holes: false,
+            empty_logs: BTreeSet::new(),
+            rotated_logs: BTreeSet::new(),
+            applied_cuts: BTreeSet::new(),
             unused: BTreeMap::new(),
             shown: Instant::now(),
         };
@@ -129,11 +154,13 @@ impl<'a> Reading<'a> {
         }
         let separators = inputs.logs.iter().enumerate().map(|(at, log)| reading.read_log(at, log));
         let separators: Vec<usize> = separators.collect::<Result<_>>()?;
-        if let Some(other) = separators.iter().position(|count| *count != separators[0])
+        let mut with_lines = (0..separators.len()).filter(|at| !reading.empty_logs.contains(at));
+        if let Some(first) = with_lines.next()
+            && let Some(other) = with_lines.find(|at| separators[*at] != separators[first])
             && !reading.is_full()
         {
             let [first, other] =
-                [0, other].map(|at| format!("{} times in {}", separators[at], inputs.logs[at].paths[0].display()));
+                [first, other].map(|at| format!("{} times in {}", separators[at], inputs.logs[at].paths[0].display()));
             return Err(usage(format!(
                 "the `run` pattern matches {first}, but {other}, so their test runs can't be paired"
             )));
@@ -158,6 +185,15 @@ impl<'a> Reading<'a> {
         self.events >= EVENTS_MAX || self.runs.len() > RUNS_MAX
     }
 
+    /// Whether the log of a node has no lines at all.
+    pub fn is_empty(&self, node: usize) -> bool {
+        self.empty_logs.contains(&self.nodes[node].log)
+    }
+
+    pub fn is_rotated(&self, node: usize) -> bool {
+        self.rotated_logs.contains(&self.nodes[node].log)
+    }
+
     /// Drops the numbers that nodes got from their names, if their lines contradict them. Followers would name the wrong leader.
     fn check_numbers(&mut self) {
         let numbers = Vec::from_iter(self.nodes.iter().map(|node| node.number));
@@ -176,12 +212,21 @@ impl<'a> Reading<'a> {
         let mut cursor = Cursor { log: at, ..Cursor::default() };
         let earlier_events = self.events;
         let mut other_lines = 0;
-        for path in &log.paths {
+        for (nth, path) in log.paths.iter().enumerate() {
+            if nth > 0 {
+                self.apply_cuts_between(&log.paths[nth - 1], path, &mut cursor);
+            }
             cursor.file = path.display().to_string();
             other_lines += self.read_file(path, &mut cursor)?;
             self.check_order(&cursor)?;
         }
         self.end_run(&mut cursor);
+        if other_lines == 0 && self.events == earlier_events && cursor.previous.is_empty() && !self.is_full() {
+            self.empty_logs.insert(at);
+            if self.has_shared_files && log.is_named && !self.by_name.contains_key(&log.name) {
+                self.add_node(&log.name, number_in(&log.name), at);
+            }
+        }
         // As a node, it would lack every message.
         let owes_messages = self.settings.texts.is_empty()
             || self.naming.has_deliveries && self.settings.is_settled && !self.has_shared_files;
@@ -217,7 +262,7 @@ impl<'a> Reading<'a> {
             // Rotation by truncation leaves zeros before the next line.
             let (text, is_excerpt) = (text.trim_start_matches('\0'), cursor.line <= excerpts::LINES_MAX);
             cursor.is_wrapped = is_excerpt && excerpts::wraps_in_number(text, &decoded(lines.peek()));
-            if self.read_line(text, end, cursor)? || text.trim().is_empty() {
+            if self.read_line_or_notice(text, end, cursor)? || text.trim().is_empty() {
                 cursor.paragraph.end();
             } else {
                 if is_excerpt {
@@ -226,6 +271,7 @@ impl<'a> Reading<'a> {
                 other_lines += 1;
                 first_other.get_or_insert(cursor.line);
             }
+            self.apply_declared_holes(cursor);
             if cursor.line.is_multiple_of(1_024) && self.shown.elapsed() >= PROGRESS {
                 self.shown = Instant::now();
                 progress(&format!("reading {}: {} lines, {} events so far", cursor.file, cursor.line, self.events));
@@ -252,6 +298,8 @@ impl<'a> Reading<'a> {
                 None => {
                     self.end_run(cursor);
                     cursor.run += 1;
+                    cursor.has_common_gap = false;
+                    cursor.cut_names.clear();
                     cursor.timeline.begin_run();
                     cursor.title = format!("{}: {}", cursor.place(), clipped(text.trim(), 100));
                 }
@@ -274,6 +322,9 @@ impl<'a> Reading<'a> {
                 break;
             }
             damage::check_end(&mut fact, cursor);
+            if let Some(writer) = writer {
+                self.check_earlier_term(&mut fact, writer, cursor);
+            }
             self.matches.count(writer.unwrap_or(usize::MAX), fact.pattern);
             match (writer, &fact.flaw) {
                 (_, Some(flaw)) => self.leave_unused(fact.key, &cursor.place(), flaw),
@@ -284,7 +335,9 @@ impl<'a> Reading<'a> {
             }
         }
         self.matches.take_line(writer, text);
-        cursor.present.extend(writer);
+        if let Some(writer) = writer {
+            cursor.present.insert(writer);
+        }
         Ok(has_event)
     }
 
@@ -297,7 +350,10 @@ impl<'a> Reading<'a> {
     }
 
     fn push(&mut self, node: usize, fact: Fact, text: &str, cursor: &Cursor) -> Result<()> {
-        let quote = self.quotes.add(&cursor.file, cursor.line, text).context("failed to write a temporary file")?;
+        let quote = self
+            .quotes
+            .add(&cursor.file, cursor.line, cursor.notice.as_deref().unwrap_or(text))
+            .context("failed to write a temporary file")?;
         self.quotes.link_term(quote, node, &fact);
         self.clues.add(node, &fact, text);
         self.events += 1;
@@ -318,6 +374,8 @@ impl<'a> Reading<'a> {
             title: cursor.title.clone(),
             present: BTreeSet::new(),
             active: BTreeSet::new(),
+            sparse: BTreeSet::new(),
+            may_have_restarted: BTreeSet::new(),
         });
         run.add_nodes(&self.nodes);
         run
@@ -347,7 +405,14 @@ impl<'a> Reading<'a> {
             None if self.nodes.len() == NODES_MAX => {
                 refuse(format!("with {name} there are more than {NODES_MAX} nodes; check the pattern with <node>"))
             }
-            None => Ok(self.add_node(name, number_in(name), cursor.log)),
+            None => {
+                let node = self.add_node(name, number_in(name), cursor.log);
+                let is_cut = |name: &String| self.nodes[node].is_called(name, Path::new(&cursor.file));
+                if cursor.has_common_gap || cursor.cut_names.iter().any(is_cut) {
+                    self.run(cursor).events.add_gap(node);
+                }
+                Ok(node)
+            }
         }
     }
 
@@ -424,9 +489,18 @@ impl LogNode {
         }
     }
 
+    /// Its name without the number that Compose adds for a replica: `n2` for `n2-1`.
+    pub fn service(&self) -> Option<&str> {
+        let (service, replica) = self.name.rsplit_once(['-', '_'])?;
+        (replica == "1").then_some(service)
+    }
+
     /// Whether the user means this node, whose log has this file.
     pub fn is_called(&self, name: &str, file: &Path) -> bool {
-        self.name == name || name.parse().is_ok_and(|number| self.number == Some(number)) || file.ends_with(name)
+        self.name == name
+            || self.service() == Some(name)
+            || name.parse().is_ok_and(|number| self.number == Some(number))
+            || file.ends_with(name)
     }
 }
 

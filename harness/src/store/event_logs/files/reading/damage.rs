@@ -9,7 +9,6 @@ use crate::host::exit::usage;
 use crate::store::event_logs::files::excerpts::{LINES_MAX, is_elision};
 use crate::store::event_logs::files::lines::LineEnd;
 use crate::store::event_logs::texts::{Fact, Key};
-use crate::store::event_logs::{Arrival, Ending};
 
 impl Reading<'_> {
     /// Handles a line whose end may be missing: `term 1` may be the beginning of `term 12`.
@@ -61,26 +60,9 @@ impl Reading<'_> {
         }
     }
 
-    /// Any node of this log may have changed its term or applied entries meanwhile.
-    fn skip_elision(&mut self, cursor: &Cursor) {
-        self.shared_reader.reset();
-        let own = Vec::from_iter((0..self.nodes.len()).filter(|node| self.nodes[*node].log == cursor.log));
-        own.iter().for_each(|node| self.nodes[*node].reader.reset());
-        if !self.naming.has_deliveries {
-            return;
-        }
-        let why = format!("{} stands for lines that were left out; remove it if they had no events", cursor.place());
-        self.unused.entry(Key::Deliver).or_insert(why);
-        let events = &mut self.run(cursor).events;
-        for node in own {
-            events.end(node, Arrival::default(), Ending::Killed);
-            events.begin(node, Arrival::default());
-        }
-    }
-
     /// Whether a line with an event of this node is a second copy.
     pub(super) fn is_copy(&mut self, node: usize, line: &str, cursor: &mut Cursor) -> bool {
-        if cursor.line > LINES_MAX || !cursor.timeline.is_repeated(node, line) {
+        if cursor.line > LINES_MAX || cursor.notice.is_some() || !cursor.timeline.is_repeated(node, line) {
             return false;
         }
         self.nodes[node].reader.reset();

@@ -1,0 +1,156 @@
+//! Logs that lack lines although their program went on, and the signs that a log lacks its beginning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Arrival, Event, EventLogs, NodeLog, What};
+
+/// Programs number their messages from 0 or from 1.
+pub(super) const FIRST_NUMBER: u64 = 1;
+
+/// What shows that a log lacks its beginning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LateBeginning {
+    /// Its broadcasts count up by one from this number.
+    FirstBroadcast(u64),
+    /// No `start` line precedes its events.
+    NoStart,
+    /// Deliveries count up by one, but no log has a sender's first message.
+    NoFirstMessage,
+    /// The numbers in another log show that, and logs are usually cut together.
+    LikeOthers,
+}
+
+impl EventLogs {
+    /// Lines of a node are missing after those that it has by now.
+    pub(super) fn add_gap(&mut self, node: usize) {
+        let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
+        if segment.events.last().is_none_or(|last| last.what != What::Gap) {
+            segment.events.push(Event::gap());
+        }
+    }
+
+    /// Lines of a node are missing before its first.
+    pub(super) fn add_first_gap(&mut self, node: usize) {
+        self.nodes[node].segments[0].events.insert(0, Event::gap());
+    }
+
+    /// Lines of a node may be missing anywhere.
+    pub(super) fn make_sparse(&mut self, node: usize) {
+        let log = &mut self.nodes[node];
+        if std::mem::replace(&mut log.is_sparse, true) {
+            return;
+        }
+        // A broadcast that is in no line gets the earliest place that its number allows.
+        for segment in &mut log.segments {
+            for event in std::mem::replace(&mut segment.events, vec![Event::gap()]) {
+                let is_broadcast = matches!(event.what, What::Broadcast { .. });
+                segment.events.push(event);
+                segment.events.extend(is_broadcast.then(Event::gap));
+            }
+        }
+    }
+
+    pub(super) fn has_gap(&self, node: usize) -> bool {
+        self.nodes[node].events().any(|what| *what == What::Gap)
+    }
+
+    /// One of these senders whose numbers seem to begin anew at some node: they go back across a gap, or return to a first
+    /// number that the node may have delivered before.
+    pub(super) fn restarted_sender(&self, senders: &BTreeSet<usize>) -> Option<usize> {
+        for log in self.nodes.iter().filter(|_| self.naming.has_numbers && !senders.is_empty()) {
+            // By sender: the latest number, and how many gaps came before it.
+            let (mut latest, mut gaps) = (BTreeMap::new(), 0);
+            let mut earliest = BTreeMap::new();
+            for what in log.events() {
+                gaps += u64::from(*what == What::Gap || log.is_sparse);
+                let What::Deliver { sender: Some(word), key } = *what else { continue };
+                let is_first_again = key <= FIRST_NUMBER && (gaps > 0 || *earliest.get(&word).unwrap_or(&key) <= key);
+                earliest.entry(word).or_insert(key);
+                if let Some((previous, earlier_gaps)) = latest.insert(word, (key, gaps))
+                    && key <= previous
+                    && (is_first_again || earlier_gaps < gaps)
+                    && let Some(sender) = self.node_called(&self.words.texts[word as usize])
+                    && senders.contains(&sender)
+                {
+                    return Some(sender);
+                }
+            }
+        }
+        None
+    }
+
+    fn begins_with_start(&self, node: usize) -> bool {
+        self.nodes[node].events().find(|what| **what != What::Gap) == Some(&What::Start)
+    }
+
+    /// Those of these nodes whose logs show that they lack their beginning. `logs_starts`: there is a `start` pattern.
+    pub(super) fn late_beginnings(&self, nodes: &[usize], logs_starts: bool) -> BTreeMap<usize, LateBeginning> {
+        let mut late = BTreeMap::new();
+        if self.naming.has_numbers && self.naming.has_broadcasts {
+            let first = |node: &usize| Some((*node, LateBeginning::FirstBroadcast(self.nodes[*node].late_number()?)));
+            late.extend(nodes.iter().filter_map(first));
+            if !late.is_empty() && self.has_common_counter() {
+                late.clear();
+            }
+        }
+        let sign = if !late.is_empty() {
+            Some(LateBeginning::LikeOthers)
+        } else {
+            (self.naming.has_numbers && self.lacks_first_messages()).then_some(LateBeginning::NoFirstMessage)
+        };
+        if let Some(sign) = logs_starts.then_some(LateBeginning::NoStart).or(sign) {
+            for node in nodes.iter().filter(|node| !self.begins_with_start(**node)) {
+                late.entry(*node).or_insert(sign);
+            }
+        }
+        late
+    }
+
+    /// Whether all senders take their numbers from one counter.
+    fn has_common_counter(&self) -> bool {
+        let mut numbers = Vec::from_iter(self.nodes.iter().flat_map(NodeLog::events).filter_map(What::broadcast));
+        numbers.sort_unstable();
+        numbers[0] <= FIRST_NUMBER && numbers.windows(2).all(|pair| pair[1] - pair[0] == 1)
+    }
+
+    fn lacks_first_messages(&self) -> bool {
+        let mut counts_up = false;
+        for log in &self.nodes {
+            let mut latest = BTreeMap::new();
+            for what in log.events() {
+                match *what {
+                    What::Broadcast { key } | What::Deliver { key, .. } if key <= FIRST_NUMBER => return false,
+                    What::Deliver { sender, key } => counts_up |= latest.insert(sender, key) == Some(key - 1),
+                    _ => {}
+                }
+            }
+        }
+        counts_up
+    }
+}
+
+impl NodeLog {
+    fn events(&self) -> impl Iterator<Item = &What> {
+        self.segments.iter().flat_map(|segment| &segment.events).map(|event| &event.what)
+    }
+
+    /// Its first number, if that is not a program's first, and the later ones skip none.
+    fn late_number(&self) -> Option<u64> {
+        let from_first = self.events().skip_while(|what| what.broadcast().is_none());
+        let mut numbers = from_first.take_while(|what| **what != What::Gap).filter_map(What::broadcast);
+        let first = numbers.next().filter(|first| *first > FIRST_NUMBER)?;
+        numbers.try_fold(first, |last, next| (next.saturating_sub(last) <= 1).then_some(last.max(next))).map(|_| first)
+    }
+}
+
+impl Event {
+    fn gap() -> Self {
+        Self { at: Arrival::default(), stream: 0, what: What::Gap }
+    }
+}
+
+impl What {
+    pub(super) fn broadcast(&self) -> Option<u64> {
+        if let Self::Broadcast { key } = self { Some(*key) } else { None }
+    }
+}
