@@ -4,6 +4,9 @@ name: temblor
 
 on: push
 
+# Two runs at once would each save the regressions without those of the other.
+concurrency: temblor-${{ github.ref }}
+
 permissions:
   contents: read
 
@@ -20,9 +23,23 @@ env:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    # A campaign may take twice its `time`. Add the builds to that.
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
+      # Failures from earlier campaigns, which are retried first. This comes before anything that can fail.
+      - if: always()
+        run: rm -f regressions/.cached
+      - uses: actions/cache/restore@v6
+        if: always()
+        with:
+          path: regressions
+          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: regressions-
+      - if: always()
+        run: |
+          [ -f regressions/.cached ] || echo "::warning::No regressions were cached. Unless this is the first run, commit those from the last artifact."
+          mkdir -p regressions && touch regressions/.cached
       # Fetched or built once for each version of temblor.
       - id: source
         shell: bash
@@ -63,12 +80,6 @@ jobs:
       - run: test -w /dev/fuse || { sudo modprobe fuse && sudo chmod a+rw /dev/fuse; }
       # Build your program, and its adapter if necessary.
       - run: sh build.sh
-      # Failures from earlier campaigns, which are retried first.
-      - uses: actions/cache/restore@v6
-        with:
-          path: regressions
-          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: regressions-
       # The progress of earlier searches.
       - uses: actions/cache/restore@v6
         with:

@@ -7,6 +7,14 @@ on:
   schedule:
     - cron: "43 2 * * *"
   workflow_dispatch:
+    inputs:
+      start-without-cache:
+        description: Start a new cache of regressions if there is none
+        type: boolean
+        default: false
+
+# Two runs at once would each save the regressions without those of the other.
+concurrency: temblor-upgrade
 
 permissions:
   contents: read
@@ -24,12 +32,30 @@ env:
 jobs:
   upgrade:
     runs-on: ubuntu-24.04
+    # A campaign may take twice its `time`. Add the builds to that.
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
         with:
           # With the tags.
           fetch-depth: 0
+      # Failures from earlier campaigns, which are retried first. This comes before anything that can fail.
+      - if: always()
+        run: rm -f regressions/.cached
+      - uses: actions/cache/restore@v6
+        if: always()
+        with:
+          path: regressions
+          key: upgrade-regressions-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: upgrade-regressions-
+      # Only the first night may begin without the cache, unless you say so.
+      - if: always()
+        run: |
+          if [ "${GITHUB_RUN_NUMBER:-1}" = 1 ] || grep -Eqs '"start-without-cache": *"?true' "${GITHUB_EVENT_PATH:-}"; then
+            mkdir -p regressions && touch regressions/.cached
+          fi
+      - if: always()
+        run: if [ -f regressions/.cached ]; then cp regressions/.cached .cached; fi
       # Fetched or built once for each version of temblor.
       - id: source
         shell: bash
@@ -75,12 +101,6 @@ jobs:
           (cd .release && sh build.sh)
       # Today's build, and the adapter if that has to be built.
       - run: sh build.sh
-      # Failures from earlier campaigns, which are retried first.
-      - uses: actions/cache/restore@v6
-        with:
-          path: regressions
-          key: upgrade-regressions-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: upgrade-regressions-
       # The progress of earlier searches.
       - uses: actions/cache/restore@v6
         with:
@@ -93,6 +113,15 @@ jobs:
         with:
           path: results/*.learned.json
           key: upgrade-learned-${{ github.run_id }}-${{ github.run_attempt }}
+      # Without the earlier regressions, a new cache would hide them for good.
+      - if: always()
+        run: |
+          if [ ! -f regressions/.cached ]; then
+            echo "::error::The cached regressions are missing. If that lasts, commit those from the last artifact, and run this workflow with start-without-cache."
+            mkdir -p regressions results && mv regressions results/regressions
+            exit 1
+          fi
+          echo "${GITHUB_RUN_NUMBER:-1}" > regressions/.cached
       - uses: actions/cache/save@v6
         if: always()
         with:
@@ -107,3 +136,11 @@ jobs:
           name: campaign-${{ github.run_attempt }}
           path: campaign.tar
           retention-days: 30
+      # A failure to save a cache is only a warning, so the next night has to notice it.
+      - if: always()
+        run: |
+          saved_by=$(cat .cached 2>/dev/null || true)
+          if [ -n "$saved_by" ] && [ "$saved_by" -lt $((${GITHUB_RUN_NUMBER:-1} - 1)) ]; then
+            echo "::error::No run since number $saved_by has saved its regressions. Commit any new ones from the artifacts of those runs."
+            exit 1
+          fi

@@ -6,6 +6,14 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      start-without-cache:
+        description: Start a new cache of regressions if there is none
+        type: boolean
+        default: false
+
+# Two runs at once would each save the regressions without those of the other.
+concurrency: temblor-nightly
 
 permissions:
   contents: read
@@ -68,7 +76,8 @@ jobs:
   shard:
     needs: install
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    # A campaign may take twice its `time`. Add the builds to that.
+    timeout-minutes: 120
     strategy:
       # A shard that finds something must not end the others.
       fail-fast: false
@@ -79,6 +88,21 @@ jobs:
       ATTEMPT: shard-${{ matrix.shard }}-${{ github.run_attempt }}
     steps:
       - uses: actions/checkout@v7
+      # Failures from earlier campaigns, which are retried first. This comes before anything that can fail.
+      - if: always()
+        run: rm -f regressions/.cached
+      - uses: actions/cache/restore@v6
+        if: always()
+        with:
+          path: regressions
+          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: regressions-
+      # Only the first night may begin without the cache, unless you say so.
+      - if: always()
+        run: |
+          if [ "${GITHUB_RUN_NUMBER:-1}" = 1 ] || grep -Eqs '"start-without-cache": *"?true' "${GITHUB_EVENT_PATH:-}"; then
+            mkdir -p regressions && touch regressions/.cached
+          fi
       - uses: actions/download-artifact@v8
         with:
           name: temblor
@@ -90,12 +114,6 @@ jobs:
       - run: test -w /dev/fuse || { sudo modprobe fuse && sudo chmod a+rw /dev/fuse; }
       # Build your program, and its adapter if necessary.
       - run: sh build.sh
-      # Failures from earlier campaigns, which are retried first.
-      - uses: actions/cache/restore@v6
-        with:
-          path: regressions
-          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: regressions-
       # The progress of earlier searches.
       - uses: actions/cache/restore@v6
         with:
@@ -118,6 +136,12 @@ jobs:
           name: ${{ env.ATTEMPT }}
           path: ${{ env.ATTEMPT }}.tar
           retention-days: 30
+      - if: always()
+        run: |
+          if [ ! -f regressions/.cached ]; then
+            echo "::error::The cached regressions are missing. If that lasts, commit those from the last artifact, and run this workflow with start-without-cache."
+            exit 1
+          fi
 
   whole:
     needs: [install, shard]
@@ -125,24 +149,54 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/download-artifact@v8
+      # The earlier regressions stay, whatever has become of the shards.
+      - uses: actions/cache/restore@v6
+        if: always()
         with:
-          name: temblor
-          path: .temblor
-      - run: chmod +x .temblor/temblor
+          path: regressions
+          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: regressions-
+      # Only the first night may begin without the cache, unless you say so.
+      - if: always()
+        run: |
+          if [ "${GITHUB_RUN_NUMBER:-1}" = 1 ] || grep -Eqs '"start-without-cache": *"?true' "${GITHUB_EVENT_PATH:-}"; then
+            mkdir -p regressions && touch regressions/.cached
+          fi
+      - if: always()
+        run: if [ -f regressions/.cached ]; then cp regressions/.cached .cached; fi
       - uses: actions/download-artifact@v8
+        if: always()
         with:
           path: packed
           pattern: shard-*
           merge-multiple: true
-      - run: for shard in packed/*.tar; do tar -xf "$shard"; done
-      # What all shards found, for the next night.
+      - if: always()
+        run: |
+          status=0
+          for shard in packed/*.tar; do tar -xf "$shard" || status=1; done
+          exit $status
+      # Without the earlier regressions, a new cache would hide them for good.
+      - if: always()
+        run: |
+          if [ ! -f .cached ]; then
+            echo "::error::The cached regressions are missing. If that lasts, commit those from the last artifact, and run this workflow with start-without-cache."
+            mkdir -p regressions results && mv regressions results/regressions
+            exit 1
+          fi
+          echo "${GITHUB_RUN_NUMBER:-1}" > regressions/.cached
+      # What all nights have found, for the next one.
       - uses: actions/cache/save@v6
         if: always()
         with:
           path: regressions
           key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
-      - run: .temblor/temblor merge shards/*/*-campaign-* --out results
+      - uses: actions/download-artifact@v8
+        if: always()
+        with:
+          name: temblor
+          path: .temblor
+      - if: always()
+        run: chmod +x .temblor/temblor && .temblor/temblor merge shards/*/*-campaign-* --out results
       - uses: actions/cache/save@v6
         if: always()
         with:
@@ -156,3 +210,11 @@ jobs:
           name: campaign-${{ github.run_attempt }}
           path: campaign.tar
           retention-days: 90
+      # A failure to save a cache is only a warning, so the next night has to notice it.
+      - if: always()
+        run: |
+          saved_by=$(cat .cached 2>/dev/null || true)
+          if [ -n "$saved_by" ] && [ "$saved_by" -lt $((${GITHUB_RUN_NUMBER:-1} - 1)) ]; then
+            echo "::error::No run since number $saved_by has saved its regressions. Commit any new ones from the artifacts of those runs."
+            exit 1
+          fi

@@ -3,6 +3,7 @@
 # two programs: node = { bin = ".release/my-node", upgrade-to = "./my-node" }
 # A service needs a runner whose containers may create user namespaces (`privileged = true`).
 # That also gives them /dev/fuse, which disk faults need.
+# With several runners, set up a distributed cache. Otherwise each has regressions of its own.
 #
 # Set the CI/CD variables TEMBLOR_SOURCE to the git URL of temblor and, optionally, TEMBLOR_REVISION
 # to a commit. Or build an archive with package.sh, host it yourself, and set TEMBLOR_ARCHIVE to its
@@ -11,10 +12,13 @@
 temblor-upgrade:
   stage: test
   image: rust:1
+  # A campaign may take twice its `time`. The script ends first, because a job that times out uploads nothing.
   timeout: 2h
+  resource_group: temblor-upgrade
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
   variables:
+    RUNNER_SCRIPT_TIMEOUT: 110m
     # With the tags.
     GIT_DEPTH: "0"
   cache:
@@ -35,6 +39,9 @@ temblor-upgrade:
         - results/*.learned.json
   script:
     - |
+      [ -f regressions/.cached ] || echo "WARNING: no regressions were cached. Unless this is the first run, commit those from the last artifact."
+      mkdir -p regressions && touch regressions/.cached
+    - |
       if [ -n "${TEMBLOR_ARCHIVE:-}" ]; then
         curl -fsSL --retry 3 "$TEMBLOR_ARCHIVE" -o temblor.tar.gz
         echo "${TEMBLOR_SHA256:?set it to the checksum of the archive}  temblor.tar.gz" | sha256sum --check
@@ -51,6 +58,15 @@ temblor-upgrade:
     # Today's build, and the adapter if that has to be built.
     - sh build.sh
     - .temblor/bin/temblor campaign upgrade.toml --seed "$CI_PIPELINE_ID" --regressions regressions
+  # By default an artifact may have 100 MB. The largest runs go first; the regressions have their plans.
+  after_script:
+    - |
+      du -sk results/*-campaign-*/runs/* 2>/dev/null | sort -rn | cut -f2- | while read -r run; do
+        if [ "$(du -skc results/*-campaign-* regressions 2>/dev/null | tail -n 1 | cut -f1)" -gt "${ARTIFACT_KB:-95000}" ]; then
+          echo "WARNING: $run does not fit into the artifact"
+          rm -rf "$run"
+        fi
+      done
   artifacts:
     when: always
     expire_in: 30 days

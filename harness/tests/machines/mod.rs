@@ -41,6 +41,13 @@ const CASES: &[Case] = &[
     ("the imitation of GitHub loses what its artifacts lose", RECIPE, recipes::imitate_artifacts),
     ("the recipes work for a project without temblor", RECIPE, recipes::run),
     ("what a campaign of a recipe found, the next one knows", RECIPE, recipes::remember_failures),
+    ("no broken build or missing cache loses a recipe's regressions in silence", RECIPE, recipes::keep_regressions),
+    (
+        "the recipe for GitLab drops runs that exceed an artifact, and keeps their regressions",
+        RECIPE,
+        recipes::fit_into_an_artifact,
+    ),
+    ("the nightly recipe notices a night that saved no regressions", RECIPE, recipes::notice_an_unsaved_night),
     ("every shard of a recipe gets what the last night learned", RECIPE, recipes::keep_what_was_learned),
     ("the recipes for upgrades go from the last tag to today's build", RECIPE, recipes::upgrade_the_last_release),
     ("workflows and manifests are well formed", &["yamllint"], manifests::are_well_formed),

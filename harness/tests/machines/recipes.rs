@@ -92,7 +92,11 @@ pub fn fetch_an_archive() {
         let sum = temblor.shell(pack).expect(0).out[..64].to_owned();
         temblor.write("project/campaign.toml", CLEAN);
         let (wrong, right) = (format!("archive={}", "0".repeat(64)), format!("archive={sum}"));
-        let said = play_in(&temblor, name, &[&["no-source", &wrong, jobs[0], "next-run", &right], *jobs].concat());
+        let said = play_in(
+            &temblor,
+            name,
+            &[&["no-source", &wrong, jobs[0], "next-run", "start-without-cache", &right], *jobs].concat(),
+        );
         assert!(said.contains("did NOT match") && !said.contains("built temblor"), "{name}: {said}");
         assert!(
             said.contains("8 of 8 runs") && said.contains(&format!("{}=0", jobs[jobs.len() - 1])),
@@ -117,6 +121,45 @@ pub fn remember_failures() {
         assert!(has(first, "new") && has(second, "known") && !second.contains("new failure"), "{name}: {said}");
         assert_eq!(said.matches("built temblor").count(), 1, "{name} keeps no cache after a failure");
     }
+}
+
+/// Only the first night's plans hit the bug, so later nights are red only by its regression.
+pub fn keep_regressions() {
+    let campaign = CLEAN.replace("['none']", "['partition']\nbug = 'skips-gap'");
+    let build = "[ -z \"${LATER:-}\" ] || sed -i 's/partition/none/' campaign.toml; [ -z \"${BROKEN:-}\" ]";
+    let mishaps = [["BROKEN=1", "BROKEN="], ["hide-caches", "show-caches"]];
+    for ((name, jobs), [begin, end]) in RECIPES.iter().flat_map(|recipe| mishaps.map(|mishap| (recipe, mishap))) {
+        let temblor = Temblor::new();
+        temblor.shell("mkdir project").expect(0);
+        temblor.write("project/campaign.toml", &campaign);
+        temblor.write("project/build.sh", build);
+        let nights = [*jobs, &["next-run", "LATER=1", begin], *jobs, &["next-run", end], *jobs].concat();
+        let said = play_in(&temblor, name, &nights);
+        let [_, second, third] = Vec::from_iter(said.split("== next-run"))[..] else { panic!("{said}") };
+        let is_told = |start| second.lines().any(|line| line.starts_with(start));
+        let is_warned =
+            ["::warning::No regressions", "WARNING: no regressions", "ERROR: this runner"].into_iter().any(is_told);
+        assert!(begin != "hide-caches" || is_warned || is_told("::error::The cached"), "{name}: {said}");
+        assert!(is_warned || third.contains("VIOLATION: 1 known failure"), "{name} after {begin}: {said}");
+        assert!(begin == "hide-caches" || !is_warned, "{name}: {said}");
+    }
+}
+
+pub fn notice_an_unsaved_night() {
+    let (name, jobs) = RECIPES[0];
+    let said = play(name, &[jobs, &["next-run", "next-run"], jobs].concat(), CLEAN);
+    assert!(said.contains("\n::error::No run since number 1 has saved") && said.contains("whole=1"), "{said}");
+}
+
+pub fn fit_into_an_artifact() {
+    let campaign = CLEAN.replace("['none']", "['partition']\nbug = 'skips-gap'");
+    let (name, jobs) = RECIPES[1];
+    let said = play(name, &[&["ARTIFACT_KB=1"], jobs, &["next-run"], jobs].concat(), &campaign);
+    assert!(
+        said.lines().any(|line| line.starts_with("WARNING: results/") && line.ends_with("into the artifact")),
+        "{said}"
+    );
+    assert!(said.rsplit("== temblor-whole").next().unwrap().contains("VIOLATION: 1 known failure"), "{said}");
 }
 
 pub fn keep_what_was_learned() {

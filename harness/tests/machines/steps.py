@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Imitates GitHub or GitLab in the current folder, and prints each job's exit code: steps.py FILE WORD...
 
-A word is a job, one job of a matrix (`shard:2`), or an event: `next-run`, `retry-tomorrow`, `no-source`, `archive=SHA256`.
+A word is a job, one job of a matrix (`shard:2`), or an event: `next-run`, `retry-tomorrow`, `no-source`, `archive=SHA256`,
+`hide-caches`, `show-caches`, `start-without-cache`, or `NAME=VALUE` for a variable.
 Each job has its own folder. Steps that need root are left out, and `cargo install` installs $PROGRAM.
 """
 
@@ -29,6 +30,9 @@ printf '#!/bin/sh\nexec $CLOCK "$PROGRAM" "$@"\n' > "$root/bin/temblor"
 chmod +x "$root/bin/temblor"
 echo built temblor
 """
+EVENT = Path.cwd() / "event.json"
+# It has an entry while no cache can be read.
+HIDDEN = []
 CONTEXT = {
     "github.run_id": 30_000_000_001,
     "github.run_attempt": 1,
@@ -89,6 +93,8 @@ def act(action, given, folder, output):
         return download(given, folder / given["path"])
     if action == "actions/checkout@v7":
         copy(PROJECT, folder, ".")
+    elif action == "actions/cache/restore@v6" and HIDDEN:
+        output.write_text("cache-hit=false")
     elif action == "actions/cache/restore@v6":
         exact = CACHE / given["key"]
         near = max(CACHE.glob(given.get("restore-keys", given["key"]) + "*"), default=exact)
@@ -153,12 +159,13 @@ def gitlab_job(job, env, folder):
     caches = job["cache"] if isinstance(job["cache"], list) else [job["cache"]]
     copy(PROJECT, folder, ".")
     for cache in caches:
-        if cache.get("policy") != "push":
+        if cache.get("policy") != "push" and not HIDDEN:
             copy(CACHE / cache["key"], folder, ".")
     for needed in job.get("needs", []):
         for artifact in ARTIFACTS.glob(f"{needed}-[0-9]*"):
             copy(artifact, folder, ".")
     code = shell("\n".join(job["script"]), env, folder)
+    shell("\n".join(job.get("after_script", [])), env, folder)
     pushed = [(cache, CACHE / cache["key"]) for cache in caches if cache.get("policy") != "pull"]
     for rule, target in [*pushed, (job["artifacts"], ARTIFACTS / folder.name)]:
         if code == 0 or rule.get("when") == "always":
@@ -187,6 +194,7 @@ def prepare():
     TOOLS.mkdir()
     (TOOLS / "cargo").write_text(CARGO)
     (TOOLS / "cargo").chmod(0o755)
+    os.environ.update(GITHUB_RUN_NUMBER="1", GITHUB_EVENT_PATH=str(EVENT))
     os.environ["PATH"] = f"{TOOLS}:{os.environ['PATH']}"
 
 
@@ -199,15 +207,22 @@ def main():
         print("==", word, flush=True)
         if word == "next-run":
             CONTEXT["github.run_id"] += 1
+            os.environ["GITHUB_RUN_NUMBER"] = str(int(os.environ["GITHUB_RUN_NUMBER"]) + 1)
             shutil.rmtree(ARTIFACTS, ignore_errors=True)
+        elif word in ("hide-caches", "show-caches"):
+            HIDDEN[:] = [word] * (word == "hide-caches")
         elif word == "retry-tomorrow":
             CONTEXT["github.run_attempt"] += 1
             os.environ["CLOCK"] = "faketime --exclude-monotonic tomorrow"
+        elif word == "start-without-cache":
+            EVENT.write_text('{"inputs": {"start-without-cache": "true"}}')
         elif word == "no-source":
             CONTEXT["vars.TEMBLOR_SOURCE"] = ""
         elif word.startswith("archive="):
             CONTEXT["vars.TEMBLOR_ARCHIVE"] = (Path.cwd() / "release.tar.gz").as_uri()
             CONTEXT["vars.TEMBLOR_SHA256"] = word.removeprefix("archive=")
+        elif "=" in word:
+            os.environ.update([word.split("=", 1)])
         else:
             name, _, only = word.partition(":")
             outcomes[name] = max(run(workflow, name, only))
