@@ -34,10 +34,15 @@ role.proxy = { nodes = 1, process = [{ name = "d", command = ["sleep", "600"] }]
 variant.a = { drawn = true, role.follower.process = [{ name = "d", environment.A = "a" }] }
 variant.b = { drawn = true, needs = ["a"], role.follower.process = [{ name = "d", environment.B = "b" }] }
 variant.c = { drawn = true, not-with = ["a"] }
-test = [{ name = "write", when = "during", on = "follower.all", command = ["sh", "-c", "touch {data}/f; sleep 0.1"] }]
+test = [
+  { name = "write", when = "during", on = "primary.all", kinds = ["touch"], command = ["sh", "-c", "touch {data}/f; sleep 9"] },
+  { name = "copy", when = "during", on = "follower.all", kinds = ["copy"], command = ["sh", "-c", "touch {data}/f; sleep 9"] },
+]
 replicas.roles = ["primary", "follower"]
 replicas.command = ["sh", "-c", """
-test -e {data}/f && grep -q ab {data}/set && echo '{"state":1}' || echo '{"state":0}'"""]
+state=0
+test -e {data}/f && state=1 && grep -qs ab {data}/set && state=2
+echo '{"state":'$state'}'"""]
 "#;
 
 pub fn trials() -> Vec<Trial> {
