@@ -99,6 +99,8 @@ pub struct Features {
     pub downgrades: bool,
     /// The lease of its locks, ms, if it names one.
     pub lease_ms: Option<u64>,
+    /// Whether clients may add an element to its set again.
+    pub repeats_elements: bool,
 }
 
 /// The shape of drawn transactions. Each plan chooses what is absent.

@@ -6,6 +6,8 @@ use super::{assert_says, trial};
 use crate::command::Temblor;
 use crate::runner::{Need, Trial};
 
+const GO_DRIVER: &str = "/usr/share/gocode/src/github.com/go-sql-driver/mysql/driver.go";
+
 pub fn trials() -> Vec<Trial> {
     vec![
         trial("each fault of a call leaves its evidence, and an idempotent server passes", each_form),
@@ -28,6 +30,9 @@ pub fn trials() -> Vec<Trial> {
             Need::Module("psycopg"),
             Need::Program("pg_ctlcluster"),
         ]),
+        trial("calls: the writes of real drivers have their names", drivers)
+            .and(["go", "mariadbd", "pg_ctlcluster", "redis-server", GO_DRIVER].map(Need::Program))
+            .and(["mysql.connector", "psycopg", "redis"].map(Need::Module)),
         trial("calls: keepalives notice a cut through the proxy, and data waits for its end", || {
             script(include_str!("../stores/keepalives.py"))
         }),
@@ -46,6 +51,16 @@ fn orders(flag: &str, client: &str) -> Temblor {
     );
     temblor.write("orders.toml", text.replace("RUN", "'python3', '-S', '{here}/orders.py'"));
     temblor
+}
+
+fn drivers() {
+    let temblor = Temblor::new();
+    temblor.write("servers.toml", include_str!("../stores/drivers/servers.toml"));
+    temblor.write("commit.go", include_str!("../stores/drivers/commit.go"));
+    temblor.write("clients.py", include_str!("../stores/drivers/clients.py"));
+    temblor.shell("GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$PWD/cache go build commit.go").expect(0);
+    let ended = temblor.run_in_time("up servers.toml -- python3 clients.py", 0);
+    assert_eq!(ended.out.matches(": 8 of 8").count(), 6, "{}", ended.out);
 }
 
 fn each_form() {

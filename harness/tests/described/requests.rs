@@ -55,6 +55,7 @@ pub fn trials() -> Vec<Trial> {
             assert_says(&temblor.run_in_time(RUN, code), words);
         }));
     }
+    trials.push(trial("a list passes as a set only while no element is added twice", repeated_elements));
     trials.push(trial("a plan may only use what the adapter supports", undeclared));
     trials.push(trial("the history says which node served a request", served_by));
     trials
@@ -98,4 +99,18 @@ fn served_by() {
     let ops = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let of_clients: Vec<Value> = ops.filter(|op| op["process"].is_u64()).collect();
     assert!(of_clients.len() >= 6 && of_clients.iter().all(|op| (op["served_by"] == "n1") == (op["type"] != "invoke")));
+}
+
+fn repeated_elements() {
+    let run = "run store.toml --nemesis none --time-limit 1s --rate 100 --seed 1";
+    let list = store("g-set", "reads-complete,reads-repeat-nothing", "none");
+    list.run_in_time(run, 0);
+    describe(&list, "adapter.supports = ['repeated-elements']");
+    assert_says(&list.violate_in_time(run), "VIOLATION of reads-repeat-nothing.");
+
+    list.shell(
+        "cp results/latest/plan.json . && sed -i 's|\"algorithm\": *\"[^\"]*\"|\"algorithm\":\"g-set\"|' plan.json",
+    )
+    .expect(0);
+    list.run("run g-set -x sim --plan plan.json").expect(0);
 }

@@ -11,11 +11,12 @@ use serde_json::Value;
 use super::Case;
 use crate::command::{Temblor, until};
 
-pub const CASES: [Case; 6] = [
+pub const CASES: [Case; 7] = [
     ("a run between machines is judged like any other, and its faults bite on packets", is_judged),
     ("a plain node speaks over the packets of its machine", plain_node),
     ("nothing is left of a run between machines, whoever in it is killed", killed),
     ("connections between machines are reset, and machines lose their power", reset_and_unplugged),
+    ("a requested reset finds an open connection of HTTP between machines", reset_of_http),
     ("where namespaces are refused one sentence says what helps, and nothing is left", is_refused),
     ("a host needs no /etc/group or /etc/passwd, and a missing /etc/hosts is named", minimal_host),
 ];
@@ -76,6 +77,15 @@ fn reset_and_unplugged() {
         assert!(has_bitten, "{fault}");
     }
     temblor.nothing_is_left();
+}
+
+fn reset_of_http() {
+    for seed in 4..=6 {
+        Temblor::new().run_in_time(
+            &format!("run rpc --http --machines --nemesis reset-connections --time-limit 3s --seed {seed}"),
+            0,
+        );
+    }
 }
 
 fn is_refused() {

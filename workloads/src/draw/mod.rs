@@ -364,6 +364,7 @@ impl<'a> Draft<'a> {
         self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
         self.plan.surroundings.keeps_evidence =
             self.workload.storage.is_some_and(|storage| storage.has_overwrites()) && !self.is_like_maelstrom();
+        self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
         self.add_tears();
         self.draw_disk();
         if self.has_no_requests() {

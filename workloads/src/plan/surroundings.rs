@@ -55,6 +55,9 @@ pub struct Surroundings {
     /// Whether clients read a key after a fault before they overwrite it. See [`crate::workloads::Evidence`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_evidence: bool,
+    /// Whether some adds of `g-set` repeat an earlier element.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub repeats_elements: bool,
 }
 
 /// What tells an adapter to close its store.

@@ -6,7 +6,13 @@ use super::clients::{Clients, Completion, Fact, NOTHING, Outcome, Reaction, RunS
 use super::request::{Effect, Record, RequestType, items, request};
 use super::storage::Storage;
 use super::{Asked, BASE, Finals, RequestContext, Workload};
+use crate::chance::mix;
 use crate::plan::{Ask, Plan};
+
+/// Only so many of the first elements are added again, because a repeat hides the loss of the earlier add.
+const REPEATED: usize = 8;
+/// One in so many adds is a repeat.
+const REPEAT_ODDS: u64 = 4;
 
 pub(super) const ADD: RequestType = RequestType { large: &["element"], ..request!("add", "reads-complete") };
 pub(super) const COUNT: RequestType = request!("add", "counter-sums");
@@ -29,7 +35,7 @@ pub(super) const G_SET: Workload = Workload {
     requests: &[&ADD, &READ],
     properties: READS,
     finals: Finals::Content(Asked::Content),
-    clients: |_| Box::new(Contents(Ask::Add)),
+    clients: |_| Box::<Adders>::default(),
     read: Some(Ask::Look),
     storage: Some(Storage::cumulative(|_| Asked::Content)),
     ..BASE
@@ -42,6 +48,7 @@ pub(super) const G_COUNTER: Workload = Workload {
     algorithm: "g-counter",
     requests: &[&COUNT, &READ],
     properties: &["counter-sums"],
+    clients: |_| Box::new(Contents(Ask::Add)),
     ..G_SET
 };
 
@@ -52,6 +59,31 @@ pub(super) const PN_COUNTER: Workload = Workload {
     algorithm: "pn-counter",
     ..G_COUNTER
 };
+
+/// The clients of a set, with the elements that they may add again.
+#[derive(Debug, Default)]
+struct Adders(Vec<u64>);
+
+impl Clients for Adders {
+    fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
+        let asked = Contents(Ask::Add).request(plan, turn);
+        let (Asked::Add(element), true) = (asked, turn.is_planned && plan.surroundings.repeats_elements) else {
+            return asked;
+        };
+        let chance = mix(plan.seed, &[element]);
+        if chance.is_multiple_of(REPEAT_ODDS) && !self.0.is_empty() {
+            return Asked::Add(self.0[(chance / REPEAT_ODDS % self.0.len() as u64) as usize]);
+        }
+        if self.0.len() < REPEATED {
+            self.0.push(element);
+        }
+        asked
+    }
+
+    fn completed(&mut self, completion: &Completion<'_>, run: &RunState<'_>) -> Reaction {
+        Contents(Ask::Add).completed(completion, run)
+    }
+}
 
 /// Clients that tell the run what each node has. It holds the principal request, which says what they look at.
 #[derive(Debug)]

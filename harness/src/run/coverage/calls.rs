@@ -76,6 +76,18 @@ impl RemoteCalls {
                     own = Some((kind, occurrence));
                 }
             }
+            // A fault for the calls with that name would count this one too.
+            if let Some(other) = &identity.by_first_bytes {
+                let mut kind = call.kind(other.name(), true);
+                let is_renamed = other.name() != identity.name();
+                if is_renamed {
+                    count(&mut counts, &kind);
+                }
+                if is_renamed || other.shape != identity.shape {
+                    kind.payload = Some(other.payload());
+                    count(&mut counts, &kind);
+                }
+            }
             // A last word that gets no reply is no call.
             if let Some((mut kind, mut occurrence)) = own.filter(|_| call.answer.is_some() || !call.seen.is_turn) {
                 (kind.is_to_s3, occurrence.access) = (identity.is_to_s3, identity.access);
@@ -90,6 +102,8 @@ impl RemoteCalls {
     /// A hash of what a call looked like, what came before it on its connection, and its test.
     fn context(&self, call: &Recorded) -> u32 {
         let before = call.seen.previous.and_then(|id| self.0.get(&id)).map(|before| &before.seen.identity);
+        // How its bytes were split is chance.
+        let before = before.map(|its| (&its.full_name, &its.short_name, its.shape, its.access, its.is_to_s3));
         let text = format!("{before:?} {:?}", call.circumstances.tests);
         mix(of_bytes(text.as_bytes()), &[call.answer.map_or(0, |(likeness, _)| likeness)]) as u32
     }

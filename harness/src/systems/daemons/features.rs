@@ -60,6 +60,8 @@ pub(crate) enum Support {
     LargeValues,
     Renew,
     Update,
+    /// The adapter takes an element that its set already has.
+    RepeatedElements,
     /// The adapter reports leaders.
     Leader,
     /// The adapter reports installed snapshots.
@@ -90,6 +92,7 @@ impl Description {
         features.deletes = supports(Support::Delete);
         features.large_values = supports(Support::LargeValues);
         features.renewals = supports(Support::Renew);
+        features.repeats_elements = supports(Support::RepeatedElements);
         features.updates = supports(Support::Update);
         for action in &self.action {
             let action = Action::new(action.name.get_ref(), action.on);

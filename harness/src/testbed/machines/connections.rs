@@ -46,6 +46,8 @@ struct Way {
     late_data: Option<Vec<u8>>,
     /// The last frame, if it was lost and had none of these.
     late_control: Option<Vec<u8>>,
+    /// The last lost FIN or reset, if none has passed since.
+    late_end: Option<Vec<u8>>,
     /// Whether a FIN of this end has passed, or a reset of either.
     has_ended: bool,
 }
@@ -96,6 +98,7 @@ impl Connections {
             way.late_data.take_if(|_| segment.length > 0 || segment.resets);
             way.next = later(way.next, Some(segment.sequence.wrapping_add(segment.length)));
             way.has_ended |= segment.finishes || segment.resets;
+            way.late_end.take_if(|_| segment.finishes || segment.resets);
             way.awaits.take_if(|_| segment.resets);
             let other = &mut ways[1 - at];
             other.has_ended |= segment.resets;
@@ -110,6 +113,9 @@ impl Connections {
     pub fn lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (ends, at) = ends(packet);
         let Some(way) = self.all.get_mut(&ends).map(|connection| &mut connection.ways[at]) else { return };
+        if packet.segment.is_some_and(|segment| segment.finishes || segment.resets) {
+            way.late_end = Some(frame.to_vec());
+        }
         match packet.segment {
             Some(segment) if segment.length > 0 => (way.late_data, way.late_control) = (Some(frame.to_vec()), None),
             Some(_) => way.late_control = Some(frame.to_vec()),
@@ -181,14 +187,25 @@ impl Connections {
         (sent, was_open && !connection.has_ended())
     }
 
-    /// Removes a machine's connections, except for the ends of peers that still retransmit to it.
+    /// A machine has lost its power, and with it the FINs and resets that its kernel would have sent again.
+    pub(super) fn forget_ends(&mut self, machine: usize) {
+        for ((_, low, high), connection) in &mut self.all {
+            for (way, _) in connection.ways.iter_mut().zip([low, high]).filter(|(_, end)| end.machine == machine) {
+                way.late_end = None;
+            }
+        }
+    }
+
+    /// Removes a machine's connections, except for the ends of peers that still retransmit to it, or lack its FIN or reset. A real
+    /// kernel outlives a killed process, and would send that again.
     pub fn forget(&mut self, machine: usize) {
         self.all.retain(|(_, low, high), connection| {
             let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
-            connection.ways[at] = Way::default();
+            let late_end = connection.ways[at].late_end.take();
+            connection.ways[at] = Way { late_control: late_end.clone(), late_end, ..Way::default() };
             (connection.is_reset, connection.is_silent) = (false, false);
             let peer = &connection.ways[1 - at];
-            peer.awaits.is_some() || peer.is_blocked
+            peer.awaits.is_some() || peer.is_blocked || connection.ways[at].late_end.is_some() && peer.next.is_some()
         });
     }
 
@@ -408,6 +425,23 @@ mod tests {
     fn a_machine_that_is_gone_has_no_connections() {
         let mut connections = established();
         connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+        connections.forget(0);
+        assert!(connections.all.is_empty());
+    }
+
+    #[test]
+    fn an_idle_peer_gets_the_fin_that_was_lost_before_a_restart() {
+        let mut connections = established();
+        connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+        let mut fin = packet(SERVER, CLIENT, 0, 1, Some(111));
+        fin.segment.as_mut().unwrap().finishes = true;
+        connections.lost(&fin, &[7]);
+        connections.forget(0);
+        connections.forget(0);
+        assert_eq!(connections.late(0, 1), [(1, vec![7])]);
+
+        connections.lost(&fin, &[7]);
+        connections.forget_ends(0);
         connections.forget(0);
         assert!(connections.all.is_empty());
     }

@@ -106,6 +106,9 @@ impl Switch {
 
     /// Connects or disconnects a machine, and forgets its old connections.
     pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
+        if tap.is_none() {
+            self.connections.forget_ends(machine);
+        }
         self.connections.forget(machine);
         self.diversion.iter_mut().filter(|_| tap.is_none()).for_each(|diversion| diversion.forget(machine));
         if let Some(before) = std::mem::replace(&mut self.taps[machine], tap.map(Arc::new)) {

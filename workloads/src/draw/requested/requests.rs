@@ -1,5 +1,6 @@
 //! Faults requested by name: each must be in the plan, and find its nodes alive and frames in flight.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use rand::seq::SliceRandom;
@@ -174,8 +175,22 @@ impl Draft<'_> {
         if self.setting.http && kind.is_instant() {
             // A delay keeps the first call open until its connection is reset.
             let (links, open_us) = (kind.links().to_vec(), (lasts / 4).min(OPEN_US));
-            self.add(When::AtUs(begin), Some((lasts / 2).max(1)), Kind::Delay { links, delay_us: 2 * OPEN_US });
-            self.add(When::AtUs(begin + lasts / 8 + open_us), None, kind);
+            let reversed = Vec::from_iter(links.iter().map(|(from, to)| (to.clone(), from.clone())));
+            let both = BTreeSet::from_iter(links.into_iter().chain(reversed));
+            let links = Vec::from_iter(both);
+            self.add(
+                When::AtUs(begin),
+                Some((lasts / 2).max(1)),
+                Kind::Delay { links: links.clone(), delay_us: 2 * OPEN_US },
+            );
+            // On machines the delay holds up the handshake too, and a connection belongs to the link of the end that opened it.
+            for waited_us in [open_us, open_us + 3 * OPEN_US] {
+                self.add(
+                    When::AtUs(begin + lasts / 8 + waited_us),
+                    None,
+                    Kind::ResetConnections { links: links.clone() },
+                );
+            }
             return;
         }
         self.add(When::AtUs(begin), for_us, kind);

@@ -315,13 +315,16 @@ impl Armed {
 
     /// The name under which it counts a call, if it does.
     fn name_of<'h>(&self, Route { from, to, port }: Route, head: &'h Head, during: Option<&String>) -> Option<&'h str> {
-        let (fault, identity) = (&self.fault, &head.identity);
+        let fault = &self.fault;
         let fits = self.links.contains(&(from, to))
             && (self.ports.is_empty() || self.ports.contains(&port))
             && fault.port.is_none_or(|its| its == port)
-            && fault.during.as_ref().is_none_or(|its| Some(its) == during)
-            && fault.payload.as_ref().is_none_or(|its| *its == identity.payload());
-        let by_path = identity.short_name.as_deref().filter(|_| !fault.exact && fault.name == head.line);
-        by_path.or_else(|| identity.name_for(fault.name.as_deref(), fault.exact)).filter(|_| fits)
+            && fault.during.as_ref().is_none_or(|its| Some(its) == during);
+        let name = |identity: &'h Identity| {
+            let has_shape = fault.payload.as_ref().is_none_or(|its| *its == identity.payload());
+            let by_path = identity.short_name.as_deref().filter(|_| !fault.exact && fault.name == head.line);
+            by_path.or_else(|| identity.name_for(fault.name.as_deref(), fault.exact)).filter(|_| has_shape)
+        };
+        head.identity.readings().find_map(name).filter(|_| fits)
     }
 }

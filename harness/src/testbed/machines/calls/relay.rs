@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use temblor_workloads::faults::{Delivery, Response};
 
-use super::protocols::{CALLER, Head, Parser, Partial, Piece, SERVER, Sink, StreamEvent};
+use super::protocols::{CALLER, Head, Parser, Partial, Piece, SERVER, Sink, StreamEvent, UPGRADED};
 use super::registry::{Armed, CallNotice, OpenCall, Registry, Route};
 use super::target::{End, IN_SLICES, Target};
 
@@ -13,9 +13,12 @@ const TURN_NS: u64 = 20_000_000;
 const QUIET_NS: u64 = 100_000_000;
 /// The longest wait for that silence, in ns. A server may also send what nobody has asked for.
 const UNMARKED_NS: u64 = 300_000_000;
+const PIPELINE_NS: u64 = 1_000_000_000;
 /// The longest silence within a head, and the longest wait for any other part of a request that names its call, in ns.
 const HEAD_NS: u64 = 2_000_000_000;
 const NAMING_NS: u64 = 100_000_000;
+/// The longest that the beginning of a turn is held back while more of it keeps coming, in ns.
+const HELD_NS: u64 = 1_000_000_000;
 /// The longest wait for the end of a reply that has begun, in ns. A stream may never end.
 const ENDLESS_NS: u64 = 5_000_000_000;
 
@@ -28,6 +31,8 @@ pub(super) struct Relay {
     ends: [Option<End>; 2],
     is_broken: [bool; 2],
     spoke_ns: [u64; 2],
+    /// When the bytes came that the parser has held back longest, in ns.
+    held_ns: u64,
     /// The calls without a reply: those that are answered in order, and the streams of HTTP/2.
     open: VecDeque<OpenCall>,
     streams: BTreeMap<u32, OpenCall>,
@@ -65,6 +70,9 @@ impl Relay {
         // A body that trickles in must not be held back for longer.
         if side == SERVER || self.parser.partial() != Some(Partial::Body) {
             self.spoke_ns[side] = registry.now_ns;
+        }
+        if side == CALLER && self.parser.partial().is_none() {
+            self.held_ns = registry.now_ns;
         }
         let operation = registry.operation;
         self.parse(registry, |parser, sink| match side {
@@ -114,8 +122,12 @@ impl Relay {
     /// Does what is due. Returns whether it has to be called again soon, even without new bytes.
     pub fn advance(&mut self, registry: &mut Registry) -> bool {
         let silent_ns = registry.now_ns.saturating_sub(self.spoke_ns[CALLER]);
-        if self.parser.partial().is_some_and(|part| silent_ns > if part == Partial::Head { HEAD_NS } else { NAMING_NS })
-        {
+        let is_overdue = |part: Partial| match part {
+            Partial::Head => silent_ns > HEAD_NS,
+            Partial::FirstLine | Partial::Body => silent_ns > NAMING_NS,
+            Partial::Turn => silent_ns > NAMING_NS || registry.now_ns > self.held_ns + HELD_NS,
+        };
+        if self.parser.partial().is_some_and(is_overdue) {
             self.parse(registry, Parser::flush);
         }
         let mut is_waiting = self.parser.partial().is_some();
@@ -125,8 +137,7 @@ impl Relay {
             target.is_done |= self.is_done(&target, registry.now_ns);
             if let Some(turns) = self.parser.turns() {
                 // Later calls on its connection would keep the reply from ending. A pipeline to a database has its own end.
-                target.is_complete |=
-                    target.answered_ns.is_some() && target.stream.is_none() && !turns.is_of_database();
+                target.is_complete |= target.answered_ns.is_some() && target.stream.is_none() && !turns.has_pipelines();
                 target.acknowledge(turns, &mut self.output[SERVER]);
             }
             if self.has_ended(SERVER) {
@@ -167,7 +178,11 @@ impl Relay {
         };
         // The caller of a turn within an open stream only waits for a message.
         let ends_with_stream = target.stream.is_some() && (target.is_complete || target.number == u64::MAX);
-        let is_quiet = now_ns > (self.spoke_ns[SERVER] + QUIET_NS).min(answered_ns + UNMARKED_NS);
+        let spoke_ns =
+            if turns.is_of_redis() { self.spoke_ns[CALLER].max(self.spoke_ns[SERVER]) } else { self.spoke_ns[SERVER] };
+        // Nothing marks the end of a pipeline to Redis, which may be long.
+        let longest_ns = if turns.is_of_redis() { PIPELINE_NS } else { UNMARKED_NS };
+        let is_quiet = now_ns > (spoke_ns + QUIET_NS).min(answered_ns + longest_ns);
         !ends_with_stream && !turns.owes_reply() && (is_quiet || self.has_ended(SERVER))
     }
 
@@ -194,6 +209,20 @@ impl Relay {
             (Piece::Interim, Some(target)) if target.answered_ns.is_none() => {
                 self.output[CALLER].append(&mut target.reply)
             }
+            (Piece::Upgraded, target) => {
+                self.streams.extend(self.open.pop_front().map(|call| (UPGRADED, call)));
+                if let Some(target) =
+                    target.filter(|target| replies == target.number && target.fault.server == Delivery::Now)
+                {
+                    target.upgrade(&mut self.output);
+                }
+                self.replies += 1;
+            }
+            (Piece::GoesOn, Some(target))
+                if replies == target.number && !self.open.is_empty() && target.fault.server == Delivery::Now =>
+            {
+                target.move_to_next_turn();
+            }
             (Piece::Answer(reply), target) => {
                 let Some(call) = self.open.pop_front() else { return };
                 registry.answered(&call, &reply, target.as_ref().map(|target| target.id));
@@ -208,7 +237,7 @@ impl Relay {
                 self.replies += 1;
             }
             (Piece::Stream(stream, event), _) => self.handle_stream(stream, event, registry),
-            (Piece::Interim, _) => {}
+            (Piece::Interim | Piece::GoesOn, _) => {}
         }
     }
 

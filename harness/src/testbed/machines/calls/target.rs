@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use temblor_workloads::faults::{Call, Delivery, Response};
 
-use super::protocols::{Head, Turns};
+use super::protocols::{Head, OPENING, Turns, UPGRADED};
 use super::registry::{Armed, OpenCall, Registry};
 use crate::host::text::counted;
 
@@ -35,6 +35,8 @@ pub(super) struct Target {
     pub stream: Option<u32>,
     /// Whether the server's frames wait. Headers are compressed across streams, so all wait behind one that does.
     withholds_frames: bool,
+    /// Whether its work goes on in a turn that has not begun. Until then, the caller gets all replies.
+    awaits_turn: bool,
     /// The bytes that the server has sent since, and how many of them the proxy has acknowledged in the caller's place.
     received: usize,
     acknowledged: usize,
@@ -74,11 +76,28 @@ impl Target {
 
     /// Takes a call that begins. If it is the first stream within the turn that is hit, its reply is the one to wait for.
     pub fn adopt(&mut self, head: &Head, registry: &mut Registry) {
+        self.awaits_turn = false;
         if self.stream.is_none() && head.stream.is_some() && self.answered_ns.is_none() {
             self.stream = head.stream;
             if let Some(Armed { hit: Some(hit), .. }) = registry.faults.get_mut(&self.id) {
                 hit.full_name.clone_from(&head.identity.full_name);
             }
+        }
+    }
+
+    /// Its work goes on in the caller's next turn, so the reply to that is the one to wait for.
+    pub fn move_to_next_turn(&mut self) {
+        (self.number, self.awaits_turn, self.is_complete) = (self.number + 1, true, false);
+    }
+
+    /// Its reply comes on a stream of HTTP/2. A caller that is to get a status must not learn of that.
+    pub fn upgrade(&mut self, [to_caller, to_server]: &mut [Vec<u8>; 2]) {
+        (self.number, self.stream) = (u64::MAX, Some(UPGRADED));
+        if let Response::Status(_) = self.fault.caller {
+            self.withholds_frames = true;
+            to_server.extend(OPENING);
+        } else {
+            to_caller.append(&mut self.reply);
         }
     }
 
@@ -148,7 +167,7 @@ impl Target {
         if self.has_struck {
             return;
         }
-        if replies < self.number && !self.withholds_frames {
+        if replies < self.number && !self.withholds_frames || self.awaits_turn {
             return to_caller.extend_from_slice(bytes);
         }
         self.received += bytes.len();

@@ -5,20 +5,26 @@ use std::collections::BTreeMap;
 use temblor_workloads::draw::items::Access;
 
 use super::identity::Operation;
+use super::postgres::Flow;
 use super::sql::{Statement, Transaction};
+use super::turns::Progress;
 
 /// So many bytes of a message are read, and so many prepared statements are remembered.
 const READ_MAX: usize = 64 << 10;
 const PREPARED_MAX: usize = 10_000;
-/// Both protocols show the length and the type of a message within these bytes.
+/// The bytes of a message that show its length, in PostgreSQL and in MySQL.
 const HEADER: usize = 5;
-/// PostgreSQL's ReadyForQuery, without its last byte.
-const READY: &[u8] = b"Z\0\0\0\x05";
+const MYSQL_HEADER: usize = 4;
 /// Commands of MySQL.
+const COM_QUIT: u8 = 1;
 const COM_QUERY: u8 = 3;
 const COM_STMT_PREPARE: u8 = 0x16;
 const COM_STMT_EXECUTE: u8 = 0x17;
+const COM_STMT_SEND_LONG_DATA: u8 = 0x18;
+const COM_STMT_CLOSE: u8 = 0x19;
 const COM_STMT_BULK_EXECUTE: u8 = 0xFA;
+/// The reply with which its server asks for the file of LOAD DATA LOCAL.
+const LOCAL_INFILE: u8 = 0xFB;
 /// A flag in the status of its server.
 const MORE_RESULTS_EXISTS: u8 = 8;
 
@@ -32,10 +38,15 @@ pub(super) struct Database {
     /// By their names or ids. MySQL gives the id in its reply, and until then the name is empty.
     prepared: BTreeMap<Vec<u8>, Statement>,
     transaction: Transaction,
-    /// How often PostgreSQL has yet to say that it is ready, or 1 if MySQL has announced more results, and the last bytes.
-    owed: usize,
-    tail: Vec<u8>,
-    has_ended_copy: bool,
+    postgres: Flow,
+    /// Whether MySQL has announced more results.
+    has_more_results: bool,
+    /// What the messages since the last [`Database::take_operation`] do, and how far they have come.
+    statements: Vec<Statement>,
+    preparation: Option<&'static str>,
+    progress: Progress,
+    /// Whether a pipeline has writes that nothing has committed yet.
+    has_open_writes: bool,
 }
 
 /// What one message does.
@@ -59,54 +70,77 @@ impl Database {
     }
 
     pub fn owes_reply(&self) -> bool {
-        self.owed > 0
+        self.has_more_results || self.postgres.owes_reply()
     }
 
-    /// Takes bytes of the client. Returns what their messages do, if it knows.
-    pub fn request(&mut self, mut bytes: &[u8]) -> Option<Operation> {
-        let (mut statements, mut preparation) = (Vec::new(), None);
+    pub fn is_copying(&self) -> bool {
+        self.postgres.is_copying
+    }
+
+    /// Takes bytes of the client.
+    pub fn request(&mut self, mut bytes: &[u8]) -> Progress {
+        let was_copying = self.is_copying();
         while let Some(message) = self.next_message(&mut bytes) {
             match if self.is_mysql { self.read_mysql(&message) } else { self.read_postgres(&message) } {
-                Message::Runs(more) => statements.extend(more),
-                Message::Prepares(name) => preparation = Some(name),
+                Message::Runs(more) => self.statements.extend(more),
+                Message::Prepares(name) => self.preparation = Some(name),
                 Message::Other => {}
             }
         }
-        if !statements.is_empty() {
-            return Some(self.transaction.run(&statements));
+        match self.progress {
+            _ if was_copying => Progress::Whole,
+            progress if self.message.is_empty() => progress,
+            progress => progress.max(Progress::WithinMessage),
         }
-        let name = preparation.filter(|_| self.message.is_empty() && self.skipped == 0)?;
+    }
+
+    /// What the messages so far do, if it knows.
+    pub fn peek_operation(&self) -> Option<Operation> {
+        self.operation(&mut self.transaction.clone())
+    }
+
+    /// The same for the end of a call's name. Later messages are counted apart.
+    pub fn take_operation(&mut self) -> Option<Operation> {
+        let mut transaction = std::mem::take(&mut self.transaction);
+        let operation = self.operation(&mut transaction);
+        self.transaction = transaction;
+        (self.statements, self.preparation, self.progress) = Default::default();
+        operation
+    }
+
+    fn operation(&self, transaction: &mut Transaction) -> Option<Operation> {
+        if !self.statements.is_empty() {
+            return Some(transaction.run(&self.statements));
+        }
+        let name = self.preparation.filter(|_| self.message.is_empty() && self.skipped == 0)?;
         Some(Operation { name: name.to_owned(), access: Access::Reads, ..Operation::default() })
     }
 
-    /// Takes bytes of the server.
-    pub fn reply(&mut self, bytes: &[u8]) {
+    /// Takes bytes of the server. Returns whether the work goes on in the client's next turn.
+    pub fn reply(&mut self, bytes: &[u8]) -> bool {
         if self.is_mysql {
             if let (Some(statement), Some([0, id @ ..])) = (self.prepared.remove(&b""[..]), bytes.get(4..9)) {
                 self.prepare(id, statement);
             }
-            self.owed = has_more_results(bytes).into();
-            return;
+            self.has_more_results = has_more_results(bytes);
+            return matches!(bytes, [_, _, _, 1, LOCAL_INFILE, ..]);
         }
-        self.tail.extend(bytes.iter().take(READY.len() - 1));
-        let ready: usize =
-            [&self.tail, bytes].map(|bytes| memchr::memmem::find_iter(bytes, READY).count()).iter().sum();
-        self.tail = bytes[bytes.len().saturating_sub(READY.len() - 1)..].to_vec();
-        // After CopyInResponse it waits for the client.
-        let waits = bytes.starts_with(b"G\0\0") || memchr::memmem::find(bytes, b"\0\0\0\x04G\0\0").is_some();
-        self.owed = if waits { 0 } else { self.owed.saturating_sub(ready) };
+        let waits_for_rows = self.postgres.reply(bytes);
+        // After a Flush, only the Sync commits.
+        waits_for_rows || self.has_open_writes && !self.owes_reply() && !self.transaction.has_begun()
     }
 
     /// The next message, or the beginning of a long one, once it is there.
     fn next_message(&mut self, bytes: &mut &[u8]) -> Option<Vec<u8>> {
         let count = self.skipped.min(bytes.len());
         (self.skipped, *bytes) = (self.skipped - count, &bytes[count..]);
-        self.fill(HEADER, bytes)?;
-        let length = match *self.message.first_chunk::<HEADER>()? {
+        self.fill(if self.is_mysql { MYSQL_HEADER } else { HEADER }, bytes)?;
+        let length = match self.message[..] {
             [a, b, c, ..] if self.is_mysql => 4 + u32::from_le_bytes([a, b, c, 0]) as usize,
             // The first message has no type.
-            [0, a, b, c, _] => u32::from_be_bytes([0, a, b, c]) as usize,
-            [_, length @ ..] => 1 + u32::from_be_bytes(length) as usize,
+            [0, a, b, c, ..] => u32::from_be_bytes([0, a, b, c]) as usize,
+            [_, a, b, c, d, ..] => 1 + u32::from_be_bytes([a, b, c, d]) as usize,
+            _ => return None,
         };
         self.fill(length.min(READ_MAX), bytes)?;
         self.skipped = length.saturating_sub(self.message.len());
@@ -124,17 +158,22 @@ impl Database {
     fn read_postgres(&mut self, message: &[u8]) -> Message {
         let mut fields = message.get(HEADER..).unwrap_or_default().splitn(3, |byte| *byte == 0);
         let [first, second, rest] = [(); 3].map(|()| fields.next().unwrap_or_default());
-        // Query, Sync and CopyDone. A Sync that follows a CopyDone shares its reply.
-        let follows_copy = std::mem::replace(&mut self.has_ended_copy, message[0] == b'c');
-        self.owed += usize::from(b"Qc".contains(&message[0]) || message[0] == b'S' && !(follows_copy && self.owed > 0));
+        let progress = self.postgres.request(message);
+        self.progress = self.progress.max(progress);
+        self.has_open_writes &= !b"QS".contains(&message[0]);
         match message[0] {
+            _ if progress == Progress::Unanswered => Message::Other,
             0 | b'p' => Message::Prepares("login"),
             b'Q' => Message::Runs(Statement::all_in(first, false)),
             b'P' => {
                 self.prepare(first, Statement::all_in(second, false).pop().unwrap_or(Statement::UNKNOWN));
                 Message::Prepares("PREPARE")
             }
-            b'B' => self.execute(second, rest),
+            b'B' => {
+                let statement = self.bound(second, rest);
+                self.has_open_writes = statement.leaves_writes(self.has_open_writes);
+                Message::Runs(vec![statement])
+            }
             b'd' | b'c' => Message::Runs(Statement::all_in(b"COPY", false)),
             _ => Message::Other,
         }
@@ -142,14 +181,18 @@ impl Database {
 
     fn read_mysql(&mut self, message: &[u8]) -> Message {
         // A command has the sequence number 0.
-        match message.get(3..).unwrap_or_default() {
+        let command = message.get(3..).unwrap_or_default();
+        if !matches!(command, [0, COM_QUIT | COM_STMT_SEND_LONG_DATA | COM_STMT_CLOSE, ..]) {
+            self.progress = Progress::Whole;
+        }
+        match command {
             [0, COM_QUERY, text @ ..] => Message::Runs(Statement::all_in(text, true)),
             [0, COM_STMT_PREPARE, text @ ..] => {
                 self.prepare(b"", Statement::all_in(text, true).pop().unwrap_or(Statement::UNKNOWN));
                 Message::Prepares("PREPARE")
             }
             [0, COM_STMT_EXECUTE | COM_STMT_BULK_EXECUTE, rest @ ..] if rest.len() >= 4 => {
-                self.execute(&rest[..4], &rest[4..])
+                Message::Runs(vec![self.bound(&rest[..4], &rest[4..])])
             }
             _ => Message::Other,
         }
@@ -162,8 +205,8 @@ impl Database {
         self.prepared.insert(name.to_vec(), statement);
     }
 
-    fn execute(&self, name: &[u8], parameters: &[u8]) -> Message {
-        Message::Runs(vec![self.prepared.get(name).unwrap_or(&Statement::UNKNOWN).with_parameters(parameters)])
+    fn bound(&self, name: &[u8], parameters: &[u8]) -> Statement {
+        self.prepared.get(name).unwrap_or(&Statement::UNKNOWN).with_parameters(parameters)
     }
 }
 

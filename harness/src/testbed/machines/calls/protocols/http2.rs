@@ -11,6 +11,10 @@ use super::{CALLER, Head, Piece, StreamEvent, names};
 /// The bytes before the caller's first frame, and those of a frame's header.
 const PREFACE: usize = 24;
 const HEADER: usize = 9;
+/// The stream that answers a request for an upgrade.
+pub(in crate::testbed::machines::calls) const UPGRADED: u32 = 1;
+/// What a caller sends first: the preface, and a frame without settings.
+pub(in crate::testbed::machines::calls) const OPENING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Types of frames.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -93,6 +97,12 @@ impl Http2 {
         sides[CALLER].frame = Some((Frame { kind: u8::MAX, flags: 0, stream: 0 }, PREFACE));
         sides.iter_mut().for_each(|side| side.decoder.set_max_allowed_table_size(TABLE_MAX));
         Self { sides, open: BTreeMap::new(), latest: 0 }
+    }
+
+    /// One that began as the HTTP/1.1 request with this name, whose reply comes on stream 1 (RFC 7540, section 3.2).
+    pub fn upgraded(name: &str) -> Self {
+        let stream = Stream { name: name.to_owned(), status: String::new(), has_message: false };
+        Self { open: [(UPGRADED, stream)].into(), latest: UPGRADED, ..Self::new() }
     }
 
     /// Passes on the bytes of a side up to the end of a frame. Returns how many; `None` if they are no HTTP/2.

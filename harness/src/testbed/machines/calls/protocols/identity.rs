@@ -20,6 +20,9 @@ pub(crate) struct Identity {
     pub shape: u32,
     pub access: Access,
     pub is_to_s3: bool,
+    /// What the first bytes of its turn alone show, if that differs. Plans from before 0.6 know it by that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_first_bytes: Option<Box<Identity>>,
 }
 
 /// What a protocol has read in a payload.
@@ -43,6 +46,11 @@ impl Identity {
             Some(path) if path.starts_with('/') => full.filter(|full| matches(&format!("gRPC {}", &path[1..]), full)),
             Some(pattern) => if is_full(pattern) { full } else { short }.filter(|name| matches(pattern, name)),
         }
+    }
+
+    /// Itself, and what its first bytes show. A fault counts a call that fits either.
+    pub fn readings(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.by_first_bytes.as_deref())
     }
 
     pub fn name(&self) -> &str {

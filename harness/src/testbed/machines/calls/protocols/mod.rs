@@ -6,6 +6,7 @@ mod http2;
 mod identity;
 mod names;
 mod payload;
+mod postgres;
 mod redis;
 mod sql;
 mod turns;
@@ -15,6 +16,7 @@ use std::collections::VecDeque;
 use httparse::{EMPTY_HEADER, Request, Response, Status};
 
 use framing::{Body, values};
+pub(super) use http2::{OPENING, UPGRADED};
 pub(crate) use identity::Identity;
 pub(super) use payload::likeness;
 pub(super) use turns::Turns;
@@ -56,6 +58,10 @@ pub(super) enum Piece<'b> {
     Reply(&'b [u8]),
     /// Those since the last reply were an interim one.
     Interim,
+    /// They switched to HTTP/2, where the reply follows on a stream.
+    Upgraded,
+    /// The next ones answer the open call, but its work is only done after the caller's next turn.
+    GoesOn,
     /// They were the beginning of a reply, here in words.
     Answer(String),
     ReplyEnd,
@@ -85,6 +91,8 @@ pub(super) enum Partial {
     FirstLine,
     Head,
     Body,
+    /// The beginning of a turn.
+    Turn,
 }
 
 #[derive(Debug, Default)]
@@ -120,6 +128,7 @@ impl Head {
 impl Parser {
     pub fn partial(&self) -> Option<Partial> {
         match &self.heads[CALLER][..] {
+            [] if self.turns.as_ref().is_some_and(Turns::holds_request) => Some(Partial::Turn),
             [] => self.unnamed.as_ref().map(|_| Partial::Body),
             head if head.trim_ascii_start().contains(&b'\n') => Some(Partial::Head),
             _ => Some(Partial::FirstLine),
@@ -143,8 +152,11 @@ impl Parser {
     pub fn flush(&mut self, sink: &mut Sink<'_>) {
         match self.partial() {
             Some(Partial::Body) => self.name_request(sink),
-            Some(_) => self.give_up(sink),
-            None => {}
+            Some(Partial::FirstLine | Partial::Head) => self.give_up(sink),
+            Some(Partial::Turn) | None => {}
+        }
+        if let Some(turns) = &mut self.turns {
+            turns.flush(sink);
         }
     }
 
@@ -198,13 +210,7 @@ impl Parser {
 
     fn by_turns(&mut self, side: usize, bytes: &[u8], sink: &mut Sink<'_>) {
         let Some(turns) = self.turns.as_mut().filter(|_| !bytes.is_empty()) else { return };
-        let mut pieces = Vec::new();
-        if side == CALLER {
-            turns.request(bytes, self.operation, &mut pieces)
-        } else {
-            turns.reply(bytes, &mut pieces)
-        }
-        pieces.into_iter().for_each(sink);
+        if side == CALLER { turns.request(bytes, self.operation, sink) } else { turns.reply(bytes, sink) }
     }
 
     /// The head so far, with these bytes up to the end of a head.
@@ -298,6 +304,12 @@ impl Parser {
         let body = if has_body { Body::of(response.headers, Body::UntilClose)? } else { Body::Sized(0) };
         self.heads[SERVER].clear();
         sink(Piece::Reply(&bytes[..length - before]));
+        let is_h2c = code == 101 && values(response.headers, "upgrade").any(|name| name.eq_ignore_ascii_case(b"h2c"));
+        if is_h2c && self.open.len() == 1 && self.heads[CALLER].is_empty() && self.bodies[CALLER].is_none() {
+            self.turns = Some(Turns::upgraded(method));
+            sink(Piece::Upgraded);
+            return Some(length - before);
+        }
         if code < 200 && !is_tunnel {
             sink(Piece::Interim);
         } else {

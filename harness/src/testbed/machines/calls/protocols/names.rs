@@ -38,6 +38,7 @@ pub(super) fn of_request(method: &str, target: &str, headers: &[Header<'_>]) -> 
         shape: 0,
         access: access_of(method),
         is_to_s3: operation.is_none() && (is_signed_for_s3 || text("x-amz-content-sha256").is_some()),
+        by_first_bytes: None,
     }
 }
 

@@ -6,6 +6,7 @@ use temblor_workloads::draw::items::Access;
 
 use super::identity::{Operation, access_of};
 use super::payload::{hash_of_set, listed};
+use super::turns::Progress;
 
 /// The longest command, and the most different ones that are remembered of a call or a transaction.
 const NAME_MAX: usize = 40;
@@ -15,10 +16,46 @@ const READS: &str =
     "AUTH WATCH UNWATCH QUIT COMMAND TTL PTTL TYPE KEYS LLEN SCARD ZCARD ZSCORE ZRANGE HMGET SISMEMBER JSON.GET";
 
 /// One connection.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Redis {
     /// The commands since MULTI.
     queued: Option<Vec<String>>,
+}
+
+/// How far the commands of one turn have come.
+#[derive(Debug, Default)]
+pub(super) struct Pipeline {
+    /// The bytes of its whole commands.
+    length: usize,
+    /// How many commands have followed a MULTI that has no EXEC yet.
+    queued: Option<usize>,
+}
+
+impl Pipeline {
+    /// Takes all bytes of the turn so far. A client that sends a command along with MULTI usually sends EXEC too before it reads.
+    pub fn progress(&mut self, turn: &[u8]) -> Progress {
+        while self.length < turn.len() {
+            let mut rest = &turn[self.length..];
+            let Some(name) = whole_command(&mut rest) else {
+                let is_cut = turn[self.length] == b'*' && !rest.contains(&b'\n');
+                return if is_cut { Progress::WithinMessage } else { Progress::Whole };
+            };
+            self.length = turn.len() - rest.len();
+            self.queued = match &*name.to_ascii_uppercase() {
+                b"MULTI" => Some(0),
+                b"EXEC" | b"DISCARD" => None,
+                _ => self.queued.map(|count| count + 1),
+            };
+        }
+        if self.queued > Some(0) { Progress::WithinPipeline } else { Progress::Whole }
+    }
+}
+
+/// Takes a command, and returns its name.
+fn whole_command<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let count = number(b'*', bytes)?;
+    let name = string(bytes)?;
+    (1..count).try_for_each(|_| string(bytes).map(drop)).map(|()| name)
 }
 
 impl Redis {

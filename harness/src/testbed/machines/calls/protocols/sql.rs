@@ -29,7 +29,7 @@ pub(super) struct Statement {
 }
 
 /// The statements since the last transaction ended.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Transaction {
     has_begun: bool,
     staged: Vec<Statement>,
@@ -66,6 +66,11 @@ impl Statement {
             !token.contains(|c: char| c.is_ascii_digit()) && among("NULL TRUE FALSE", token).is_none()
         };
         Self { kind, may_write, shape: hash_of_set(&tokens.iter().filter(is_fixed).cloned().collect()), fingerprint }
+    }
+
+    /// Whether writes wait for a commit after it, if that was so before.
+    pub fn leaves_writes(self, had_writes: bool) -> bool {
+        !["COMMIT", "ROLLBACK"].contains(&self.kind) && (had_writes || self.may_write)
     }
 
     pub fn with_parameters(self, parameters: &[u8]) -> Self {
@@ -106,6 +111,11 @@ impl Transaction {
         };
         let shape = hash_of_set(&BTreeSet::from_iter(main().map(|statement| statement.shape.to_string())));
         Operation { name, shape, access, fingerprint: Some(fingerprint) }
+    }
+
+    /// Whether statements wait for a COMMIT.
+    pub fn has_begun(&self) -> bool {
+        self.has_begun
     }
 
     fn stage(&mut self, statement: Statement) {

@@ -5,14 +5,18 @@ use temblor_workloads::draw::items::Access;
 use super::databases::Database;
 use super::http2::Http2;
 use super::identity::{Identity, Operation, access_of};
-use super::redis::Redis;
-use super::{CALLER, Head, Piece, SERVER, names, payload};
+use super::redis::{Pipeline, Redis};
+use super::{CALLER, Head, Piece, SERVER, Sink, names, payload};
 use crate::host::text::counted;
 
 /// Later turns share one name.
 const TURNS_MAX: u32 = 8;
 /// The longest payload of an unknown protocol that is read for its shape.
 const SHAPED_MAX: usize = 4_096;
+/// The most bytes that are held back until they show the name of their call.
+const HELD_MAX: usize = 4 << 20;
+/// The name of the turn that brings the rows of a COPY.
+const ROWS: &str = "COPY (rows)";
 
 #[derive(Debug, Default)]
 pub(in crate::testbed::machines::calls) struct Turns {
@@ -26,6 +30,35 @@ pub(in crate::testbed::machines::calls) struct Turns {
     has_spoken: bool,
     /// A server of HTTP/2 may send its settings before the caller has shown the protocol.
     greeting: Vec<u8>,
+    unnamed: Option<Unnamed>,
+    /// Whether a message did not end in time. The connection may be compressed or encrypted, so nothing waits until one does.
+    is_unreadable: bool,
+    /// Whether the caller has waited for replies within a MULTI.
+    is_interactive: bool,
+}
+
+/// How far a protocol has read the request of a turn.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Progress {
+    /// The server will not answer its messages, so they are no call.
+    #[default]
+    Unanswered,
+    /// Its messages are whole, but the client will send more before it expects a reply.
+    WithinPipeline,
+    WithinMessage,
+    /// It has all that names the call.
+    Whole,
+}
+
+/// A turn whose call has not begun.
+#[derive(Debug)]
+struct Unnamed {
+    /// What its first bytes show.
+    first: Identity,
+    held: Vec<u8>,
+    progress: Progress,
+    pipeline: Pipeline,
+    is_of_rows: bool,
 }
 
 #[derive(Debug, Default)]
@@ -44,12 +77,39 @@ impl Turns {
         Self { open, ..Self::default() }
     }
 
+    /// Takes over after an upgrade to HTTP/2, in which the request with this name has become stream 1.
+    pub fn upgraded(name: &str) -> Self {
+        Self { prefix: "HTTP/2 ", protocol: Protocol::Http2(Box::new(Http2::upgraded(name))), ..Self::default() }
+    }
+
+    /// Whether bytes of the caller wait for the name of their call.
+    pub fn holds_request(&self) -> bool {
+        self.unnamed.as_ref().is_some_and(|unnamed| !unnamed.held.is_empty())
+    }
+
+    /// Waits no longer for the rest of a request.
+    pub(super) fn flush(&mut self, sink: &mut Sink<'_>) {
+        let Some(unnamed) = self.unnamed.take_if(|unnamed| !unnamed.held.is_empty()) else { return };
+        self.is_unreadable |= unnamed.progress == Progress::WithinMessage && self.is_of_database();
+        self.is_interactive |= unnamed.progress == Progress::WithinPipeline;
+        self.begin_call(unnamed, sink);
+    }
+
     /// Whether its protocol shows that more of the reply is to come.
     pub fn owes_reply(&self) -> bool {
         matches!(&self.protocol, Protocol::Database(database) if database.owes_reply())
     }
 
-    pub fn is_of_database(&self) -> bool {
+    /// Whether a request may go on after the server has begun to reply.
+    pub fn has_pipelines(&self) -> bool {
+        matches!(self.protocol, Protocol::Database(_) | Protocol::Redis(_))
+    }
+
+    pub fn is_of_redis(&self) -> bool {
+        matches!(self.protocol, Protocol::Redis(_))
+    }
+
+    fn is_of_database(&self) -> bool {
         matches!(self.protocol, Protocol::Database(_))
     }
 
@@ -58,45 +118,108 @@ impl Turns {
     }
 
     /// Takes bytes of the caller, during the operation with this number.
-    pub fn request<'b>(&mut self, bytes: &'b [u8], operation: u64, pieces: &mut Vec<Piece<'b>>) {
-        if self.open == 0 || !self.has_spoken {
+    pub(super) fn request(&mut self, bytes: &[u8], operation: u64, sink: &mut Sink<'_>) {
+        if self.open == 0 && !self.holds_request() || !self.has_spoken {
             self.detect(bytes);
         }
-        let read = match &mut self.protocol {
-            Protocol::Database(database) => database.request(bytes),
-            Protocol::Redis(redis) => redis.request(bytes),
-            _ => None,
-        };
-        if self.open == 0 {
-            self.open = 1;
-            self.turn = (if self.turn.1 == operation { (self.turn.0 + 1).min(TURNS_MAX) } else { 1 }, operation);
-            pieces.push(Piece::Call(self.head(bytes, read)));
-        } else if read.is_some_and(|more| more.access == Access::Writes) {
-            pieces.push(Piece::Writes);
+        if self.open > 0 {
+            if let Protocol::Database(database) = &mut self.protocol {
+                database.request(bytes);
+            }
+            if self.take_operation(bytes).is_some_and(|more| more.access == Access::Writes) {
+                sink(Piece::Writes);
+            }
+            return self.pass_request(bytes, sink);
         }
-        pieces.push(Piece::Payload(bytes));
-        let rest = self.read_streams(CALLER, bytes, pieces);
-        pieces.push(Piece::Request(rest));
+        let is_of_rows = matches!(&self.protocol, Protocol::Database(database) if database.is_copying());
+        let progress = if let Protocol::Database(database) = &mut self.protocol {
+            database.request(bytes)
+        } else {
+            Progress::Whole
+        };
+        let mut unnamed = self.unnamed.take().unwrap_or_else(|| self.begin_turn(bytes, operation, is_of_rows));
+        unnamed.held.extend_from_slice(bytes);
+        self.is_unreadable &= progress != Progress::Whole;
+        unnamed.progress = match self.protocol {
+            _ if self.is_unreadable || unnamed.held.len() > HELD_MAX => Progress::Whole,
+            Protocol::Redis(_) => match unnamed.pipeline.progress(&unnamed.held) {
+                Progress::WithinPipeline if self.is_interactive => Progress::Whole,
+                progress => progress,
+            },
+            _ => progress,
+        };
+        match unnamed.progress {
+            Progress::Whole => return self.begin_call(unnamed, sink),
+            Progress::Unanswered => sink(Piece::Request(&std::mem::take(&mut unnamed.held))),
+            Progress::WithinMessage | Progress::WithinPipeline => {}
+        }
+        self.unnamed = Some(unnamed);
     }
 
     /// Takes bytes of the server.
-    pub fn reply<'b>(&mut self, bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) {
+    pub(super) fn reply(&mut self, bytes: &[u8], sink: &mut Sink<'_>) {
+        let mut goes_on = false;
         if let Protocol::Database(database) = &mut self.protocol {
-            database.reply(bytes);
+            goes_on = database.reply(bytes);
         } else if !self.has_spoken {
             self.greeting.extend(bytes.iter().take(SHAPED_MAX - self.greeting.len()));
         }
-        let rest = self.read_streams(SERVER, bytes, pieces);
+        if goes_on {
+            sink(Piece::GoesOn);
+        }
+        let mut pieces = Vec::new();
+        let rest = self.read_streams(SERVER, bytes, &mut pieces);
         pieces.push(Piece::Reply(rest));
         for _ in 0..std::mem::take(&mut self.open) {
             pieces.extend([Piece::Answer(counted(bytes.len(), "byte", "bytes")), Piece::ReplyEnd]);
         }
+        pieces.into_iter().for_each(sink);
+    }
+
+    fn begin_turn(&mut self, bytes: &[u8], operation: u64, is_of_rows: bool) -> Unnamed {
+        self.turn = (if self.turn.1 == operation { (self.turn.0 + 1).min(TURNS_MAX) } else { 1 }, operation);
+        let read = match &self.protocol {
+            Protocol::Database(database) => database.peek_operation(),
+            Protocol::Redis(redis) => redis.clone().request(bytes),
+            _ => None,
+        };
+        let first = self.head(bytes, read).identity;
+        Unnamed { first, held: Vec::new(), progress: Progress::Whole, pipeline: Pipeline::default(), is_of_rows }
+    }
+
+    fn begin_call(&mut self, Unnamed { first, held, is_of_rows, .. }: Unnamed, sink: &mut Sink<'_>) {
+        self.open = 1;
+        let mut read = self.take_operation(&held);
+        if is_of_rows {
+            read = Some(Operation { name: ROWS.to_owned(), access: Access::Writes, ..Operation::default() });
+        }
+        let mut head = self.head(&held, read);
+        head.identity.by_first_bytes = (first != head.identity).then(|| Box::new(first));
+        sink(Piece::Call(head));
+        self.pass_request(&held, sink);
+    }
+
+    /// What these bytes do. A database has read them already.
+    fn take_operation(&mut self, bytes: &[u8]) -> Option<Operation> {
+        match &mut self.protocol {
+            Protocol::Database(database) => database.take_operation(),
+            Protocol::Redis(redis) => redis.request(bytes),
+            _ => None,
+        }
+    }
+
+    fn pass_request(&mut self, bytes: &[u8], sink: &mut Sink<'_>) {
+        let mut pieces = vec![Piece::Payload(bytes)];
+        let rest = self.read_streams(CALLER, bytes, &mut pieces);
+        pieces.push(Piece::Request(rest));
+        pieces.into_iter().for_each(sink);
     }
 
     fn detect(&mut self, bytes: &[u8]) {
         let is_first = !std::mem::replace(&mut self.has_spoken, true);
         let greeting = std::mem::take(&mut self.greeting);
         match bytes {
+            _ if is_first && matches!(self.protocol, Protocol::Http2(_)) => {}
             [0x16, 3, ..] => {
                 self.prefix = "TLS ";
                 // A message of MySQL with 790 bytes begins in the same way, and so may a part of a frame.
@@ -124,7 +247,7 @@ impl Turns {
         let short_name = verb.unwrap_or_else(|| format!("{}turn {}", self.prefix, self.turn.0));
         let Operation { name, shape, access, fingerprint } = read.unwrap_or_else(|| guess(&short_name, bytes));
         let full_name = (!matches!(self.protocol, Protocol::Http2(_))).then_some(name);
-        let identity = Identity { full_name, short_name: Some(short_name), shape, access, is_to_s3: false };
+        let identity = Identity { full_name, short_name: Some(short_name), shape, access, ..Identity::default() };
         Head { identity, fingerprint, ..Head::default() }
     }
 

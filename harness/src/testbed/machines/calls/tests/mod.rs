@@ -1,5 +1,6 @@
 mod names;
 mod streams;
+mod turns;
 
 use serde_json::{Value, json};
 

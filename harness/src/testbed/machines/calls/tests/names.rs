@@ -6,23 +6,24 @@ use temblor_workloads::chance::mix;
 
 use super::{CALLER, End, Identity, OK, ROUTE, Registry, Relay, SERVER, armed, evidence, recorded, send, wait};
 
-const LOGIN: &[u8] = b"\0\0\0\x0f\0\x03\0\0secret\0";
-const READY: &str = "Z\0\0\0\x05I";
-const GREETING: &str = "\x03\0\0\0\x0a8\0";
+pub(super) const LOGIN: &[u8] = b"\0\0\0\x0f\0\x03\0\0secret\0";
+pub(super) const READY: &str = "Z\0\0\0\x05I";
+pub(super) const SYNC: &[u8] = b"S\0\0\0\x04";
+pub(super) const GREETING: &str = "\x03\0\0\0\x0a8\0";
 
 fn post(path: &str, header: &str, body: &str) -> Vec<u8> {
     format!("POST {path} HTTP/1.1\r\n{header}Content-Length: {}\r\n\r\n{body}", body.len()).into()
 }
 
-fn postgres(kind: u8, body: &str) -> Vec<u8> {
+pub(super) fn postgres(kind: u8, body: &str) -> Vec<u8> {
     [&[kind][..], &(body.len() as u32 + 5).to_be_bytes(), body.as_bytes(), b"\0"].concat()
 }
 
-fn mysql(command: u8, body: &str) -> Vec<u8> {
+pub(super) fn mysql(command: u8, body: &str) -> Vec<u8> {
     [&(body.len() as u32 + 1).to_le_bytes()[..], &[command], body.as_bytes()].concat()
 }
 
-fn redis(commands: &str) -> Vec<u8> {
+pub(super) fn redis(commands: &str) -> Vec<u8> {
     let strings =
         |command: &str| Vec::from_iter(command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
     String::from_iter(commands.split(';').map(strings).map(|all| format!("*{}\r\n{}", all.len(), all.concat()))).into()
@@ -81,11 +82,12 @@ fn requests() -> Vec<Vec<u8>> {
 
 fn statements() -> Vec<Vec<u8>> {
     let query = |text| postgres(b'Q', text);
+    let synced = |message: Vec<u8>| [message, SYNC.to_vec()].concat();
     vec![
         LOGIN.to_vec(),
-        postgres(b'P', "s1\0INSERT INTO t VALUES ($1)\0\0"),
+        synced(postgres(b'P', "s1\0INSERT INTO t VALUES ($1)\0\0")),
         query("BEGIN"),
-        postgres(b'B', "\0s1\0secret"),
+        synced(postgres(b'B', "\0s1\0secret")),
         query("/* select */ update t set a = 'secret; delete' where b in (1, 2)"),
         query("commit"),
         query("update t set a = $x$;drop$x$ where b in (3)"),

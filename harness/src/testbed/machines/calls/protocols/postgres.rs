@@ -1,0 +1,87 @@
+//! What a PostgreSQL server still owes its client, by the types of the messages of both (manual, "Message Flow").
+
+use super::turns::Progress;
+
+/// A message begins with its type and its length.
+const HEADER: usize = 5;
+/// The server answers none of Parse, Bind, Describe, Execute and Close before a Sync or a Flush.
+const DEFERRED: &[u8] = b"PBDEC";
+/// CopyData, CopyDone and CopyFail.
+const OF_COPY: &[u8] = b"dcf";
+
+#[derive(Debug, Default)]
+pub(super) struct Flow {
+    /// How often the server has yet to say that it is ready.
+    owed: usize,
+    /// Whether it waits for the rows of a COPY, and whether the client has ended them before it was asked.
+    pub is_copying: bool,
+    has_ended_copy_early: bool,
+    /// Whether the client's latest message ended a COPY.
+    follows_copy: bool,
+    /// Whether the client has sent messages that no Sync has followed yet.
+    is_unsynced: bool,
+    /// Whether the next reply is one byte, which accepts or refuses encryption.
+    negotiates: bool,
+    /// The header of the server's present message so far, and how many bytes of its body are still to come.
+    header: Vec<u8>,
+    skipped: usize,
+}
+
+impl Flow {
+    pub fn owes_reply(&self) -> bool {
+        self.owed > 0 || self.is_copying
+    }
+
+    /// Takes the beginning of a message of the client. Returns what it means for the turn.
+    pub fn request(&mut self, message: &[u8]) -> Progress {
+        let kind = message[0];
+        self.negotiates = matches!(message, [0, 0, 0, 8, 4, 0xD2, 0x16, _]);
+        // After an error, the server drops the rest of a COPY.
+        if OF_COPY.contains(&kind) && !self.owes_reply() && !self.is_unsynced {
+            return Progress::Unanswered;
+        }
+        let ends_copy = kind != b'd' && OF_COPY.contains(&kind);
+        let follows_copy = std::mem::replace(&mut self.follows_copy, ends_copy && self.is_copying);
+        match kind {
+            _ if ends_copy && !self.is_copying => self.has_ended_copy_early = true,
+            _ if ends_copy => (self.is_copying, self.owed) = (false, self.owed + 1),
+            // It shares the reply of the CopyDone, and is ignored during a COPY.
+            b'S' if follows_copy && self.owed > 0 || self.is_copying => {}
+            b'Q' | b'S' => self.owed += 1,
+            _ => {}
+        }
+        self.is_unsynced = DEFERRED.contains(&kind) || self.is_unsynced && !b"QS".contains(&kind);
+        if DEFERRED.contains(&kind) { Progress::WithinPipeline } else { Progress::Whole }
+    }
+
+    /// Takes bytes of the server. Returns whether it has begun to wait for rows.
+    pub fn reply(&mut self, mut bytes: &[u8]) -> bool {
+        if std::mem::take(&mut self.negotiates) && bytes.len() == 1 {
+            return false;
+        }
+        let mut waits = false;
+        while let Some(kind) = self.next_type(&mut bytes) {
+            match kind {
+                b'G' if !std::mem::take(&mut self.has_ended_copy_early) => {
+                    (waits, self.is_copying, self.owed) = (true, true, 0)
+                }
+                b'E' => (waits, self.is_copying) = (false, false),
+                b'Z' => (self.owed, self.has_ended_copy_early) = (self.owed.saturating_sub(1), false),
+                _ => {}
+            }
+        }
+        waits
+    }
+
+    fn next_type(&mut self, bytes: &mut &[u8]) -> Option<u8> {
+        let count = self.skipped.min(bytes.len());
+        (self.skipped, *bytes) = (self.skipped - count, &bytes[count..]);
+        let (taken, rest) = bytes.split_at((HEADER - self.header.len()).min(bytes.len()));
+        self.header.extend(taken);
+        *bytes = rest;
+        let [kind, length @ ..] = *self.header.first_chunk::<HEADER>()?;
+        self.header.clear();
+        self.skipped = (u32::from_be_bytes(length) as usize).saturating_sub(length.len());
+        Some(kind)
+    }
+}
