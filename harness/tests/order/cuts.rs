@@ -100,6 +100,9 @@ const CASES: &[(&str, &[&str], i32, &str)] = &[
     ("sent 1,|got 2 from 1,", &[CHAT, "--text start=started"], 1, "which nobody broadcast"),
     ("put b,|got a,got b,", &[BY_ID, "--text start=started"], 3, "no `start` line comes first"),
     ("started,put b,|started,got a,", &[BY_ID, "--text start=started"], 1, "which nobody broadcast"),
+    ("sent 1,|got 1 from 1,got 1 from 1,", &[CHAT, "--text start=started"], 1, "more than once"),
+    ("sent 1,|started,got 1 from 1,got 1 from 1,", &[CHAT, "--text start=started"], 3, "may have restarted"),
+    ("got 1 from 2,|sent 1,got 1 from 1,got 1 from 1,", &[CHAT, "--text start=started"], 3, "INCONCLUSIVE"),
     // Collectors.
     (
         "t n1 chat[7]: sent 1,t n2 chat[8]: got 1 from n1,t n1 chat[7]: sent 2,t n1 chat[7]: sent 3,\

@@ -79,6 +79,13 @@ impl EventLogs {
         None
     }
 
+    /// Whether a log without a first `start` line may still be whole, because that pattern may only match restarts.
+    pub(super) fn may_begin_with_first_life(&self, node: usize) -> bool {
+        let first_number = self.nodes[node].events().find_map(What::broadcast);
+        !(0..self.nodes.len()).any(|other| self.begins_with_start(other))
+            && (!self.naming.has_broadcasts || first_number.is_some_and(|number| number <= FIRST_NUMBER))
+    }
+
     fn begins_with_start(&self, node: usize) -> bool {
         self.nodes[node].events().find(|what| **what != What::Gap) == Some(&What::Start)
     }

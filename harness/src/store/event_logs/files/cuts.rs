@@ -124,8 +124,9 @@ impl Conversion<'_> {
                     Reason::Declared(Place::Anywhere) | Reason::Empty => events.make_sparse(node),
                     _ => continue,
                 }
-                // A `start` pattern may only match restarts.
-                lacking.extend((*reason != Reason::Late(LateBeginning::NoStart)).then_some(node));
+                let may_be_whole =
+                    *reason == Reason::Late(LateBeginning::NoStart) && events.may_begin_with_first_life(node);
+                lacking.extend((!may_be_whole).then_some(node));
             }
         }
         run.sparse.iter().for_each(|node| events.make_sparse(*node));
