@@ -159,6 +159,42 @@ fn a_harness_that_is_stopped_goes_on_and_proves_nothing() {
     assert!(ended.out_has("something suspended the harness"), "{}", ended.out);
 }
 
+/// A campaign of one run, whose first attempts are suspended.
+fn suspended(temblor: &Temblor, attempts: usize) -> Ended {
+    let scenario = "systems = ['fifo']\nfaults = ['none']\nexecutors = ['processes']\nnodes = [3]\ntime-limit = '3s'";
+    temblor.write("night.toml", format!("runs = 1\ncanary = false\n[[scenario]]\n{scenario}"));
+    let running = temblor.start("campaign night.toml");
+    let history = || {
+        let campaigns = std::fs::read_dir(temblor.file("results")).into_iter().flatten().flatten();
+        let read = |campaign: std::fs::DirEntry| {
+            std::fs::read_to_string(campaign.path().join("runs/000000/history.jsonl")).ok()
+        };
+        campaigns.filter_map(read).collect::<String>()
+    };
+    for _ in 0..attempts {
+        until("a new attempt", || {
+            Some(history()).is_some_and(|ops| ops.contains(DELIVER) && !ops.contains(INTERRUPTED))
+        });
+        kill(controller(temblor), Signal::SIGSTOP).expect("the controller is there");
+        until("the suspension", || history().contains(INTERRUPTED));
+    }
+    running.end()
+}
+
+#[apply(trial!)]
+fn a_campaign_repeats_a_suspended_run_and_says_why() {
+    let temblor = Temblor::new();
+    suspended(&temblor, 1).expect(0);
+    assert!(temblor.read("results/latest/runs.jsonl").contains(r#""repeated_because":["the run was interrupted"#));
+}
+
+#[apply(trial!)]
+fn a_plan_that_is_late_again_when_it_runs_alone_fails_a_campaign() {
+    let temblor = Temblor::new();
+    suspended(&temblor, 3).expect(3);
+    assert!(temblor.read("results/latest/campaign.json").contains("its plan was late again when it ran alone"));
+}
+
 /// The process that conducts the run.
 fn controller(temblor: &Temblor) -> Pid {
     let folder = temblor.folder().to_str().expect("a plain name");

@@ -79,6 +79,8 @@ pub(crate) struct ExpectedFailure {
     pub log: Option<String>,
     /// A variant, or a choice, that its run has: `serializable`, `batch-limit=1`, `background=compact`.
     pub variant: Option<String>,
+    /// A text in the reason of a run without a verdict. Such an entry matches no violation.
+    pub undecided: Option<String>,
 }
 
 impl Default for SearchTable {
@@ -108,7 +110,7 @@ impl Default for SearchTable {
 impl ExpectedFailure {
     /// Its name, or else what it is known by.
     pub(crate) fn label(&self) -> String {
-        let texts = [&self.witness, &self.log].into_iter().flatten().map(|text| format!("{text:?}"));
+        let texts = [&self.witness, &self.log, &self.undecided].into_iter().flatten().map(|text| format!("{text:?}"));
         let parts: Vec<String> =
             [&self.property, &self.shape, &self.variant].into_iter().flatten().cloned().chain(texts).collect();
         self.name.clone().unwrap_or_else(|| parts.join(" "))
@@ -128,12 +130,18 @@ impl ExpectedFailure {
     /// Checks that each says enough, so that it can't hide every other failure.
     pub(crate) fn check(all: &[Spanned<Self>]) -> Result<(), Mistake> {
         for entry in all {
-            let Self { name, property, shape, witness, log, variant } = entry.get_ref();
+            let Self { name, property, shape, witness, log, variant, undecided } = entry.get_ref();
             let is_blank = |text: &String| text.trim_matches([' ', '*']).is_empty() || text.contains('\n');
-            if [name, property, shape, witness, log, variant].into_iter().flatten().any(is_blank) {
+            if [name, property, shape, witness, log, variant, undecided].into_iter().flatten().any(is_blank) {
                 return Err(Mistake::at(entry, "each string in an expected failure must be a single, non-empty line"));
             }
-            if shape.is_none() && witness.is_none() && log.is_none() {
+            if undecided.is_some() && [property, shape, witness, log, variant].into_iter().any(Option::is_some) {
+                return Err(Mistake::at(
+                    entry,
+                    "`undecided` matches runs without a violation, so it only goes with `name`",
+                ));
+            }
+            if shape.is_none() && witness.is_none() && log.is_none() && undecided.is_none() {
                 let why =
                     "an expected failure needs `shape`, `witness` or `log`; a property alone would hide new bugs too";
                 return Err(Mistake::at(entry, why));

@@ -30,6 +30,7 @@ use super::scripts::Scripts;
 use super::triggers::Triggers;
 use crate::run::client_op::Asked;
 use crate::store::excused_exits::Stop;
+use crate::store::record::facts::Blame;
 use crate::systems::daemons::{Layout, MemberView};
 
 /// The settings of a run.
@@ -173,6 +174,7 @@ impl<'a> Conductor<'a> {
             // Nodes went on meanwhile, and what was due came late: the run proves nothing.
             Event::Halted(reason) => {
                 self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
+                self.recorder.blame.get_or_insert(Blame::Host);
             }
         }
         self.advance_start();

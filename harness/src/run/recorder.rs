@@ -37,6 +37,7 @@ pub struct Recorder {
     /// The ids of those that had one, if anybody asks.
     pub(super) effective: Option<std::collections::BTreeSet<u32>>,
     pub(crate) has_late_replies: bool,
+    pub(crate) blame: Option<crate::store::record::facts::Blame>,
 }
 
 /// A completion's or an indication's type.
@@ -101,6 +102,7 @@ impl Recorder {
             has_effect: false,
             effective: None,
             has_late_replies: false,
+            blame: None,
         };
         recorder.begin_op();
         recorder.string("nemesis");

@@ -1,5 +1,6 @@
 //! What a node said when it crashed or did not come back. The judge reads no logs, so a witness seldom has that.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -20,6 +21,19 @@ const SHAPES: [&str; 7] =
     ["exit", "crash", "forbidden-line", FIRST_START, "never-ready", "never-opens", "keeps-exiting"];
 /// A line without a level that one life has written so often is no reason for its end.
 const ROUTINE: usize = 3;
+
+/// The most exits of a run whose logs are read.
+const EXITS_MAX: usize = 50;
+
+/// Why a program of a node ended.
+#[derive(Debug)]
+pub(crate) struct ExitError {
+    pub node: String,
+    pub is_crash: bool,
+    /// The line in its log, and the same without its time and level. They are a stranger's text.
+    pub line: Option<String>,
+    pub message: Option<String>,
+}
 
 /// The crash of a node, or its failure to come back.
 #[derive(Debug)]
@@ -95,14 +109,33 @@ pub(super) fn error_at_exit(
     most_severe(&logs_between(run, &prefix, life_ns.start, life_ns.end), status)
 }
 
-/// The line that explains the first exit among the events of the run in this folder.
-pub(crate) fn error_at_first_exit(run: &Path, events: &[Event]) -> Option<String> {
-    let exit = events.iter().find_map(|event| match event {
-        Event::Node(event) if matches!(event.change, Change::Exit | Change::DaemonExit) => Some(event),
-        _ => None,
-    })?;
-    let found = error_at_exit(run, &exit.node, exit.daemon.as_deref(), &(0..exit.time_ns), exit.status.as_deref())?;
-    Some(found.line)
+/// Whether a program with this status and error ended in a panic, a failed assertion or a fatal signal.
+pub(super) fn ends_in_crash(status: Option<&str>, error: Option<&ErrorLine>) -> bool {
+    status.and_then(crash_signal).is_some() || error.is_some_and(|error| error.severity == Severity::Panic)
+}
+
+/// The errors of the exits among the events of the run in this folder, in order. A mere kill has none.
+pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
+    let (mut errors, mut starts_ns) = (Vec::new(), BTreeMap::new());
+    for event in events {
+        let Event::Node(NodeEvent { node, change, daemon, status, time_ns, .. }) = event else { continue };
+        if *change == Change::Start {
+            starts_ns.insert(node, *time_ns);
+        }
+        if !matches!(change, Change::Exit | Change::DaemonExit) || errors.len() == EXITS_MAX {
+            continue;
+        }
+        // The first life also has the lines from before its recorded start.
+        let has_ended_before = errors.iter().any(|error: &ExitError| error.node == *node);
+        let begin_ns = starts_ns.get(node).copied().filter(|_| has_ended_before).unwrap_or(0);
+        let error = error_at_exit(run, node, daemon.as_deref(), &(begin_ns..*time_ns), status.as_deref());
+        let is_crash = ends_in_crash(status.as_deref(), error.as_ref());
+        if is_crash || error.is_some() {
+            let (line, message) = error.map(|error| (error.line, error.message)).unzip();
+            errors.push(ExitError { node: node.clone(), is_crash, line, message });
+        }
+    }
+    errors
 }
 
 fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use temblor_checkers::status::crash_signal;
 
 use super::crashes;
-use super::error_line::{self, Severity};
+use super::error_line;
 use crate::host::pattern::template;
 use crate::host::sort::SortCold;
 use crate::host::text::{clipped, counted, harmless, wrap};
@@ -96,9 +96,7 @@ impl ExcusedExits {
                 true => crashes::error_at_exit(run, node, daemon.as_deref(), life_ns, status.as_deref()),
                 false => Some(error_line::read(&lines, 0)),
             };
-            let is_crash = !lines.is_empty()
-                || status.as_deref().and_then(crash_signal).is_some()
-                || error.as_ref().is_some_and(|error| error.severity == Severity::Panic);
+            let is_crash = !lines.is_empty() || crashes::ends_in_crash(status.as_deref(), error.as_ref());
             let error = error.map(|error| clipped(&error.message, ERROR_MAX));
             let faults = [(*fault).to_owned()].into();
             all.add(ExcusedExit { is_crash, status: status.clone(), error, faults, count: 1, run: None });
@@ -149,13 +147,18 @@ impl ExcusedExits {
 
     /// The list for a terminal; empty if there are none.
     pub fn text(&self, base: &Path) -> String {
-        let mut text = String::from_iter((!self.is_empty()).then(|| format!("{HEADING}\n")));
-        for (words, run) in self.listed(base) {
-            text += &format!("  {}\n", wrap(&words, 4));
-            text.extend(run.map(|run| format!("    run: {run}\n")));
-        }
-        text
+        list_with_runs(HEADING, self.listed(base))
     }
+}
+
+/// A list for a terminal, in which an item may have the folder of a run; empty without items.
+pub(crate) fn list_with_runs(heading: &str, items: Vec<(String, Option<String>)>) -> String {
+    let mut text = String::from_iter((!items.is_empty()).then(|| format!("{heading}\n")));
+    for (words, run) in items {
+        text += &format!("  {}\n", wrap(&words, 4));
+        text.extend(run.map(|run| format!("    run: {run}\n")));
+    }
+    text
 }
 
 #[cfg(test)]

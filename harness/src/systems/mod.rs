@@ -156,6 +156,15 @@ impl System {
 
     /// The failures that many runs may meet without failing as a whole.
     pub(crate) fn expected_failures(&self) -> Vec<&ExpectedFailure> {
+        self.expected_entries().into_iter().filter(|entry| entry.undecided.is_none()).collect()
+    }
+
+    /// The same for the reasons why a run has no verdict.
+    pub(crate) fn expected_undecided(&self) -> Vec<&ExpectedFailure> {
+        self.expected_entries().into_iter().filter(|entry| entry.undecided.is_some()).collect()
+    }
+
+    fn expected_entries(&self) -> Vec<&ExpectedFailure> {
         let described = self.real().into_iter().flat_map(|real| &real.description.expected);
         // An entry for a choice applies to the runs that have drawn it; only those can tell.
         let may_apply = |entry: &&ExpectedFailure| {

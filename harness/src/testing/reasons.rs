@@ -152,7 +152,7 @@ fn each_example_has_its_reason_which_its_sentence_gives_too() {
 fn all_commands_agree_on_what_each_reason_means() {
     expect![[r#"
                              runs campaign search Check       explore
-        never-started        0/4  4/4      4/4    fails/fails undecided
+        never-started        0/4  0/4      0/4    fails/fails undecided
         wrong-set-up         0/4  0/4      0/4    ok/fails    undecided
         nothing-happened     0/4  0/4      0/4    ok/fails    undecided
         too-few-answers      0/3  0/4      0/4    ok/fails    held

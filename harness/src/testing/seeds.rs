@@ -78,7 +78,7 @@ struct Runs {
 
 impl Runs {
     fn new() -> Self {
-        let tally = Tally::new(Tolerance::SEARCH);
+        let tally = Tally::new(Tolerance::CHECK);
         Self { tally, passed: Passed::default(), undecided: Vec::new(), untested: Vec::new() }
     }
 

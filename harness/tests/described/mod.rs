@@ -23,6 +23,7 @@ mod scripts;
 pub mod searches;
 mod setup;
 mod silent_drop;
+mod starts;
 mod stupid;
 mod test_verdicts;
 pub mod upgrades;
@@ -46,6 +47,7 @@ pub fn trials() -> Vec<Trial> {
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
+        .chain([starts::trials()])
         .flatten()
         .collect()
 }

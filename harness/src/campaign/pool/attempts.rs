@@ -1,13 +1,16 @@
 //! The attempts at one run of a campaign.
 
 use std::io::BufReader;
+use std::thread;
 use std::time::Instant;
 
 use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
-use super::{WorkerPool, is_kept};
+use super::slots::Company;
+use super::{PATIENCE, WorkerPool, is_kept};
 use crate::campaign::records::folder::CampaignFolder;
+use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
@@ -18,6 +21,7 @@ use crate::executor::virtual_time::RunIo;
 use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
 use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::undecided::Undecided;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
 use crate::runner::pace::was_late;
@@ -26,15 +30,18 @@ use crate::runner::trial::{Trials, TypedTrial};
 use crate::store::excused_exits::KEPT_EXITS_MAX;
 use crate::store::free_space::DiskFull;
 use crate::store::history::History;
+use crate::store::record::facts::Blame;
 use crate::systems::Subject;
 
 /// The most attempts for a run that failed to start, or in which the harness was late.
-const RETRIES: u32 = 2;
+const RETRIES: usize = 2;
 
 /// The result of an attempt.
 pub(super) struct Attempt {
     pub line: RunLine,
     is_late: bool,
+    /// Whether a node exited in the same way at each start, as it would in another attempt.
+    pub is_hopeless: bool,
     /// What it has shown to a search, if the system has started.
     pub observed: Option<Observed>,
     /// What it waited for, if it was cut short.
@@ -50,12 +57,13 @@ impl WorkerPool<'_> {
         plan: &Plan,
         mut capture: Option<&mut Capture>,
     ) -> Result<Option<Attempt>> {
-        let mut again = 0;
+        let mut repeats = Vec::new();
         loop {
             let begun = Instant::now();
             self.context.folder.remove(&CampaignFolder::run(k))?;
             let made = self.attempt(k, cell, plan, capture.as_deref_mut());
-            let Attempt { mut line, is_late: late, observed, awaited } = match made {
+            let was_alone = std::mem::replace(&mut self.board().slots.of(k).company, Company::Any) == Company::Alone;
+            let Attempt { mut line, is_late: late, is_hopeless, observed, awaited } = match made {
                 Ok(made) => made,
                 // Another attempt would only fill it again.
                 Err(error) if error.is::<DiskFull>() => {
@@ -67,6 +75,7 @@ impl WorkerPool<'_> {
                 Err(error) => Attempt {
                     line: RunLine::failed(k, cell, plan, &format!("{error:#}")),
                     is_late: false,
+                    is_hopeless: false,
                     observed: None,
                     awaited: None,
                 },
@@ -77,23 +86,47 @@ impl WorkerPool<'_> {
             }
             // A search fills the machine on purpose. That is only too much if it costs verdicts.
             self.pace.heed(late && (cell.system.search.is_none() || line.mark == RunMark::Undecided));
+            if was_alone && line.reason() == Some(MarkReason::LateHost) {
+                line.set_undecided(Undecided::blame_the_plan(&line.why));
+            }
+            let is_of_host = line.reason() == Some(MarkReason::LateHost);
             let excused = match line.mark {
                 RunMark::Failed => true,
                 // A search has its own way to repeat them.
-                RunMark::Undecided => late && cell.system.search.is_none(),
+                RunMark::Undecided if cell.system.search.is_some() || was_alone || is_hopeless => false,
+                RunMark::Undecided => is_of_host || late && line.reason() == Some(MarkReason::Other),
                 // On real processes, the plan that shows a bug may fail to do so.
                 RunMark::Missed => cell.executor == Executor::Processes,
                 _ => false,
             };
-            if excused && again < RETRIES && self.has_time(k, &self.board()) {
-                again += 1;
+            let has_time = || self.has_time(k, &self.board());
+            // Only a run that is alone shows whether it was its own plan that made the host late.
+            let needs_host = is_of_host && repeats.len() + 1 == RETRIES;
+            if excused && repeats.len() < RETRIES && has_time() && (!needs_host || self.wait_until_alone(k, has_time)) {
+                repeats.push(line.why);
                 continue;
             }
-            line.again = again;
+            line.add_repeats(repeats);
             line.took_ms = begun.elapsed().as_millis() as u64;
             line.at_ms = self.begun.elapsed().as_millis() as u64;
-            return Ok(Some(Attempt { line, is_late: late, observed, awaited }));
+            return Ok(Some(Attempt { line, is_late: late, is_hopeless, observed, awaited }));
         }
+    }
+
+    /// Lets the other runs end, and begins none until the next attempt at run `k` is over. Returns whether there is still time.
+    pub(super) fn wait_until_alone(&self, k: u64, has_time: impl Fn() -> bool) -> bool {
+        self.board().slots.of(k).company = Company::Waiting;
+        while has_time() && !self.is_over() {
+            let mut board = self.board();
+            if board.slots.is_free_for(k) {
+                board.slots.of(k).company = Company::Alone;
+                return true;
+            }
+            drop(board);
+            thread::sleep(PATIENCE);
+        }
+        self.board().slots.of(k).company = Company::Any;
+        false
     }
 
     /// Makes a run once.
@@ -112,6 +145,7 @@ impl WorkerPool<'_> {
                 return Ok(Attempt {
                     line,
                     is_late: false,
+                    is_hopeless: false,
                     observed: sequences.map(|sequences| sequences.observed(0)),
                     awaited: None,
                 });
@@ -126,6 +160,10 @@ impl WorkerPool<'_> {
         }
         line.expect(sort(&expected, record.verdict(), record.path()));
         line.find_causes(cell, record);
+        if let Some(undecided) = Undecided::of(record, &cell.system).filter(|_| line.mark == RunMark::Undecided) {
+            line.set_undecided(undecided);
+        }
+        let is_hopeless = matches!(record.facts().blame, Some(Blame::ExitsOf(_)));
         let has_started = !RunOutcome::of(&record.judged).never_started();
         let observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
         if keep_all || is_kept(line.mark) && !self.repeats_expected(&line) || self.has_new_exit(&line) {
@@ -137,7 +175,13 @@ impl WorkerPool<'_> {
             let said = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
             said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
-        Ok(Attempt { line, awaited, is_late: was_late(record.facts(), cell.system.bound_ms(plan)), observed })
+        Ok(Attempt {
+            line,
+            awaited,
+            is_late: was_late(record.facts(), cell.system.bound_ms(plan)),
+            is_hopeless,
+            observed,
+        })
     }
 
     /// Whether a run has only expected failures, of which an example is kept already.

@@ -22,6 +22,7 @@ use crate::host::files::read_within;
 use crate::host::size::shown;
 use crate::host::sort::SortCold;
 use crate::host::text::counted;
+use crate::store::excused_exits::KEPT_EXITS_MAX;
 
 /// The run folders of a campaign, and their bound.
 #[derive(Debug)]
@@ -126,7 +127,9 @@ impl Quota {
         let mut exits = BTreeSet::new();
         let has_new_exit = |run: &&&RunLine| run.excused_exits().filter(|key| exits.insert(key.clone())).count() > 0;
         let with_exits = Vec::from_iter(runs.iter().filter(has_new_exit).map(|run| run.k));
-        first.into_iter().chain(shown).chain(with_exits).collect()
+        let has_new_reason = |run: &&&RunLine| run.undecided().is_some_and(|why| exits.insert(why.key()));
+        let with_reasons = Vec::from_iter(runs.iter().filter(has_new_reason).map(|run| run.k).take(KEPT_EXITS_MAX));
+        first.into_iter().chain(shown).chain(with_exits).chain(with_reasons).collect()
     }
 
     fn remove(&mut self, dropped: &DroppedLine) -> Result<()> {

@@ -9,7 +9,7 @@ use super::WorkerPool;
 use crate::campaign::search::InvalidDraw;
 use crate::campaign::settings::cells::Cell;
 use crate::runner::engine::outcome::reason;
-use crate::store::crashes::error_at_first_exit;
+use crate::store::crashes::errors_at_exits;
 use crate::systems::daemons::Choices;
 
 /// The length of a run that only starts the system, in us.
@@ -78,7 +78,8 @@ impl WorkerPool<'_> {
             return Ok(if verdict.outcome == Outcome::Violation { Start::Unknown } else { Start::Succeeded });
         }
         // A busy host can make a start time out, but not make a node exit with an error.
-        Ok(match error_at_first_exit(run.record.path(), run.record.events()?) {
+        let errors = errors_at_exits(run.record.path(), run.record.events()?);
+        Ok(match errors.into_iter().find_map(|error| error.line) {
             Some(line) => Start::Failed(format!("{}: {line}", reason(verdict))),
             None if finished.is_late => Start::Unknown,
             None => Start::Failed(reason(verdict)),

@@ -34,6 +34,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::info::available_memory;
 use crate::host::terminal::{is_followed, progress};
+use crate::runner::engine::starts::Starts;
 use crate::runner::pace::{IDLE, Pace};
 use crate::runner::sources::explore::{Explored, Explorer};
 use searching::CellProgress;
@@ -81,6 +82,7 @@ struct Board {
     finished: u64,
     violations: u64,
     failed_in_a_row: u32,
+    starts: Starts,
     last_progress: Instant,
     /// How long the longest run took.
     longest: Duration,
@@ -154,6 +156,7 @@ impl<'a> WorkerPool<'a> {
             finished: 0,
             violations: 0,
             failed_in_a_row: 0,
+            starts: Starts::default(),
             last_progress: begun,
             longest: Duration::ZERO,
             to_retry: 0,
@@ -257,7 +260,7 @@ impl<'a> WorkerPool<'a> {
     /// Gives the next run a place, if it may begin now.
     fn begin_run(&self) -> Option<u64> {
         let mut board = self.board();
-        if self.is_over() || board.slots.busy() >= board.slots.limit(self.pace.now()) {
+        if self.is_over() || board.slots.is_reserved() || board.slots.busy() >= board.slots.limit(self.pace.now()) {
             return None;
         }
         let k = self.upcoming(&board)?;
@@ -359,9 +362,12 @@ impl<'a> WorkerPool<'a> {
         board.violations += u64::from(line.mark == RunMark::Violation);
         board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
         board.status.add(&line);
+        board.starts.add(&line.outcome());
         if let Some(searcher) = self.searcher {
-            // A system that never starts needs no more runs to show that.
-            let is_futile = !searcher.has_started() && board.finished >= FAILURES_MAX.into();
+            // A system that never starts, or has stopped starting, needs no more runs to show that.
+            let is_only_system = board.tallies[0].group.len() == board.tallies.len();
+            let is_futile = !searcher.has_started() && board.finished >= FAILURES_MAX.into()
+                || is_only_system && board.starts.is_hopeless();
             self.over.fetch_or(is_futile, Ordering::Relaxed);
         } else if self.explorers.is_empty() {
             self.tell(&mut board, &line);

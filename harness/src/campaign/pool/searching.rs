@@ -18,7 +18,9 @@ use crate::campaign::search::{Chosen, Searcher, Turn};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::schedule;
 use crate::config::options::{Executor, Keep};
+use crate::runner::engine::outcome::Doubt;
 use crate::runner::engine::settings::patience;
+use crate::runner::engine::undecided::Undecided;
 use crate::runner::sources::screening::{Screener, Site};
 
 /// Runs are cut short this long before the end, which leaves the time to judge them.
@@ -119,7 +121,7 @@ impl WorkerPool<'_> {
                 line.set_unproven(RunMark::Idle, MarkReason::Recording, "a recording without faults");
             }
             if let Some(idle) = last.take() {
-                line.again += 1 + idle.again;
+                line.add_repeats(idle.repeats_with_itself());
                 let new = idle.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
                 line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|own| *own += new);
             }
@@ -145,9 +147,9 @@ impl WorkerPool<'_> {
         Ok(())
     }
 
-    /// Runs a plan, and once more with fewer runs beside it if it is undecided; `None` if it was cut short.
+    /// Runs a plan, and once more if it is undecided: with fewer runs beside it, or alone if the host was late. `None` if it was cut short.
     fn decide(&self, searcher: &Searcher, k: u64, turn: &Turn<'_>, chosen: &Chosen) -> Result<Option<Attempt>> {
-        let mut undecided: Option<String> = None;
+        let mut undecided: Option<RunLine> = None;
         loop {
             self.begin_attempt(k, turn.cell, chosen);
             let Some(mut attempt) =
@@ -156,8 +158,8 @@ impl WorkerPool<'_> {
                 searcher.give_up(turn, chosen, None);
                 return Ok(None);
             };
-            let Attempt { line, observed, awaited, .. } = &mut attempt;
-            line.again += u32::from(undecided.is_some());
+            let Attempt { line, observed, awaited, is_hopeless, .. } = &mut attempt;
+            line.add_repeats(undecided.as_ref().map(RunLine::repeats_with_itself).unwrap_or_default());
             if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
                 if chosen.was_cut {
                     // It has had all its time. Without a result, it would begin every search.
@@ -168,9 +170,10 @@ impl WorkerPool<'_> {
                 searcher.give_up(turn, chosen, Some(&awaited.what));
                 let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
                     .then(|| format!("the search ended while the run was waiting for {}", awaited.what));
-                match undecided.or(hang) {
+                let hang = hang.map(|why| Undecided::new(Doubt::Unchecked, &why));
+                match undecided.and_then(|earlier| earlier.undecided()).or(hang) {
                     Some(why) => {
-                        line.set_unproven(RunMark::Undecided, MarkReason::Other, why);
+                        line.set_undecided(why);
                         self.book(attempt.line)?;
                     }
                     None => self.context.folder.remove(&CampaignFolder::run(k))?,
@@ -188,21 +191,26 @@ impl WorkerPool<'_> {
                 self.context.folder.remove(&CampaignFolder::run(k))?;
                 return Ok(Some(attempt));
             }
-            // These prove nothing, and the next plan may: a start that failed though others succeed, or that faults kept from
-            // ending, and more requests than the system can serve.
-            let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
-            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates) {
-                line.mark = RunMark::Idle;
+            // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the
+            // system can serve.
+            let is_untested = observed.as_ref().is_some_and(|observed| observed.is_unstarted || chosen.saturates);
+            if line.mark == RunMark::Undecided && is_untested {
+                line.set_unproven(RunMark::Idle, MarkReason::Other, line.why.clone());
                 if !self.has_new_exit(line) {
                     line.folder = None;
                     self.context.folder.remove(&CampaignFolder::run(k))?;
                 }
             }
             let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
-            if line.mark != RunMark::Undecided || !is_repeatable || !self.make_room(k, chosen.expected) {
+            let has_room = match line.undecided().filter(|_| is_repeatable && !*is_hopeless).map(|why| why.doubt) {
+                Some(Doubt::Host) => self.wait_until_alone(k, || self.left_to_search(&self.board()) >= chosen.expected),
+                Some(Doubt::Unchecked) => self.make_room(k, chosen.expected),
+                _ => false,
+            };
+            if !has_room {
                 return Ok(Some(attempt));
             }
-            undecided = Some(line.why.clone());
+            undecided = Some(attempt.line);
         }
     }
 

@@ -22,13 +22,33 @@ pub(super) struct Slot {
     /// Whether it is the first run of its system, and whether it repeats one that was undecided.
     pub is_first: bool,
     pub is_repeated: bool,
+    pub company: Company,
     /// Whether an earlier search cut it short, and the longest that it may then take.
     pub was_cut: bool,
     pub patience: Duration,
     pub interrupts: Interrupts,
 }
 
+/// Whether a run shares the host with others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Company {
+    Any,
+    /// It waits until the others have ended.
+    Waiting,
+    Alone,
+}
+
 impl Slots {
+    /// Whether a run wants the host for itself, so that no other may begin.
+    pub fn is_reserved(&self) -> bool {
+        self.runs.values().any(|slot| slot.company != Company::Any)
+    }
+
+    /// Whether nothing is under way but runs that wait, of which `k` is the first.
+    pub fn is_free_for(&self, k: u64) -> bool {
+        self.runs.iter().all(|(other, slot)| slot.company == Company::Waiting && *other >= k)
+    }
+
     pub fn take(&mut self, k: u64, is_first: bool) {
         let interrupts = Interrupts::none();
         self.runs.insert(
@@ -38,6 +58,7 @@ impl Slots {
                 expected: None,
                 is_first,
                 is_repeated: false,
+                company: Company::Any,
                 was_cut: false,
                 patience: Duration::ZERO,
                 interrupts,

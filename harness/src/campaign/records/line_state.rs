@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::runner::engine::outcome::Doubt;
+
 /// Ends the note on a failure that had no saved plan for the situation of its run.
 const FIRST_IN_SITUATION: &str = "; the first in its situation";
 
@@ -14,7 +16,38 @@ pub(crate) enum MarkReason {
     /// Clients sent no requests after the first fault.
     TooLate,
     NeverStarted,
+    CrashedAtStart,
+    LateHost,
+    /// The user has declared it.
+    Expected,
     Other,
+}
+
+impl MarkReason {
+    pub fn of(doubt: Doubt) -> Self {
+        match doubt {
+            Doubt::NeverStarted => Self::NeverStarted,
+            Doubt::CrashedAtStart => Self::CrashedAtStart,
+            Doubt::Host => Self::LateHost,
+            Doubt::Expected => Self::Expected,
+            Doubt::Unchecked | Doubt::Harness => Self::Other,
+        }
+    }
+
+    /// What it means for an undecided run.
+    pub fn doubt(self) -> Doubt {
+        match self {
+            Self::NeverStarted => Doubt::NeverStarted,
+            Self::CrashedAtStart => Doubt::CrashedAtStart,
+            Self::LateHost => Doubt::Host,
+            Self::Expected => Doubt::Expected,
+            Self::Recording | Self::TooLate | Self::Other => Doubt::Unchecked,
+        }
+    }
+
+    pub fn is_failed_start(self) -> bool {
+        matches!(self, Self::NeverStarted | Self::CrashedAtStart)
+    }
 }
 
 /// Why a saved failure has no result, as far as that changes a campaign's result or its advice.

@@ -9,6 +9,7 @@ use temblor_workloads::draw::items::RemoteCall;
 use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
+use crate::runner::engine::undecided::UndecidedRuns;
 use crate::runner::sources::explore::{Explored, add_all};
 use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
@@ -82,6 +83,12 @@ pub struct Reached {
     /// Of a cell of the summary: a witness for each further wording of a failure.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) wordings: Vec<Wording>,
+    /// Of one run: why each earlier attempt at it was discarded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) repeated_because: Vec<String>,
+    /// Of a cell of the summary, or of a series: the runs without a verdict.
+    #[serde(skip_serializing_if = "UndecidedRuns::is_empty")]
+    pub(crate) undecided: UndecidedRuns,
     /// Of one run, or of a cell of the summary: why it proves nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<MarkReason>,
@@ -199,6 +206,7 @@ impl Reached {
         });
         self.load_failures.add_all(&other.load_failures);
         self.excused_exits.add_all(&other.excused_exits);
+        self.undecided.add_all(&other.undecided);
         let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
         let counts = [&other.actions, &other.events, &other.faults, &other.expected, &other.assertions];
         sums.into_iter().zip(counts).for_each(|(sums, counts)| add_all(sums, counts));

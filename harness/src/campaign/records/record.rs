@@ -18,6 +18,7 @@ use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
 use crate::runner::engine::cause::{Cause, causes_in, wording};
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
+use crate::runner::engine::undecided::Undecided;
 use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;
 use crate::runner::trial::{Failure, first_failure};
@@ -336,6 +337,34 @@ impl RunLine {
         self.reached.get_or_insert_default().reason = Some(reason);
     }
 
+    /// Marks the run as undecided for this reason.
+    pub(crate) fn set_undecided(&mut self, Undecided { doubt, why, expected }: Undecided) {
+        self.set_unproven(RunMark::Undecided, MarkReason::of(doubt), why);
+        self.reached.get_or_insert_default().expected.extend(expected.map(|label| (label, 1)));
+    }
+
+    /// Why the run is undecided, if it is.
+    pub(crate) fn undecided(&self) -> Option<Undecided> {
+        match self.outcome() {
+            RunOutcome::Undecided(doubt) if self.mark == RunMark::Undecided => Some(Undecided::new(doubt, &self.why)),
+            _ => None,
+        }
+    }
+
+    /// Notes that earlier attempts at the run were discarded for these reasons.
+    pub(crate) fn add_repeats(&mut self, reasons: Vec<String>) {
+        self.again += reasons.len() as u32;
+        if !reasons.is_empty() {
+            self.reached.get_or_insert_default().repeated_because.splice(..0, reasons);
+        }
+    }
+
+    /// The reasons for a later attempt that takes the place of this one.
+    pub(crate) fn repeats_with_itself(&self) -> Vec<String> {
+        let earlier = self.reached.iter().flat_map(|reached| reached.repeated_because.clone());
+        earlier.chain([self.why.clone()]).collect()
+    }
+
     /// Whether the run is hardly tested or undecided.
     pub(crate) fn proves_nothing(&self) -> bool {
         matches!(self.mark, RunMark::Idle | RunMark::Undecided)
@@ -412,7 +441,11 @@ impl RunLine {
             RunMark::Violation => RunOutcome::Failed,
             RunMark::Held | RunMark::Found | RunMark::Missed => RunOutcome::Held,
             RunMark::Idle => RunOutcome::untested(Gap::Everything),
-            RunMark::Undecided => RunOutcome::Undecided(Doubt::Unchecked),
+            // A part of an exploration stands for many states, and none of them may lack a verdict.
+            RunMark::Undecided if self.reached.as_ref().is_some_and(|reached| reached.explored.is_some()) => {
+                RunOutcome::Undecided(Doubt::Unchecked)
+            }
+            RunMark::Undecided => RunOutcome::Undecided(self.reason().map_or(Doubt::Unchecked, MarkReason::doubt)),
             RunMark::Failed => RunOutcome::Undecided(Doubt::Harness),
         }
     }

@@ -48,7 +48,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
     text += &coverage::load_failures(summary);
-    text += &coverage::excused_exits(summary).text(folder);
+    text += &coverage::kept_runs(summary, folder);
     text += &next_steps(summary, folder);
     Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_in(summary, folder), 0)).trim_start().to_owned())
 }

@@ -1,11 +1,13 @@
 //! What the cells of a campaign reached, and what they never did, in words.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::identity::is_same_system;
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
+use crate::runner::engine::undecided::UndecidedRuns;
 use crate::store::excused_exits::ExcusedExits;
 
 /// Of more cells, the terminal lists only those with actions or events, and sums up the others.
@@ -24,6 +26,16 @@ pub(super) fn load_failures(summary: &Summary) -> String {
 /// The exits that faults have excused in a campaign.
 pub(super) fn excused_exits(summary: &Summary) -> ExcusedExits {
     Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().excused_exits
+}
+
+/// The runs of a campaign that have no verdict.
+pub(super) fn undecided(summary: &Summary) -> UndecidedRuns {
+    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().undecided
+}
+
+/// Both lists for a terminal, with the folders of their runs below `folder`.
+pub(super) fn kept_runs(summary: &Summary, folder: &Path) -> String {
+    undecided(summary).text(folder) + &excused_exits(summary).text(folder)
 }
 
 /// A reason for each system whose assertions have checked nothing.

@@ -63,10 +63,8 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
     let counts = format!(
         "tests=\"{tests}\" failures=\"{failed}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds:.3}\""
     );
-    let (name, whole) = (
-        escaped(&summary.name),
-        escaped(&(coverage::excused_exits(summary).text(folder) + &closing_in(summary, folder))),
-    );
+    let (name, whole) =
+        (escaped(&summary.name), escaped(&(coverage::kept_runs(summary, folder) + &closing_in(summary, folder))));
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"temblor\" {counts}>\n  \
          <testsuite name=\"{name}\" {counts}>\n{cases}    <system-out>{whole}</system-out>\n  </testsuite>\n</testsuites>\n"

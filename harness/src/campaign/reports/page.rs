@@ -180,7 +180,7 @@ fn coverage(summary: &Summary) -> Markup {
 fn asides(summary: &Summary) -> Markup {
     html! {
         @if let Some(lines) = Some(coverage::load_failures(summary)).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
-        @if let Some(lines) = Some(coverage::excused_exits(summary).text(Path::new(""))).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
+        @if let Some(lines) = Some(coverage::kept_runs(summary, Path::new(""))).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
         @for line in coverage::expected_in(summary) { p class="faint" { (safe_text(&capitalised(&line))) "." } }
         @for canary in &summary.canaries {
             p class=(if canary.found { "faint" } else { "cause" }) {

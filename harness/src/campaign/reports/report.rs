@@ -17,11 +17,13 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::records::{journal, migration, reached};
 use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
+use crate::campaign::reports::summary::UNSTARTED;
 use crate::campaign::search::report::Exploration;
 use crate::host::files::read_within;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, wrap};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
+use crate::runner::engine::undecided;
 use crate::runner::sources::explore::{ACCOUNT, DATA};
 use crate::store::excused_exits;
 use crate::store::history::History;
@@ -48,7 +50,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
     text.push_str(&explored::text(summary));
-    let lists = [coverage::load_failures(summary), coverage::excused_exits(summary).text(folder)];
+    let lists = [coverage::load_failures(summary), coverage::kept_runs(summary, folder)];
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
     text.extend(coverage::expected_in(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     for (at, failure) in summary.failures.iter().enumerate() {
@@ -131,7 +133,8 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
         return text;
     }
     let is_open = |line: &&RegressionLine| matches!(line.today, Today::Unclear | Today::Untried);
-    let has_undecided = summary.runs.contains_key(RunMark::Undecided.name());
+    let has_undecided = summary.exit != 0
+        && [RunMark::Undecided.name(), UNSTARTED].iter().any(|result| summary.runs.contains_key(*result));
     if !has_undecided && !summary.regressions.iter().any(|line| is_open(&line)) {
         return text;
     }
@@ -145,12 +148,12 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
         let _ = writeln!(text, "  temblor regressions verify {name} --close --force{}", regressions_option(folder));
     }
     let undecided = entries.lines().iter().filter_map(|line| match line {
-        Line::Run(run) if run.mark == RunMark::Undecided => Some((run.folder.as_ref()?, run.reason())),
+        Line::Run(run) => Some((run.undecided()?.doubt, run.folder.as_ref()?, run.reason())),
         _ => None,
     });
-    if let Some((first, reason)) = undecided.min_by_key(|(run, _)| *run) {
+    if let Some((_, first, reason)) = undecided.min_by_key(|(doubt, run, _)| (*doubt, *run)) {
         let run = folder.join(first);
-        if reason == Some(MarkReason::NeverStarted) {
+        if reason.is_some_and(MarkReason::is_failed_start) {
             text += &violations::notes_of(&run);
         }
         let _ = writeln!(text, "to see why a run could not be checked:\n  temblor check {}", quoted_path(&run));
@@ -411,23 +414,26 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
     text
 }
 
-/// What became of the failures of earlier campaigns, the expected failures, and the excused exits.
+/// What became of the failures of earlier campaigns, the expected failures, the runs without a verdict, and the excused exits.
 pub fn earlier(summary: &Summary) -> String {
     let lines = earlier::lines(&summary.regressions, &summary.failures);
     let items: String =
         lines.iter().chain(&coverage::expected_in(summary)).map(|line| format!("- {}\n", plain(line))).collect();
     let items = if items.is_empty() { items } else { format!("{items}\n") };
-    items + &excused_exits(summary)
+    let here = Path::new("");
+    items
+        + &list_with_runs(undecided::HEADING, coverage::undecided(summary).listed(here))
+        + &list_with_runs(excused_exits::HEADING, coverage::excused_exits(summary).listed(here))
 }
 
-/// The exits that faults have excused, with the folders of their runs below that of the campaign.
-fn excused_exits(summary: &Summary) -> String {
+/// A list in Markdown, in which an item may have the folder of a run; empty without items.
+fn list_with_runs(heading: &str, listed: Vec<(String, Option<String>)>) -> String {
     let mut items = String::new();
-    for (words, run) in coverage::excused_exits(summary).listed(Path::new("")) {
+    for (words, run) in listed {
         let run = run.map(|run| format!(" ({})", code(&run)));
         let _ = writeln!(items, "- {}{}", plain(&words), run.unwrap_or_default());
     }
-    if items.is_empty() { items } else { format!("{}\n\n{items}\n", excused_exits::HEADING) }
+    if items.is_empty() { items } else { format!("{heading}\n\n{items}\n") }
 }
 
 /// A failure as a diagram for GitHub and GitLab.

@@ -26,6 +26,7 @@ use crate::campaign::settings::shard::Shard;
 use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
 
 /// The format version of `campaign.json`.
 pub const FORMAT: u32 = 1;
@@ -33,6 +34,8 @@ pub const FORMAT: u32 = 1;
 const EXPECTED: &str = "expected";
 /// The result of a run in which a search only recorded steps or calls.
 const RECORDED: &str = "recording only";
+/// The result of a run whose system never started.
+pub(super) const UNSTARTED: &str = "failed to start";
 
 /// Everything in the reports of a campaign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -140,7 +143,9 @@ impl CellSummary {
             _ if all == 0 && of(RECORDED) > 0 => RECORDED.to_owned(),
             _ if all == 0 => "no run".to_owned(),
             RunMark::Violation => format!("{} of {} failed", of(self.mark.name()), all + of(RECORDED)),
+            RunMark::Undecided if of(UNSTARTED) == all => UNSTARTED.to_owned(),
             _ if all == 1 => word.to_owned(),
+            RunMark::Idle => format!("{word} {all}/{all}"),
             mark => format!("{word} {}/{all}", if self.is_green() { green } else { of(mark.name()) }),
         }
     }
@@ -216,10 +221,25 @@ impl Summary {
                 reached.triages.push(triage);
             }
         }
+        for run in &runs {
+            summary.add_undecided(run, outline.place(run));
+        }
         let exit = summary.decide(&runs);
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary
+    }
+
+    /// Lists a run if it has no verdict. If its cell is left out, another workload of its system lists it.
+    fn add_undecided(&mut self, run: &RunLine, place: (&str, &str)) {
+        let Some(why) = run.undecided() else { return };
+        let distance = |cell: &&mut CellSummary| {
+            let its = (cell.system.as_str(), cell.under.as_str());
+            (its != place, any_workload(its) != any_workload(place))
+        };
+        if let Some(cell) = self.matrix.iter_mut().min_by_key(distance) {
+            cell.reached.get_or_insert_default().undecided.add(why, run.folder.clone());
+        }
     }
 
     fn reached_at(&mut self, place: Option<(&str, &str)>) -> Option<&mut Reached> {
@@ -270,6 +290,7 @@ fn counts(runs: &[&RunLine]) -> BTreeMap<String, u64> {
         let result = match run.mark {
             _ if run.is_expected() => EXPECTED,
             _ if run.is_recording() => RECORDED,
+            _ if run.outcome().never_started() => UNSTARTED,
             mark => mark.name(),
         };
         *counts.entry(result.to_owned()).or_insert(0) += 1;
@@ -312,7 +333,9 @@ fn any_workload<'a>((row, under): (&'a str, &'a str)) -> [&'a str; 3] {
 fn searched<'a>(outline: &'a Outline, runs: &[&'a RunLine]) -> BTreeSet<[&'a str; 3]> {
     let is_searched = |run: &RunLine| run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some());
     let counts = |run: &RunLine| {
-        is_searched(run) && run.mark != RunMark::Idle && run.system.contains(&format!(" ({}", run.workload))
+        is_searched(run)
+            && mark_in_cell(run, true) != RunMark::Idle
+            && run.system.contains(&format!(" ({}", run.workload))
     };
     runs.iter().filter(|run| counts(run)).map(|run| any_workload(outline.place(run))).collect()
 }
@@ -332,6 +355,16 @@ fn without_run(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<St
         .enumerate()
         .filter(|(at, cell)| !ran.contains(at) && !searched.contains(&any_workload(cell.place())));
     missing.map(|(_, cell)| format!("{} under {} ({})", cell.row, cell.under, cell.on)).collect()
+}
+
+/// What a run adds to its cell. Whether there are too many failed starts or late runs is decided for the whole campaign.
+fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
+    match run.outcome() {
+        RunOutcome::Expected => RunMark::Held,
+        RunOutcome::Undecided(Doubt::Host | Doubt::Expected) => RunMark::Idle,
+        outcome if outcome.never_started() && has_cell_started => RunMark::Idle,
+        _ => run.mark,
+    }
 }
 
 /// A cell without a run only counts as missing if one of its runs belongs to these shards.
@@ -357,13 +390,16 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
     let (mut matrix, searched) = (Vec::new(), searched(outline, runs));
     for place in places.into_iter().chain(others) {
         let here = placed.remove(&place).unwrap_or_default();
-        let mark = here.iter().map(|run| if run.is_expected() { RunMark::Held } else { run.mark }).reduce(combine);
+        let has_started =
+            searched.contains(&any_workload(place)) || here.iter().any(|run| !run.outcome().never_started());
+        let mark_of = |run: &RunLine| mark_in_cell(run, has_started);
+        let mark = here.iter().map(|run| mark_of(run)).reduce(combine);
         // A part of the runs need not test everything.
         let mark = match mark {
             None | Some(RunMark::Idle) if searched.contains(&any_workload(place)) => continue,
             None if expected.contains(&place) && all_shards => RunMark::Missed,
             None => continue,
-            Some(RunMark::Idle) if !all_shards => continue,
+            Some(RunMark::Idle) if !all_shards && here.iter().all(|run| run.mark == RunMark::Idle) => continue,
             Some(mark) => mark,
         };
         let sum = |of: fn(&RunLine) -> &BTreeMap<String, u64>| {
@@ -376,7 +412,10 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         };
         let (bites, exercised) = (sum(|run| &run.bites), sum(|run| &run.exercised));
         let proves = matches!(mark, RunMark::Held | RunMark::Found | RunMark::Violation);
-        let example = here.iter().filter(|run| run.mark == mark && !proves).min_by_key(|run| run.is_recording());
+        let example = here
+            .iter()
+            .filter(|run| mark_of(run) == mark && !proves)
+            .min_by_key(|run| (run.mark != mark, run.is_recording()));
         let why = example.map_or(String::new(), |run| run.why.clone());
         let (system, under) = (place.0.to_owned(), place.1.to_owned());
         let mut reached = Reached::sum(here.iter().map(|run| &run.reached));

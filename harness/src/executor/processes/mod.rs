@@ -402,6 +402,7 @@ impl ProcessExecutor<'_> {
         let began = began.and_then(|began| began.duration_since(UNIX_EPOCH).ok());
         facts.began_unix_ms = began.map(|began| began.as_millis() as i64);
         facts.main_phase_ns = Some(report.main_phase_ns);
+        facts.blame.clone_from(&recorder.blame);
         facts.drain_worst_lateness_us = Some(report.lateness.worst_us());
         let unwritten =
             |name: &str, error: String| anyhow!("failed to write {}: {error}", self.setup.folder.file(name).display());

@@ -67,7 +67,7 @@ impl<'a> Sandbox<'a> {
             std::fs::create_dir_all(&data)?;
             let mut machine_spec =
                 real.machine_spec_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
-            if !machine_spec.preparations.is_empty() && plan.surroundings.from_first_start {
+            if !machine_spec.preparations.is_empty() && (is_new || plan.surroundings.from_first_start) {
                 std::fs::write(mark, "")?;
             }
             machine_spec.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());

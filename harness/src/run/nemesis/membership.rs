@@ -17,11 +17,23 @@ use crate::run::order::{Admin, Order, Outcome, Synced};
 use crate::run::phases::setup::{RETRY_NS, failure};
 use crate::run::recorder::Type;
 use crate::run::schedule::{ScheduleEntry, position};
+use crate::store::record::facts::Blame;
 
 /// The interval at which a change checks what it waits for, in ns.
 const LOOK_NS: u64 = 20_000_000;
 /// The pause before a joining node that has exited is started again, in ns.
 const RESTART_NS: u64 = 500_000_000;
+
+/// After the heal, a joining node is given up when it has exited in the same way so often, and for twice the time to settle.
+const SAME_EXITS_MAX: u32 = 10;
+
+/// The latest exits of a joining node after the heal, which all had the same status.
+#[derive(Clone, Debug)]
+struct SameExits {
+    how: String,
+    count: u32,
+    first_ns: u64,
+}
 
 /// A change in force.
 #[derive(Clone, Debug)]
@@ -43,6 +55,7 @@ pub(super) struct Change {
     restart_ns: u64,
     look_ns: u64,
     is_lifted: bool,
+    exits: Option<SameExits>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,8 +139,10 @@ impl Conductor<'_> {
     pub(super) fn turn_change(&mut self, id: u32) {
         let now_ns = self.now_ns;
         // Before the heal, that would let the next change begin.
+        let settle_ns = self.task.bound_ms.saturating_mul(1_000_000);
+        let joining = self.change(id).map(|change| (change.node, change.keeps_exiting(now_ns, settle_ns)));
         if self.phases.heals()
-            && self.change(id).map(|change| change.node).is_some_and(|node| self.has_failed_to_join(node))
+            && joining.is_some_and(|(node, keeps_exiting)| keeps_exiting || self.has_failed_to_join(node))
         {
             self.give_up_change();
         } else if self.change(id).is_some_and(|change| change.look_ns <= now_ns) {
@@ -161,13 +176,21 @@ impl Conductor<'_> {
     }
 
     /// Handles the end of a node, which may be the one that changes, or the one that runs a command.
-    pub(in crate::run) fn change_meets_exit(&mut self, node: usize, killed_by: Option<u32>, status: &str) {
+    pub(in crate::run) fn change_meets_exit(
+        &mut self,
+        node: usize,
+        killed_by: Option<u32>,
+        (status, how): (&str, &str),
+    ) {
         let name = self.name(node);
         for (id, active) in &mut self.faults {
             let What::Change(change) = &mut active.what else { continue };
             change.running.take_if(|(member, _)| *member == node);
             if change.node == node {
                 change.restart_ns = self.now_ns + RESTART_NS;
+                if killed_by.is_none() && self.phases.heals() {
+                    change.count_exit(how, self.now_ns);
+                }
             }
             if killed_by == Some(*id) {
                 change.is_ordered = false;
@@ -192,6 +215,10 @@ impl Conductor<'_> {
                 admin: Admin::Cancel,
             }));
             self.obligations.crashed(change.node);
+            if change.exits.as_ref().is_some_and(|exits| exits.count >= SAME_EXITS_MAX) {
+                self.recorder.blame = Some(Blame::ExitsOf(name.to_owned()));
+                self.explain(change.node, "kept exiting while it was joining".to_owned());
+            }
             if let Some((part, mut value)) = change.part {
                 (value["attempts"], value["reason"]) = (json!(change.attempts), json!(reason));
                 self.recorder.nemesis(Type::Info, part, &value);
@@ -360,11 +387,34 @@ impl Change {
             restart_ns,
             look_ns,
             is_lifted,
+            exits: None,
         }
+    }
+
+    fn count_exit(&mut self, how: &str, now_ns: u64) {
+        match &mut self.exits {
+            Some(exits) if exits.how == how => exits.count += 1,
+            exits => *exits = Some(SameExits { how: how.to_owned(), count: 1, first_ns: now_ns }),
+        }
+    }
+
+    /// Whether the node has gone on exiting long after the cluster should have been able to take it.
+    fn keeps_exiting(&self, now_ns: u64, settle_ns: u64) -> bool {
+        // Only between two lives, because the current one may be the one that succeeds.
+        now_ns < self.restart_ns
+            && self
+                .exits
+                .as_ref()
+                .is_some_and(|exits| exits.count >= SAME_EXITS_MAX && (now_ns - exits.first_ns) / 2 >= settle_ns)
     }
 
     /// Why it has not gone on.
     fn obstacle(&self) -> String {
+        if let Some(SameExits { how, count: count @ 2.., .. }) = &self.exits
+            && matches!(self.steps.front(), Some(Step::Start | Step::AwaitReady))
+        {
+            return format!("it never got ready, and exited {count} times in a row after the heal ({how})");
+        }
         let command = match self.steps.front() {
             Some(Step::Remove) => "`remove`",
             Some(Step::Add) => "`add`",

@@ -100,7 +100,7 @@ impl Conductor<'_> {
         self.retry_upgrade_command_of(node);
         self.end_shutdown_of(node);
         self.end_daemon_faults_of(node, of_daemon);
-        self.change_meets_exit(node, killed_by, status);
+        self.change_meets_exit(node, killed_by, (status, &how));
         self.end_probation_of(node);
         self.retry_steps_of(node);
         if killed_by.is_none() && of_daemon.is_none() && self.is_member(node) {

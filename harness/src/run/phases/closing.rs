@@ -10,6 +10,7 @@ use crate::run::order::{Lateness, Order};
 use crate::run::recorder::Type;
 use crate::run::requests::TIMEOUT_NS;
 use crate::run::requests::clients::Pending;
+use crate::store::record::facts::Blame;
 
 /// What the drain and the final reads have shown.
 #[derive(Debug)]
@@ -46,8 +47,9 @@ impl Conductor<'_> {
             (false, true) => {
                 let late_us = lateness.worst_us().max(of_reads.worst_us());
                 let mut value = json!({ "unmet": unmet, "late_us": late_us });
-                if let Some(node) = overloaded {
-                    value["overloaded"] = json!(self.name(node));
+                match overloaded {
+                    Some(node) => value["overloaded"] = json!(self.name(node)),
+                    None => _ = self.recorder.blame.get_or_insert(Blame::Host),
                 }
                 (Type::Info, value)
             }

@@ -18,6 +18,7 @@ use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Lateness, Order, Outcome};
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
+use crate::store::record::facts::Blame;
 use crate::store::record::facts::CopyFacts;
 use crate::testbed::machines::control::JobId;
 
@@ -148,6 +149,9 @@ impl Conductor<'_> {
         let mut end = ComparisonEnd::default();
         end.when = self.phases.replicas.occasion;
         end.late_us = late_us;
+        if late_us.is_some() {
+            self.recorder.blame.get_or_insert(Blame::Host);
+        }
         self.recorder.nemesis(Type::Info, copies::END, &end);
         let has_agreed = self.phases.replicas.comparison.obstacle().is_none();
         if !has_agreed {

@@ -10,6 +10,7 @@ use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::order::{Lateness, Order};
 use crate::run::recorder::Type;
+use crate::store::record::facts::Blame;
 
 /// The least time that an unhealthy node gets after the last progress of the start, in ns. Many nodes share few cores here.
 const GRACE_NS: u64 = 5_000_000_000;
@@ -97,6 +98,7 @@ impl Conductor<'_> {
         );
         let value = json!({ "reason": reason, "late_us": lateness.worst_us() });
         self.recorder.nemesis(Type::Info, "interrupted", &value);
+        self.recorder.blame = Some(Blame::Host);
         self.report.notes.push(format!("{reason}; --init-timeout gives them more time"));
     }
 

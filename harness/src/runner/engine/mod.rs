@@ -5,7 +5,8 @@
 //! | `settings` | how a plan is run, and so how a run is repeated |
 //! | `pool` | when runs start and stop, and on which threads |
 //! | `outcome`, `effects` | what one run proved |
-//! | `tally` | what many runs proved |
+//! | `undecided` | why a run has no verdict |
+//! | `tally`, `starts` | what many runs proved |
 //! | `cause` | whether two failures are the same |
 //! | `shrink`, `real_shrink` | the smallest plan with the same failure |
 
@@ -17,4 +18,6 @@ pub(crate) mod pool;
 pub(crate) mod real_shrink;
 pub(crate) mod settings;
 pub(crate) mod shrink;
+pub(crate) mod starts;
 pub(crate) mod tally;
+pub(crate) mod undecided;

@@ -1,5 +1,6 @@
 //! What one run proved. Every command classifies its runs here; [`super::tally::Tolerance`] has the ways in which commands differ.
 
+use serde::{Deserialize, Serialize};
 use temblor_checkers::reason::Reason;
 use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
@@ -41,14 +42,22 @@ pub(crate) enum Gap {
     Everything,
 }
 
-/// Why a run has no verdict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why a run has no verdict, the gravest first. A verdict alone gives `NeverStarted` or `Unchecked`, which
+/// [`super::undecided::Undecided`] refines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Doubt {
-    NeverStarted,
-    /// A property is unknown, or the history is cut short.
-    Unchecked,
+    /// The system never started, because a node crashed.
+    CrashedAtStart,
     /// temblor or its host failed.
     Harness,
+    /// A property is unknown, or the history is cut short.
+    Unchecked,
+    NeverStarted,
+    /// The host was late or suspended.
+    Host,
+    /// The user has declared its reason.
+    Expected,
 }
 
 impl RunOutcome {
@@ -76,22 +85,27 @@ impl RunOutcome {
         let mut largest = Gap::SomeFaults;
         let mut missed = Vec::new();
         for reason in reasons {
-            let gap = match reason {
-                Reason::NoEffect { fault, .. } => {
-                    missed.push(fault.clone());
-                    if verdict.counts.bites.is_empty() { Gap::AllFaults } else { Gap::SomeFaults }
-                }
-                Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
-                Reason::TooFewAnswers { .. } | Reason::FaultsMissedTests { .. } | Reason::HiddenByFaults { .. } => {
-                    Gap::Answers
-                }
-                Reason::NoEvents { .. } => Gap::Events,
-                // That includes any reason that is added later.
-                _ => return Self::Undecided(Doubt::Unchecked),
-            };
+            let Some(gap) = Self::gap_of(reason, verdict) else { return Self::Undecided(Doubt::Unchecked) };
+            if let Reason::NoEffect { fault, .. } = reason {
+                missed.push(fault.clone());
+            }
             largest = largest.max(gap);
         }
         Self::Untested { gap: largest, missed }
+    }
+
+    /// What a run with this reason did not test; `None` if the reason may hide a violation.
+    pub(super) fn gap_of(reason: &Reason, verdict: &Verdict) -> Option<Gap> {
+        Some(match reason {
+            Reason::NoEffect { .. } if !verdict.counts.bites.is_empty() => Gap::SomeFaults,
+            Reason::NoEffect { .. } | Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
+            Reason::TooFewAnswers { .. } | Reason::FaultsMissedTests { .. } | Reason::HiddenByFaults { .. } => {
+                Gap::Answers
+            }
+            Reason::NoEvents { .. } => Gap::Events,
+            // That includes any reason that is added later.
+            _ => return None,
+        })
     }
 
     /// An untested run in which no particular fault was missed.
@@ -117,7 +131,7 @@ impl RunOutcome {
     }
 
     pub fn never_started(&self) -> bool {
-        *self == Self::Undecided(Doubt::NeverStarted)
+        matches!(self, Self::Undecided(Doubt::NeverStarted | Doubt::CrashedAtStart))
     }
 }
 

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::outcome::{Doubt, Gap, RunOutcome};
+use super::starts::{StartProblem, Starts};
 use crate::host::exit::Exit;
 use crate::host::text::counted;
 
-/// After this many failed starts in a row, or if the very first run fails to start, the system counts as one that does not start.
-const UNSTARTED_MAX: u64 = 3;
+/// At most one run in so many may lack a verdict because the host was late.
+pub(crate) const LATE_ONE_IN: u64 = 100;
 
 /// What a command accepts among runs without a violation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tolerance {
     /// At most one run in so many may be untested. `None`: any number, as long as one run tested something.
     untested_one_in: Option<u64>,
-    /// Whether a failed start counts as untested if the system starts in other runs. Otherwise it is undecided.
+    /// Whether failed starts fall under the rule of [`Starts`]. Otherwise each is undecided.
     excuses_failed_starts: bool,
     /// Whether a run holds however few requests it had, as long as the system came back. It is undecided if even that is not shown.
     needs_only_recovery: bool,
@@ -26,10 +27,12 @@ impl Tolerance {
     pub const RUNS: Self = Self { untested_one_in: Some(10), excuses_failed_starts: true, needs_only_recovery: false };
     /// For `hunt`, where a system that fails to start is a finding.
     pub const HUNT: Self = Self { excuses_failed_starts: false, ..Self::RUNS };
-    /// For campaigns, searches and `Check`. Their plans are short or aimed, and often miss on a correct system.
-    pub const SEARCH: Self = Self { untested_one_in: None, ..Self::HUNT };
+    /// For campaigns and searches. Their plans are short or aimed, and often miss on a correct system.
+    pub const SEARCH: Self = Self { untested_one_in: None, ..Self::RUNS };
+    /// For `Check`, which has tried a start again before it counts the run.
+    pub const CHECK: Self = Self { excuses_failed_starts: false, ..Self::SEARCH };
     /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test something.
-    pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::SEARCH };
+    pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::CHECK };
 
     /// What an outcome counts as in a command with this tolerance.
     pub fn apply(self, outcome: RunOutcome) -> RunOutcome {
@@ -59,9 +62,11 @@ pub(crate) struct Tally {
     /// The further runs in which a requested fault had no effect.
     pub partial: u64,
     pub undecided: u64,
+    /// The further runs without a verdict: because the host was late, and for a reason that the user has declared.
+    pub late: u64,
+    pub declared: u64,
     not_executed: u64,
-    unstarted_in_a_row: u64,
-    never_starts: bool,
+    pub starts: Starts,
     /// In how many runs each requested fault had no effect.
     missed: BTreeMap<String, u64>,
 }
@@ -72,9 +77,10 @@ pub(crate) enum Objection {
     Violations(u64),
     NotExecuted(u64),
     NoRun,
-    NeverStarts,
+    Starts(StartProblem),
     NothingTested,
     Undecided(u64),
+    TooManyLate(u64),
     NoEffect { fault: String },
     TooManyUntested { one_in: u64 },
 }
@@ -91,29 +97,27 @@ impl Tally {
             partial: 0,
             undecided: 0,
             not_executed: 0,
-            unstarted_in_a_row: 0,
-            never_starts: false,
+            late: 0,
+            declared: 0,
+            starts: Starts::default(),
             missed: BTreeMap::new(),
         }
     }
 
     pub fn add(&mut self, outcome: &RunOutcome) {
         self.runs += 1;
-        let is_unstarted = outcome.never_started();
-        self.unstarted_in_a_row = if is_unstarted { self.unstarted_in_a_row + 1 } else { 0 };
+        if self.tolerance.excuses_failed_starts {
+            self.starts.add(outcome);
+        }
         match outcome {
             RunOutcome::Held => {}
             RunOutcome::Failed => self.failed += 1,
             RunOutcome::Expected => self.expected += 1,
             RunOutcome::Untested { gap, missed } => self.add_gap(*gap, missed),
             RunOutcome::Undecided(Doubt::Harness) => self.not_executed += 1,
-            RunOutcome::Undecided(Doubt::NeverStarted) if self.tolerance.excuses_failed_starts => {
-                if self.unstarted_in_a_row >= UNSTARTED_MAX.min(self.runs) {
-                    self.never_starts = true;
-                } else {
-                    self.add_gap(Gap::Everything, &[]);
-                }
-            }
+            RunOutcome::Undecided(Doubt::Host) => self.late += 1,
+            RunOutcome::Undecided(Doubt::Expected) => self.declared += 1,
+            _ if outcome.never_started() && self.tolerance.excuses_failed_starts => {}
             RunOutcome::Undecided(_) => self.undecided += 1,
         }
     }
@@ -130,9 +134,10 @@ impl Tally {
         }
     }
 
-    /// Whether more runs would only fail to start too.
-    pub fn never_starts(&self) -> bool {
-        self.never_starts
+    /// Takes back a run on a late host, which is about to be repeated.
+    pub fn remove_late_run(&mut self) {
+        self.runs -= 1;
+        self.late -= 1;
     }
 
     /// Everything that keeps the runs from being OK, the gravest first.
@@ -147,25 +152,30 @@ impl Tally {
         if self.not_executed > 0 {
             all.push(Objection::NotExecuted(self.not_executed));
         }
-        if self.never_starts {
-            all.push(Objection::NeverStarts);
-        }
+        all.extend(self.starts.problem().map(Objection::Starts));
+        let set_aside = self.starts.failed + self.late + self.declared;
+        let empty = self.empty + set_aside;
         let one_in = self.tolerance.untested_one_in;
         // With a limit on untested runs, `TooManyUntested` covers a series in which each run tested just a little.
-        if self.empty == self.runs || one_in.is_none() && self.untested == self.runs {
+        let has_tested_nothing = empty == self.runs || one_in.is_none() && self.untested + set_aside == self.runs;
+        // Failed starts and a late host have objections of their own.
+        if has_tested_nothing && self.starts.failed + self.late < self.runs {
             all.push(Objection::NothingTested);
         }
         if self.undecided > 0 {
             all.push(Objection::Undecided(self.undecided));
         }
+        if self.late * LATE_ONE_IN > self.runs {
+            all.push(Objection::TooManyLate(self.late));
+        }
         for (fault, missed) in &self.missed {
             // An empty run lists no missed faults, and shows no effect either.
-            if missed + self.empty == self.runs {
+            if missed + empty == self.runs {
                 all.push(Objection::NoEffect { fault: fault.clone() });
             }
         }
         if let Some(one_in) = one_in
-            && self.untested * one_in > self.runs
+            && self.untested * one_in > self.runs - set_aside
         {
             all.push(Objection::TooManyUntested { one_in });
         }
@@ -182,8 +192,11 @@ impl Objection {
         match self {
             Self::Violations(_) => Exit::Violation,
             Self::NotExecuted(_) => Exit::Failed,
-            Self::NoRun | Self::NeverStarts | Self::NothingTested => Exit::Nothing,
-            Self::Undecided(_) | Self::NoEffect { .. } | Self::TooManyUntested { .. } => Exit::Inconclusive,
+            Self::Starts(problem) => problem.exit(),
+            Self::NoRun | Self::NothingTested => Exit::Nothing,
+            Self::Undecided(_) | Self::TooManyLate(_) | Self::NoEffect { .. } | Self::TooManyUntested { .. } => {
+                Exit::Inconclusive
+            }
         }
     }
 }
@@ -195,7 +208,10 @@ impl fmt::Display for Objection {
             Self::Violations(count) => write!(f, "{} had a violation", runs(count)),
             Self::NotExecuted(count) => write!(f, "{} could not be executed", runs(count)),
             Self::NoRun => write!(f, "no run finished"),
-            Self::NeverStarts => write!(f, "the system does not start"),
+            Self::Starts(problem) => problem.fmt(f),
+            Self::TooManyLate(count) => {
+                write!(f, "{} could not be checked on a late host, more than 1 in {LATE_ONE_IN}", runs(count))
+            }
             Self::NothingTested => write!(f, "no run tested enough for a verdict"),
             Self::Undecided(count) => write!(f, "{} could not be checked", runs(count)),
             Self::NoEffect { fault } => write!(f, "`{fault}` never had an effect"),
@@ -248,11 +264,32 @@ mod tests {
     }
 
     #[test]
-    fn only_a_series_excuses_a_rare_failed_start() {
-        assert_eq!(tally(Tolerance::RUNS, &[(30, HELD), (2, UNSTARTED)]).exit(), Exit::Clean);
+    fn a_series_and_a_search_excuse_a_rare_failed_start() {
+        for tolerance in [Tolerance::RUNS, Tolerance::SEARCH] {
+            let exit = |held, failed| tally(tolerance, &[(held, HELD), (failed, UNSTARTED)]).exit();
+            assert_eq!(
+                [exit(2, 2), exit(2, 3), exit(99, 5), exit(0, 1)],
+                [Exit::Clean, Exit::Inconclusive, Exit::Nothing, Exit::Nothing]
+            );
+            assert_eq!(
+                tally(tolerance, &[(1, UNSTARTED), (1, RunOutcome::untested(Gap::Everything))]).exit(),
+                Exit::Nothing
+            );
+        }
         assert_eq!(tally(Tolerance::HUNT, &[(30, HELD), (1, UNSTARTED)]).exit(), Exit::Inconclusive);
-        assert!(tally(Tolerance::RUNS, &[(30, HELD), (3, UNSTARTED)]).never_starts());
-        assert!(tally(Tolerance::RUNS, &[(1, UNSTARTED)]).never_starts());
+    }
+
+    #[test]
+    fn a_late_host_may_cost_one_verdict_in_a_hundred_and_a_declared_reason_all_but_one() {
+        for tolerance in [Tolerance::RUNS, Tolerance::SEARCH] {
+            let exit =
+                |held, others, doubt| tally(tolerance, &[(held, HELD), (others, RunOutcome::Undecided(doubt))]).exit();
+            assert_eq!(
+                [99, 98, 0].map(|held| exit(held, 1, Doubt::Host)),
+                [Exit::Clean, Exit::Inconclusive, Exit::Inconclusive]
+            );
+            assert_eq!([1, 0].map(|held| exit(held, 50, Doubt::Expected)), [Exit::Clean, Exit::Nothing]);
+        }
     }
 
     #[test]

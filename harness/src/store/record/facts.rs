@@ -129,6 +129,8 @@ pub(crate) struct RunFacts {
     /// The longest time for which the harness was late during the drain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain_worst_lateness_us: Option<u64>,
+    #[serde(skip)]
+    pub blame: Option<Blame>,
     /// In virtual time: the inputs of all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inputs: Option<u64>,
@@ -192,6 +194,15 @@ pub(crate) struct ScriptedFaults {
     pub faults: Vec<Fault>,
     /// The length of the main phase.
     pub length_us: u64,
+}
+
+/// What the conductor has seen keep a run from its proper end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Blame {
+    /// The harness was suspended, or it or a node waited too long for a processor.
+    Host,
+    /// This node exited in the same way whenever it was started.
+    ExitsOf(String),
 }
 
 /// How often the system did the things that faults should lead to.

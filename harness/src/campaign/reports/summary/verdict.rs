@@ -1,6 +1,8 @@
 //! The exit code of a campaign, and the reasons for it.
 
-use super::{Summary, any_workload};
+use std::collections::BTreeMap;
+
+use super::{CellSummary, Summary, any_workload};
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::{RunLine, Today};
 use crate::campaign::records::status::RunMark;
@@ -9,6 +11,8 @@ use crate::campaign::reports::coverage::unevaluated;
 use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, listed};
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
+use crate::runner::engine::starts::{StartProblem, Starts};
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The most combinations to name.
@@ -55,11 +59,13 @@ impl Summary {
         runs.iter().for_each(|run| tally.add(&run.outcome()));
         for objection in tally.objections() {
             let example = match objection {
-                Objection::Violations(_) => continue,
+                // Each system has its own count of starts.
+                Objection::Violations(_) | Objection::Starts(_) => continue,
                 Objection::NoRun if !self.failures.is_empty() => continue,
                 Objection::NoRun | Objection::NothingTested if interrupted.is_some() => continue,
-                Objection::NotExecuted(_) => first_reason(runs, RunMark::Failed),
-                Objection::Undecided(_) => first_reason(runs, RunMark::Undecided),
+                Objection::NotExecuted(_) => first_reason(runs, Doubt::Harness),
+                Objection::Undecided(_) => first_reason(runs, Doubt::Unchecked),
+                Objection::TooManyLate(_) => first_reason(runs, Doubt::Host),
                 _ => String::new(),
             };
             say(objection.exit(), format!("{objection}{example}"));
@@ -71,8 +77,14 @@ impl Summary {
         if of(RunMark::Missed) > 0 {
             say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
         }
-        if let Some(cell) = self.matrix.iter().find(|cell| cell.reason() == Some(MarkReason::NeverStarted)) {
+        let never_started = |cell: &&CellSummary| {
+            cell.mark == RunMark::Undecided && cell.reason().is_some_and(MarkReason::is_failed_start)
+        };
+        if let Some(cell) = self.matrix.iter().find(never_started) {
             say(Exit::Nothing, format!("{}: {}", cell.system, cell.why));
+        }
+        for (system, problem) in start_problems(runs) {
+            say(problem.exit(), format!("{system}: {problem}"));
         }
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
@@ -122,9 +134,35 @@ impl Summary {
     }
 }
 
-/// The first run with this mark and its reason, in parentheses. A system that never started has a sentence of its own.
-fn first_reason(runs: &[&RunLine], mark: RunMark) -> String {
-    let first = runs.iter().find(|run| run.mark == mark && run.reason() != Some(MarkReason::NeverStarted));
+/// The systems whose starts have a problem. One that never started has its cells to say so.
+fn start_problems(runs: &[&RunLine]) -> Vec<(String, StartProblem)> {
+    // Each system over all its workloads, and each workload.
+    let mut systems: BTreeMap<_, (Starts, BTreeMap<String, Starts>)> = BTreeMap::new();
+    for run in runs {
+        let (row, _) = run.place();
+        let (all, rows) = systems.entry(any_workload((&row, "")).map(str::to_owned)).or_default();
+        all.add(&run.outcome());
+        rows.entry(row).or_default().add(&run.outcome());
+    }
+    let mut problems = Vec::new();
+    for ([system, ..], (all, rows)) in systems {
+        match all.problem() {
+            Some(StartProblem::AllFailed) => {}
+            Some(problem) => problems.push((system, problem)),
+            None => {
+                let hopeless = rows.into_iter().filter(|(_, starts)| starts.is_hopeless());
+                problems.extend(hopeless.filter_map(|(row, starts)| Some((row, starts.problem()?))));
+            }
+        }
+    }
+    problems
+}
+
+/// The first run with this doubt and its reason, in parentheses. A system that never started has a sentence of its own.
+fn first_reason(runs: &[&RunLine], doubt: Doubt) -> String {
+    let first = runs
+        .iter()
+        .find(|run| run.outcome() == RunOutcome::Undecided(doubt) && run.reason() != Some(MarkReason::NeverStarted));
     first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
 }
 

@@ -1,6 +1,7 @@
 //! The runs of `temblor run`: one after the other, or side by side. Either way they are reported in the order of their seeds.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
@@ -20,7 +21,8 @@ use crate::report::summary::fail_if_untested;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::runner::engine::pool::{self, Job, Source};
 use crate::runner::engine::settings::{Finished, Runner};
-use crate::runner::engine::tally::{Objection, Tally, Tolerance};
+use crate::runner::engine::tally::{LATE_ONE_IN, Objection, Tally, Tolerance};
+use crate::runner::engine::undecided::{Undecided, UndecidedRuns};
 use crate::runner::execution::open;
 use crate::runner::expected::sort;
 use crate::runner::pace::Pace;
@@ -39,12 +41,22 @@ struct Runs<'a> {
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
     reached: Option<Reached>,
+    undecided: UndecidedRuns,
+    /// The runs on a late host that are to be repeated alone, and whether that has begun.
+    late: Vec<LateRun>,
+    is_alone: bool,
     /// Whether no more are wanted.
     is_over: bool,
     /// How many have begun, the plans and the ends of those that are not reported yet, and what went wrong.
     begun: u64,
     open: BTreeMap<u64, (Plan, Option<Finished>)>,
     error: Option<anyhow::Error>,
+}
+
+struct LateRun {
+    plan: Plan,
+    why: Undecided,
+    folder: String,
 }
 
 /// Makes all runs, so many at a time, and reports them.
@@ -61,12 +73,17 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         fails_untested: many.fail_untested,
         shown: None,
         reached: None,
+        undecided: UndecidedRuns::default(),
+        late: Vec::new(),
+        is_alone: false,
         is_over: false,
         begun: 0,
         open: BTreeMap::new(),
         error: None,
     };
     pool::run(&mut runs)?;
+    let error = runs.repeat_late_runs().err();
+    runs.keep_error(error);
     match runs.error.take() {
         // Later trouble never hides a violation.
         Some(error) if runs.tally.failed > 0 => complain(&error),
@@ -146,13 +163,15 @@ impl<'a> Runs<'a> {
         }
         // `latest` stays at the first violation.
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
-        self.tally.add(&match undecided {
+        let outcome = match undecided {
             Some(_) => RunOutcome::Undecided(Doubt::Unchecked),
             None if is_expected => RunOutcome::Expected,
             None => RunOutcome::with_exit(&run.record.judged, run.exit),
-        });
+        };
+        let outcome = self.list_if_undecided(plan, &mut run, outcome);
+        self.tally.add(&outcome);
         self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
-        self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.never_starts();
+        self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.starts.is_hopeless();
         if !is_expected && self.shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
             // The sum has them.
             if let Some(reached) = &mut run.reached {
@@ -163,11 +182,49 @@ impl<'a> Runs<'a> {
         linked
     }
 
+    /// Lists a run of a series that has no verdict. Returns its outcome with the cause.
+    fn list_if_undecided(&mut self, plan: &Plan, run: &mut FinishedRun, outcome: RunOutcome) -> RunOutcome {
+        let is_listed = self.args.runs > 1 && run.exit != Exit::Failed;
+        let Some(mut why) = is_listed.then(|| Undecided::of(&run.record, &self.runner.settings.system)).flatten()
+        else {
+            return outcome;
+        };
+        if why.doubt == Doubt::Host && self.is_alone {
+            why = Undecided::blame_the_plan(&why.why);
+        }
+        run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
+        let (doubt, folder) = (why.doubt, run.record.path().display().to_string());
+        if doubt == Doubt::Host && (self.tally.late + 1) * LATE_ONE_IN <= self.args.runs {
+            self.late.push(LateRun { plan: plan.clone(), why, folder });
+        } else {
+            self.undecided.add(why, Some(folder));
+        }
+        RunOutcome::Undecided(doubt)
+    }
+
+    /// Repeats the few runs on a late host one by one, because a livelock makes the host late too.
+    fn repeat_late_runs(&mut self) -> Result<()> {
+        self.is_alone = true;
+        for LateRun { plan, why, folder } in std::mem::take(&mut self.late) {
+            if !self.wants_more() || self.tally.late * LATE_ONE_IN > self.args.runs {
+                self.undecided.add(why, Some(folder));
+                continue;
+            }
+            note(&format!("seed {}: running it again, alone, because the host was late", plan.seed));
+            let folder = open(&self.runner.spec(&plan, &self.args.out));
+            let execution = self.runner.run_in(&plan, folder, &self.interrupts).execution?;
+            let run = finish(self.args, &self.runner.settings, &plan, execution)?;
+            self.tally.remove_late_run();
+            self.add(&plan, run)?;
+        }
+        Ok(())
+    }
+
     /// Reports all of them together.
     fn conclude(self) -> Result<Exit> {
         let (args, tally, is_brief) = (self.args, &self.tally, self.is_brief());
         let mut exit = tally.exit();
-        if self.interrupts.count() > 0 && tally.runs < args.runs {
+        if self.interrupts.count() > 0 && tally.runs - tally.late < args.runs {
             // Some requested runs are missing.
             note(&format!("interrupted by {} before all runs had finished", self.interrupts.name()));
             exit = exit.worst(Exit::Inconclusive);
@@ -180,6 +237,7 @@ impl<'a> Runs<'a> {
                 note(&text)
             }
             note_reached("reached in total", self.reached.as_ref());
+            self.undecided.text(Path::new("")).lines().for_each(note);
             if exit == Exit::Clean && self.reached.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0)) {
                 note(&format!("INCONCLUSIVE: {}.", reached::UNEVALUATED));
                 exit = Exit::Inconclusive;
@@ -262,12 +320,15 @@ fn in_words(tally: &Tally, runs: u64) -> String {
         (tally.expected, "with an expected failure"),
         (tally.untested, "that tested little or nothing"),
         (tally.partial, "in which a requested fault had no effect"),
-        (tally.undecided, "that could not be checked"),
+        (tally.starts.failed, "that failed to start"),
+        (tally.undecided + tally.late + tally.declared, "that could not be checked"),
     ];
     text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
     let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::Undecided(_)));
     if let (Some(objection), Exit::Inconclusive) = (unnamed, tally.exit()) {
         text += &format!("; inconclusive, because {objection}");
+    } else if let Some(problem) = tally.starts.problem() {
+        text += &format!("; {problem}");
     }
     text
 }

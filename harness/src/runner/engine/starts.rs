@@ -1,0 +1,124 @@
+//! The rule for failed starts. Over thousands of runs some starts fail by chance, but a crash or a pattern is a finding.
+
+use std::fmt;
+
+use super::outcome::{Doubt, RunOutcome};
+use crate::host::exit::Exit;
+use crate::host::text::counted;
+
+/// Fewer failed starts than this may be chance, unless there was no other start.
+const FEW: u64 = 3;
+/// At most one start in so many may fail.
+const ONE_IN: u64 = 10;
+/// After so many failed starts in a row, the system has stopped starting.
+const IN_A_ROW_MAX: u64 = 5;
+
+/// The starts of one system, in the order of its runs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Starts {
+    all: u64,
+    pub failed: u64,
+    crashed: u64,
+    in_a_row: u64,
+    has_stopped: bool,
+}
+
+/// Why the failed starts are not acceptable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StartProblem {
+    AllFailed,
+    FailedInARow,
+    Crashed(u64),
+    TooMany { failed: u64, all: u64 },
+}
+
+impl Starts {
+    pub fn add(&mut self, outcome: &RunOutcome) {
+        self.all += 1;
+        self.failed += u64::from(outcome.never_started());
+        self.crashed += u64::from(*outcome == RunOutcome::Undecided(Doubt::CrashedAtStart));
+        self.in_a_row = if outcome.never_started() { self.in_a_row + 1 } else { 0 };
+        self.has_stopped |= self.in_a_row >= IN_A_ROW_MAX;
+    }
+
+    /// Whether more runs would only fail to start too.
+    pub fn is_hopeless(&self) -> bool {
+        self.has_stopped || self.failed == self.all && self.failed >= FEW
+    }
+
+    /// The gravest problem, if there is one.
+    pub fn problem(&self) -> Option<StartProblem> {
+        let Self { all, failed, crashed, has_stopped, .. } = *self;
+        if failed > 0 && failed == all {
+            Some(StartProblem::AllFailed)
+        } else if has_stopped {
+            Some(StartProblem::FailedInARow)
+        } else if crashed > 0 {
+            Some(StartProblem::Crashed(crashed))
+        } else {
+            (failed >= FEW && failed * ONE_IN > all).then_some(StartProblem::TooMany { failed, all })
+        }
+    }
+}
+
+impl StartProblem {
+    pub fn exit(self) -> Exit {
+        match self {
+            Self::AllFailed | Self::FailedInARow => Exit::Nothing,
+            Self::Crashed(_) | Self::TooMany { .. } => Exit::Inconclusive,
+        }
+    }
+}
+
+impl fmt::Display for StartProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AllFailed => write!(f, "the system does not start"),
+            Self::FailedInARow => write!(f, "{IN_A_ROW_MAX} starts in a row failed"),
+            Self::Crashed(count) => {
+                write!(f, "a node crashed in {} without any fault", counted(count, "start", "starts"))
+            }
+            Self::TooMany { failed, all } => write!(f, "{failed} of {all} starts failed, more than 1 in {ONE_IN}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Doubt, RunOutcome, StartProblem, Starts};
+
+    /// A dot is a run that held, `f` a failed start, and `c` a crash at the start.
+    fn starts(runs: &str) -> Starts {
+        let mut starts = Starts::default();
+        for run in runs.chars() {
+            starts.add(&match run {
+                'f' => RunOutcome::Undecided(Doubt::NeverStarted),
+                'c' => RunOutcome::Undecided(Doubt::CrashedAtStart),
+                _ => RunOutcome::Held,
+            });
+        }
+        starts
+    }
+
+    #[test]
+    fn rare_failed_starts_are_accepted() {
+        let held = |count| ".".repeat(count);
+        for runs in [String::new(), "ff.".to_owned(), format!("f.ff{}", held(26)), format!(".ffff.f{}", held(43))] {
+            assert_eq!(starts(&runs).problem(), None, "{runs}");
+            assert!(!starts(&runs).is_hopeless(), "{runs}");
+        }
+        for (runs, problem) in [
+            ("f".to_owned(), StartProblem::AllFailed),
+            (format!("f.ff{}", held(25)), StartProblem::TooMany { failed: 3, all: 29 }),
+            (format!(".fffff{}", held(999)), StartProblem::FailedInARow),
+            (format!("c{}", held(999)), StartProblem::Crashed(1)),
+        ] {
+            assert_eq!(starts(&runs).problem(), Some(problem), "{runs}");
+        }
+    }
+
+    #[test]
+    fn a_command_gives_up_after_its_first_three_starts_or_five_in_a_row() {
+        assert_eq!(["ff", "fff", ".ffff", ".fcfff"].map(|runs| starts(runs).is_hopeless()), [false, true, false, true]);
+    }
+}

@@ -1,0 +1,215 @@
+//! Runs without a verdict: what kept each from one, and their counts by reason.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use temblor_checkers::reason::Reason;
+use temblor_checkers::table::{self, PropertyKind};
+
+use super::outcome::{Doubt, RunOutcome, reason};
+use crate::host::pattern::{contains, template};
+use crate::host::sort::SortCold;
+use crate::host::text::{clipped, counted, harmless};
+use crate::store::crashes::{ExitError, errors_at_exits};
+use crate::store::excused_exits::list_with_runs;
+use crate::store::record::RunRecord;
+use crate::store::record::facts::Blame;
+use crate::systems::System;
+
+/// The line above the list.
+pub(crate) const HEADING: &str = "Runs without a verdict:";
+/// How many different reasons of each kind are listed.
+const LISTED: usize = 20;
+/// How much of a reason or an error is kept, in columns.
+const WHY_MAX: usize = 500;
+
+/// Why one run has no verdict.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Undecided {
+    #[serde(rename = "kind")]
+    pub doubt: Doubt,
+    pub why: String,
+    /// The label of the entry in `[[expected]]` that matches it.
+    #[serde(skip)]
+    pub expected: Option<String>,
+}
+
+/// The counts of such runs by their reasons, the gravest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct UndecidedRuns(Vec<Group>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Group {
+    /// That of its first run. The group that counts all those for which there is no room has no words.
+    #[serde(flatten)]
+    reason: Undecided,
+    count: u64,
+    /// The folder of a kept run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    run: Option<String>,
+}
+
+impl Undecided {
+    pub fn new(doubt: Doubt, why: &str) -> Self {
+        Self { doubt, why: why.to_owned(), expected: None }
+    }
+
+    /// Looks into a run of this system; `None` if it has a verdict, or only tested too little.
+    pub fn of(run: &RunRecord, system: &System) -> Option<Self> {
+        let RunOutcome::Undecided(doubt) = RunOutcome::of(&run.judged) else { return None };
+        let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
+        let mut found = Self::new(doubt, &reason(run.verdict()));
+        if doubt == Doubt::NeverStarted {
+            let errors = errors();
+            let crash = errors.iter().find(|error| error.is_crash);
+            found.doubt = if crash.is_some() { Doubt::CrashedAtStart } else { doubt };
+            found.quote(crash.or(errors.first()));
+            return Some(found);
+        }
+        match &run.facts().blame {
+            Some(Blame::Host) if run.judged.reasons().iter().all(may_come_from_lateness) => found.doubt = Doubt::Host,
+            Some(Blame::ExitsOf(node)) => found.quote(errors().iter().rfind(|error| error.node == *node)),
+            _ => {}
+        }
+        found.expect(run, system);
+        Some(found)
+    }
+
+    fn quote(&mut self, error: Option<&ExitError>) {
+        if let Some(message) = error.and_then(|error| error.message.as_ref()) {
+            self.why += &format!(": \"{}\"", clipped(message, WHY_MAX));
+        }
+    }
+
+    /// Marks it as expected if each of its reasons is. So one entry can't hide a new reason beside the known one.
+    fn expect(&mut self, run: &RunRecord, system: &System) {
+        let entries = system.expected_undecided();
+        let reasons = Vec::from_iter(
+            run.judged.reasons().iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none()),
+        );
+        let entry_for =
+            |why: &str| entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| contains(why, text)));
+        let matches: Option<Vec<_>> = match reasons.len() {
+            // It may match the quoted error too.
+            0 | 1 => entry_for(&self.why).map(|entry| vec![entry]),
+            _ => reasons.iter().map(|reason| entry_for(&reason.to_string())).collect(),
+        };
+        if let Some(entry) = matches.as_ref().and_then(|matches| matches.first()) {
+            self.doubt = Doubt::Expected;
+            self.expected = Some(entry.label());
+        }
+    }
+
+    /// Notes that the host was not the cause after all.
+    pub fn blame_the_plan(why: &str) -> Self {
+        Self::new(Doubt::Unchecked, &format!("{why}; its plan was late again when it ran alone"))
+    }
+
+    /// What tells it apart from others: its words without numbers.
+    pub fn key(&self) -> String {
+        format!("{:?} {}", self.doubt, template(&self.why))
+    }
+}
+
+/// Whether a late host can be the cause of this reason. It can't keep a safety property from being checked.
+fn may_come_from_lateness(reason: &Reason) -> bool {
+    match reason {
+        Reason::Unknown { property, .. } => {
+            table::find(property).is_none_or(|checker| checker.kind != PropertyKind::Safety)
+        }
+        _ => true,
+    }
+}
+
+impl Group {
+    fn in_words(&self) -> String {
+        let (one, many) = match self.reason.doubt {
+            Doubt::CrashedAtStart => ("crash at the start", "crashes at the start"),
+            Doubt::NeverStarted => ("failed start", "failed starts"),
+            Doubt::Host => ("run on a late host", "runs on a late host"),
+            Doubt::Expected => ("run, as expected", "runs, as expected"),
+            Doubt::Unchecked | Doubt::Harness => ("run", "runs"),
+        };
+        let why = if self.reason.why.is_empty() { "other reasons" } else { &self.reason.why };
+        harmless(&format!("{}: {}", counted(self.count, one, many), clipped(why, 2 * WHY_MAX))).to_string()
+    }
+}
+
+impl UndecidedRuns {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Counts a run, whose files may be in a folder.
+    pub fn add(&mut self, reason: Undecided, run: Option<String>) {
+        self.add_group(Group { reason, count: 1, run });
+    }
+
+    pub fn add_all(&mut self, others: &Self) {
+        others.0.iter().cloned().for_each(|group| self.add_group(group));
+    }
+
+    fn add_group(&mut self, new: Group) {
+        let key = new.reason.key();
+        let alike = self.0.iter().filter(|group| group.reason.doubt == new.reason.doubt).count();
+        match self.0.iter_mut().find(|group| group.reason.key() == key) {
+            Some(same) => {
+                same.count = same.count.saturating_add(new.count);
+                same.run = same.run.take().or(new.run);
+            }
+            None if alike < LISTED || new.reason.why.is_empty() => {
+                self.0.push(new);
+                self.0.sort_cold_by_key(|group| (group.reason.doubt, group.reason.why.is_empty()));
+            }
+            None => self.add_group(Group { reason: Undecided::new(new.reason.doubt, ""), ..new }),
+        }
+    }
+
+    /// Each in words, with the folder of its run. A relative folder is below `base`.
+    pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
+        let folder = |run: &String| harmless(&base.join(run).display().to_string()).to_string();
+        self.0.iter().map(|group| (group.in_words(), group.run.as_ref().map(folder))).collect()
+    }
+
+    /// The list for a terminal; empty if there are none.
+    pub fn text(&self, base: &Path) -> String {
+        list_with_runs(HEADING, self.listed(base))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::{Doubt, LISTED, Undecided, UndecidedRuns};
+
+    #[test]
+    fn runs_are_counted_by_their_reason_with_crashes_first() {
+        let mut all = UndecidedRuns::default();
+        all.add(Undecided::new(Doubt::Host, "n1 waited 300 ms"), None);
+        all.add(Undecided::new(Doubt::NeverStarted, "port 7001 is in use"), Some("runs/2".to_owned()));
+        all.add(Undecided::new(Doubt::NeverStarted, "port 7002 is in use"), Some("runs/3".to_owned()));
+        all.add(Undecided::new(Doubt::CrashedAtStart, "assertion failed"), Some("runs/4".to_owned()));
+        expect_test::expect![[r#"
+            Runs without a verdict:
+              1 crash at the start: assertion failed
+                run: results/runs/4
+              2 failed starts: port 7001 is in use
+                run: results/runs/2
+              1 run on a late host: n1 waited 300 ms
+        "#]]
+        .assert_eq(&all.text(Path::new("results")));
+    }
+
+    #[test]
+    fn many_different_reasons_leave_room_for_a_crash() {
+        let mut all = UndecidedRuns::default();
+        (0..LISTED + 5).for_each(|length| all.add(Undecided::new(Doubt::NeverStarted, &"z ".repeat(length + 1)), None));
+        all.add(Undecided::new(Doubt::CrashedAtStart, "panic"), None);
+        let listed = all.listed(Path::new(""));
+        assert_eq!(
+            (&*listed[0].0, &*listed[LISTED + 1].0),
+            ("1 crash at the start: panic", "5 failed starts: other reasons")
+        );
+    }
+}
