@@ -111,7 +111,11 @@ pub(super) fn error_at_exit(
 
 /// Whether a program with this status and error ended in a panic, a failed assertion or a fatal signal.
 pub(super) fn ends_in_crash(status: Option<&str>, error: Option<&ErrorLine>) -> bool {
-    status.and_then(crash_signal).is_some() || error.is_some_and(|error| error.severity == Severity::Panic)
+    // In Python and on the JVM, a failed assertion is an exception like any other.
+    let is_panic = |error: &ErrorLine| {
+        error.severity == Severity::Panic || error.severity == Severity::Fatal && error.line.contains("AssertionError")
+    };
+    status.and_then(crash_signal).is_some() || error.is_some_and(is_panic)
 }
 
 /// The errors of the exits among the events of the run in this folder, in order. A mere kill has none.

@@ -43,6 +43,7 @@ pub fn trials() -> Vec<Trial> {
 /// A correct store that runs `mishap` in the first starts whose numbers match a pattern of the shell.
 fn store(numbers: &str, mishap: &str) -> Temblor {
     let temblor = registers("none");
+    temblor.write("asserts.py", "assert False, 'no journal'");
     let script = format!(
         "if ! test -e {{data}}/used; then touch {{data}}/used; echo >>{{here}}/starts; \
          case $(wc -l <{{here}}/starts) in {numbers}) {mishap};; esac; fi; exec {{here}}/store.py lin-kv none"
@@ -83,6 +84,7 @@ fn crash() {
         assert_says(&ended, "1 crash at the start");
         assert_says(&ended, "Assertion failed: no journal");
     }
+    assert_says(&store("3", "exec python3 {here}/asserts.py").run(SERIES).expect(3), "1 crash at the start");
 }
 
 fn stops() {

@@ -106,6 +106,10 @@ impl WorkerPool<'_> {
                 repeats.push(line.why);
                 continue;
             }
+            // No attempt is left to clear its plan.
+            if is_of_host && repeats.len() == RETRIES {
+                line.set_unproven(RunMark::Undecided, MarkReason::Other, line.why.clone());
+            }
             line.add_repeats(repeats);
             line.took_ms = begun.elapsed().as_millis() as u64;
             line.at_ms = self.begun.elapsed().as_millis() as u64;
@@ -160,8 +164,9 @@ impl WorkerPool<'_> {
         }
         line.expect(sort(&expected, record.verdict(), record.path()));
         line.find_causes(cell, record);
-        if let Some(undecided) = Undecided::of(record, &cell.system).filter(|_| line.mark == RunMark::Undecided) {
-            line.set_undecided(undecided);
+        if line.mark == RunMark::Undecided {
+            let undecided = Undecided::of(record, &cell.system);
+            line.set_undecided(undecided.unwrap_or_else(|| Undecided::beside_violations(&line.why, &cell.system)));
         }
         let is_hopeless = matches!(record.facts().blame, Some(Blame::ExitsOf(_)));
         let has_started = !RunOutcome::of(&record.judged).never_started();

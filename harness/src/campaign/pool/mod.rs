@@ -34,6 +34,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::info::available_memory;
 use crate::host::terminal::{is_followed, progress};
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::starts::Starts;
 use crate::runner::pace::{IDLE, Pace};
 use crate::runner::sources::explore::{Explored, Explorer};
@@ -82,7 +83,10 @@ struct Board {
     finished: u64,
     violations: u64,
     failed_in_a_row: u32,
+    /// The starts in the order of the runs, as the summary counts them, up to `counted`. Later outcomes wait for earlier runs.
     starts: Starts,
+    counted: u64,
+    uncounted: BTreeMap<u64, RunOutcome>,
     last_progress: Instant,
     /// How long the longest run took.
     longest: Duration,
@@ -99,6 +103,21 @@ struct Board {
 }
 
 impl Board {
+    fn count_start(&mut self, line: &RunLine) {
+        self.uncounted.insert(line.k, line.outcome());
+        let is_open = |k: &&u64| **k >= self.counted && !self.uncounted.contains_key(k);
+        let first_open = self.slots.runs.keys().find(is_open).copied().unwrap_or(u64::MAX);
+        while let Some(entry) = self.uncounted.first_entry().filter(|entry| *entry.key() < first_open) {
+            let (k, outcome) = entry.remove_entry();
+            // The runs of an earlier session come between.
+            if self.done.range(self.counted.min(k)..k).next().is_some() {
+                self.starts.add(&RunOutcome::Held);
+            }
+            self.starts.add(&outcome);
+            self.counted = k + 1;
+        }
+    }
+
     /// Appends a line to the journal. If the campaign now keeps too much, files are removed.
     fn append(&mut self, entry: &Entry) -> Result<()> {
         self.journal.append_entry(entry)?;
@@ -157,6 +176,8 @@ impl<'a> WorkerPool<'a> {
             violations: 0,
             failed_in_a_row: 0,
             starts: Starts::default(),
+            counted: 0,
+            uncounted: BTreeMap::new(),
             last_progress: begun,
             longest: Duration::ZERO,
             to_retry: 0,
@@ -362,11 +383,11 @@ impl<'a> WorkerPool<'a> {
         board.violations += u64::from(line.mark == RunMark::Violation);
         board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
         board.status.add(&line);
-        board.starts.add(&line.outcome());
+        board.count_start(&line);
         if let Some(searcher) = self.searcher {
             // A system that never starts, or has stopped starting, needs no more runs to show that.
             let is_only_system = board.tallies[0].group.len() == board.tallies.len();
-            let is_futile = !searcher.has_started() && board.finished >= FAILURES_MAX.into()
+            let is_futile = !searcher.has_started() && board.done.is_empty() && board.finished >= FAILURES_MAX.into()
                 || is_only_system && board.starts.is_hopeless();
             self.over.fetch_or(is_futile, Ordering::Relaxed);
         } else if self.explorers.is_empty() {

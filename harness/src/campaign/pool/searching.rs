@@ -201,6 +201,10 @@ impl WorkerPool<'_> {
                     self.context.folder.remove(&CampaignFolder::run(k))?;
                 }
             }
+            // A late host doesn't excuse a plan that has already been undecided for a reason of its own.
+            if undecided.is_some() && line.reason() == Some(MarkReason::LateHost) {
+                line.set_unproven(RunMark::Undecided, MarkReason::Other, line.why.clone());
+            }
             let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
             let has_room = match line.undecided().filter(|_| is_repeatable && !*is_hopeless).map(|why| why.doubt) {
                 Some(Doubt::Host) => self.wait_until_alone(k, || self.left_to_search(&self.board()) >= chosen.expected),

@@ -151,9 +151,7 @@ impl Searcher {
         line: &mut RunLine,
     ) -> Result<()> {
         let mut state = self.state();
-        // An item whose cluster never started has not been tried.
-        let is_tried = chosen.items.is_none() || !line.outcome().never_started();
-        state.end(turn, chosen, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))).filter(|_| is_tried));
+        state.end(turn, chosen, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
         if let Some(item) = chosen.item() {
             line.reached.get_or_insert_default().item = Some(item);
         }

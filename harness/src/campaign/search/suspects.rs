@@ -112,7 +112,7 @@ impl Screening {
                 Outcome::Failed => continue,
                 Outcome::Held => "a full run with that state held",
                 Outcome::NotMet => "no full run has confirmed that",
-                Outcome::NotTried => "there was no time for a full run, so search again",
+                Outcome::NotTried => "it has had no full run yet, so search again",
             };
             self.suspects.insert(format!(
                 "{prefix}{}: {}: started alone, the node {}; {result}",

@@ -264,6 +264,8 @@ impl Conductor<'_> {
         if matches!(step, Step::Start | Step::Promote | Step::AwaitReady) {
             self.keep_running(change);
         }
+        let is_ready = self.nodes[node].is_up() && self.nodes[node].stage == Stage::Ready;
+        change.exits.take_if(|_| is_ready);
         match step {
             Step::BeginLeave | Step::BeginJoin => self.begin_part(step == Step::BeginJoin, id, op, change),
             Step::Remove => return self.run_command(id, Admin::Remove(node), change),
@@ -280,7 +282,7 @@ impl Conductor<'_> {
             // Another node may have begun to leave meanwhile.
             Step::Rest => return change.is_lifted && !self.has_other_change(),
             Step::Start => return self.nodes[node].is_up(),
-            Step::AwaitReady => return self.nodes[node].is_up() && self.nodes[node].stage == Stage::Ready,
+            Step::AwaitReady => return is_ready,
             Step::End => self.end_part(change),
         }
         true

@@ -63,37 +63,35 @@ impl Undecided {
             let errors = errors();
             let crash = errors.iter().find(|error| error.is_crash);
             found.doubt = if crash.is_some() { Doubt::CrashedAtStart } else { doubt };
-            found.quote(crash.or(errors.first()));
+            found.why += &quote(crash.or(errors.first()));
             return Some(found);
         }
+        let mut quoted = String::new();
         match &run.facts().blame {
             Some(Blame::Host) if run.judged.reasons().iter().all(may_come_from_lateness) => found.doubt = Doubt::Host,
-            Some(Blame::ExitsOf(node)) => found.quote(errors().iter().rfind(|error| error.node == *node)),
+            Some(Blame::ExitsOf(node)) => quoted = quote(errors().iter().rfind(|error| error.node == *node)),
             _ => {}
         }
-        found.expect(run, system);
+        found.why += &quoted;
+        let reasons = run.judged.reasons().iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none());
+        found.expect(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
         Some(found)
     }
 
-    fn quote(&mut self, error: Option<&ExitError>) {
-        if let Some(message) = error.and_then(|error| error.message.as_ref()) {
-            self.why += &format!(": \"{}\"", clipped(message, WHY_MAX));
-        }
+    /// For a run whose violations are all expected, and which leaves something else open.
+    pub fn beside_violations(why: &str, system: &System) -> Self {
+        let mut found = Self::new(Doubt::Unchecked, why);
+        found.expect(&[why.to_owned()], system);
+        found
     }
 
     /// Marks it as expected if each of its reasons is. So one entry can't hide a new reason beside the known one.
-    fn expect(&mut self, run: &RunRecord, system: &System) {
+    fn expect(&mut self, reasons: &[String], system: &System) {
         let entries = system.expected_undecided();
-        let reasons = Vec::from_iter(
-            run.judged.reasons().iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none()),
-        );
-        let entry_for =
-            |why: &str| entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| contains(why, text)));
-        let matches: Option<Vec<_>> = match reasons.len() {
-            // It may match the quoted error too.
-            0 | 1 => entry_for(&self.why).map(|entry| vec![entry]),
-            _ => reasons.iter().map(|reason| entry_for(&reason.to_string())).collect(),
+        let entry_for = |why: &String| {
+            entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| contains(why, text)))
         };
+        let matches: Option<Vec<_>> = reasons.iter().map(entry_for).collect();
         if let Some(entry) = matches.as_ref().and_then(|matches| matches.first()) {
             self.doubt = Doubt::Expected;
             self.expected = Some(entry.label());
@@ -109,6 +107,12 @@ impl Undecided {
     pub fn key(&self) -> String {
         format!("{:?} {}", self.doubt, template(&self.why))
     }
+}
+
+/// A node's own words, to follow a reason; empty if it left none.
+fn quote(error: Option<&ExitError>) -> String {
+    let message = error.and_then(|error| error.message.as_ref());
+    message.map_or(String::new(), |message| format!(": \"{}\"", clipped(message, WHY_MAX)))
 }
 
 /// Whether a late host can be the cause of this reason. It can't keep a safety property from being checked.

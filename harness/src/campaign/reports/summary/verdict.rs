@@ -140,12 +140,12 @@ fn start_problems(runs: &[&RunLine]) -> Vec<(String, StartProblem)> {
     let mut systems: BTreeMap<_, (Starts, BTreeMap<String, Starts>)> = BTreeMap::new();
     for run in runs {
         let (row, _) = run.place();
-        let (all, rows) = systems.entry(any_workload((&row, "")).map(str::to_owned)).or_default();
+        let (all, rows) = systems.entry(without_workload(&row, &run.workload)).or_default();
         all.add(&run.outcome());
         rows.entry(row).or_default().add(&run.outcome());
     }
     let mut problems = Vec::new();
-    for ([system, ..], (all, rows)) in systems {
+    for (system, (all, rows)) in systems {
         match all.problem() {
             Some(StartProblem::AllFailed) => {}
             Some(problem) => problems.push((system, problem)),
@@ -156,6 +156,11 @@ fn start_problems(runs: &[&RunLine]) -> Vec<(String, StartProblem)> {
         }
     }
     problems
+}
+
+/// `etcd (my-etcd)` for the row `etcd (lock, my-etcd)`.
+fn without_workload(row: &str, workload: &str) -> String {
+    row.replace(&format!(" ({workload}, "), " (").replace(&format!(" ({workload})"), "")
 }
 
 /// The first run with this doubt and its reason, in parentheses. A system that never started has a sentence of its own.

@@ -55,6 +55,8 @@ pub(super) struct Worklist {
     listed: Option<(u64, bool)>,
     /// The items that need a plan of their own, because one with several has failed.
     alone: BTreeSet<String>,
+    /// The keys of the items whose cluster has failed to start.
+    unstarted: BTreeSet<String>,
     turns: u64,
     spent_on_items: Duration,
     spent_on_others: Duration,
@@ -139,6 +141,7 @@ impl Worklist {
             items: Vec::new(),
             listed: None,
             alone: BTreeSet::new(),
+            unstarted: BTreeSet::new(),
             turns: 0,
             spent_on_items: Duration::ZERO,
             spent_on_others: Duration::ZERO,
@@ -383,10 +386,16 @@ impl Source for Worklist {
         let Some((items, drawn)) = chosen.items.as_ref().filter(|_| chosen.value.as_deref() == self.label()) else {
             return;
         };
+        let has_failed_start = result.is_some_and(|(line, _)| line.outcome().never_started());
         for item in items {
-            known.taken.entry(self.name.clone()).or_default().remove(&key_for(item, goal));
+            let (taken, key) = (known.taken.entry(self.name.clone()).or_default(), key_for(item, goal));
+            taken.remove(&key);
+            // After its second failed start, an item stays taken for the rest of this search. Its own plan may be the cause.
+            if has_failed_start && !self.unstarted.insert(key.clone()) {
+                taken.insert(key, None);
+            }
         }
-        let Some((line, observed)) = result else {
+        let Some((line, observed)) = result.filter(|_| !has_failed_start) else {
             for item in items {
                 self.record(known, item, goal, Outcome::NotTried);
             }

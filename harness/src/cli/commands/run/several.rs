@@ -132,10 +132,9 @@ impl<'a> Runs<'a> {
         }
         let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
         let sorted = sort(&expected, run.record.verdict(), run.record.path());
-        let undecided = sorted
-            .undecided
-            .filter(|_| sorted.are_all_expected())
-            .map(|why| wrap(&format!("apart from expected failures, {why}"), 2));
+        let system = &self.runner.settings.system;
+        let undecided =
+            sorted.undecided.filter(|_| sorted.are_all_expected()).map(|why| Undecided::beside_violations(why, system));
         let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
         let (is_expected, met) = (sorted.are_all_expected(), sorted.met);
         // Only the first few are shown.
@@ -145,7 +144,7 @@ impl<'a> Runs<'a> {
             .properties
             .iter_mut()
             .for_each(|of| of.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence)));
-        run.notes.extend(undecided.clone());
+        run.notes.extend(undecided.iter().map(|open| wrap(&format!("apart from expected failures, {}", open.why), 2)));
         let reached = run.reached.get_or_insert_default();
         reached.expected = met;
         if args.runs > 1 {
@@ -163,12 +162,12 @@ impl<'a> Runs<'a> {
         }
         // `latest` stays at the first violation.
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
-        let outcome = match undecided {
-            Some(_) => RunOutcome::Undecided(Doubt::Unchecked),
+        let is_listed = args.runs > 1 && run.exit != Exit::Failed;
+        let outcome = match undecided.or_else(|| is_listed.then(|| Undecided::of(&run.record, system)).flatten()) {
+            Some(why) => RunOutcome::Undecided(self.list(plan, &mut run, why)),
             None if is_expected => RunOutcome::Expected,
             None => RunOutcome::with_exit(&run.record.judged, run.exit),
         };
-        let outcome = self.list_if_undecided(plan, &mut run, outcome);
         self.tally.add(&outcome);
         self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
         self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.starts.is_hopeless();
@@ -182,13 +181,8 @@ impl<'a> Runs<'a> {
         linked
     }
 
-    /// Lists a run of a series that has no verdict. Returns its outcome with the cause.
-    fn list_if_undecided(&mut self, plan: &Plan, run: &mut FinishedRun, outcome: RunOutcome) -> RunOutcome {
-        let is_listed = self.args.runs > 1 && run.exit != Exit::Failed;
-        let Some(mut why) = is_listed.then(|| Undecided::of(&run.record, &self.runner.settings.system)).flatten()
-        else {
-            return outcome;
-        };
+    /// Lists a run that has no verdict. Returns what it counts as.
+    fn list(&mut self, plan: &Plan, run: &mut FinishedRun, mut why: Undecided) -> Doubt {
         if why.doubt == Doubt::Host && self.is_alone {
             why = Undecided::blame_the_plan(&why.why);
         }
@@ -199,7 +193,7 @@ impl<'a> Runs<'a> {
         } else {
             self.undecided.add(why, Some(folder));
         }
-        RunOutcome::Undecided(doubt)
+        doubt
     }
 
     /// Repeats the few runs on a late host one by one, because a livelock makes the host late too.
