@@ -117,7 +117,7 @@ jobs:
       - if: always()
         run: |
           if [ ! -f regressions/.cached ]; then
-            echo "::error::The cached regressions are missing. If that lasts, commit those from the last artifact, and run this workflow with start-without-cache."
+            echo "::error::The cached regressions are missing. If that lasts, commit those of the last artifact, and run again with start-without-cache."
             mkdir -p regressions results && mv regressions results/regressions
             exit 1
           fi

@@ -139,7 +139,7 @@ jobs:
       - if: always()
         run: |
           if [ ! -f regressions/.cached ]; then
-            echo "::error::The cached regressions are missing. If that lasts, commit those from the last artifact, and run this workflow with start-without-cache."
+            echo "::error::The cached regressions are missing. If that lasts, commit those of the last artifact, and run again with start-without-cache."
             exit 1
           fi
 
@@ -179,7 +179,7 @@ jobs:
       - if: always()
         run: |
           if [ ! -f .cached ]; then
-            echo "::error::The cached regressions are missing. If that lasts, commit those from the last artifact, and run this workflow with start-without-cache."
+            echo "::error::The cached regressions are missing. If that lasts, commit those of the last artifact, and run again with start-without-cache."
             mkdir -p regressions results && mv regressions results/regressions
             exit 1
           fi
