@@ -10,7 +10,7 @@ pub fn trials() -> Vec<Trial> {
     let daemon = "adapter.command = ['sleep', '600']\n\
                   process = [{ name = 'd', command = ['sh', '-c', 'echo ERROR: no colour; seq 99; exit 7'] }]";
     let mistakes: [(&str, i32, &[&str]); 7] = [
-        (daemon, 4, &["ERROR: no colour", "nodes/n1.d.log", "1 of 3 runs"]),
+        (daemon, 4, &["ERROR: no colour", "nodes/n1.d.log", "3 that failed to start"]),
         ("adapter.command = ['python3', '-c', 'import absent']", 4, &["No module named", "nodes/n1.stderr"]),
         ("adapter.command = ['absent-program']", 2, &["absent-program (line 9), which is not in PATH"]),
         ("adapter.command = ['{here}/store.toml']", 2, &["chmod +x"]),

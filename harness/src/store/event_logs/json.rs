@@ -19,7 +19,7 @@ pub(super) struct ObjectPattern(Vec<(String, FieldPattern)>);
 #[derive(Debug)]
 enum FieldPattern {
     Object(ObjectPattern),
-    Text(Pattern),
+    Text(Box<Pattern>),
 }
 
 impl ObjectPattern {
@@ -40,8 +40,8 @@ impl ObjectPattern {
     fn of(key: Key, object: &Value) -> Option<Self> {
         let field = |value: &Value| match (Self::of(key, value), value) {
             (Some(object), _) => FieldPattern::Object(object),
-            (None, Value::String(text)) => FieldPattern::Text(Pattern::new(key, "", text)),
-            (None, other) => FieldPattern::Text(Pattern::new(key, "", &other.to_string())),
+            (None, Value::String(text)) => FieldPattern::Text(Box::new(Pattern::new(key, "", text))),
+            (None, other) => FieldPattern::Text(Box::new(Pattern::new(key, "", &other.to_string()))),
         };
         let fields = object.as_object().filter(|fields| !fields.is_empty())?;
         Some(Self(fields.iter().map(|(name, value)| (name.clone(), field(value))).collect()))

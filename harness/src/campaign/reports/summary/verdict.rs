@@ -77,15 +77,7 @@ impl Summary {
         if of(RunMark::Missed) > 0 {
             say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
         }
-        let never_started = |cell: &&CellSummary| {
-            cell.mark == RunMark::Undecided && cell.reason().is_some_and(MarkReason::is_failed_start)
-        };
-        if let Some(cell) = self.matrix.iter().find(never_started) {
-            say(Exit::Nothing, format!("{}: {}", cell.system, cell.why));
-        }
-        for (system, problem) in start_problems(runs) {
-            say(problem.exit(), format!("{system}: {problem}"));
-        }
+        self.failed_starts(runs).into_iter().for_each(|(exit, reason)| say(exit, reason));
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
@@ -96,6 +88,21 @@ impl Summary {
         }
         self.reasons = reasons;
         exit
+    }
+
+    /// The reasons for a cell that never started, and for the systems whose starts have a problem.
+    fn failed_starts(&self, runs: &[&RunLine]) -> Vec<(Exit, String)> {
+        let never_started = |cell: &&CellSummary| {
+            cell.mark == RunMark::Undecided && cell.reason().is_some_and(MarkReason::is_failed_start)
+        };
+        let cell = self
+            .matrix
+            .iter()
+            .find(never_started)
+            .map(|cell| (Exit::Nothing, format!("{}: {}", cell.system, cell.why)));
+        let systems =
+            start_problems(runs).into_iter().map(|(system, problem)| (problem.exit(), format!("{system}: {problem}")));
+        cell.into_iter().chain(systems).collect()
     }
 
     /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice that applies.
