@@ -1,5 +1,7 @@
 //! `temblor`: the command.
 
+// Only the command has this allocator; a program that uses the library keeps its own.
+#[path = "main/allocator.rs"]
 mod allocator;
 
 use std::process::ExitCode;
