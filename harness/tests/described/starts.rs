@@ -63,10 +63,7 @@ fn both(temblor: &Temblor, code: i32) -> [Ended; 2] {
 fn rare() {
     let temblor = store("1|4", BUSY);
     for ended in both(&temblor, 0) {
-        assert_says(
-            &ended,
-            "2 failed starts: the system never started: n1 exited during the start (code 1): \"cannot bind",
-        );
+        assert_says(&ended, "2 failed starts: n1 exited during the start (code 1): \"cannot bind");
         assert_says(&ended, "failed to start");
     }
     for file in ["index.html", "junit.xml", "campaign.json"] {

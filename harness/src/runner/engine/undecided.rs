@@ -5,6 +5,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use temblor_checkers::reason::Reason;
 use temblor_checkers::table::{self, PropertyKind};
+use temblor_checkers::verdict::NEVER_STARTED;
 
 use super::outcome::{Doubt, RunOutcome, reason};
 use crate::host::pattern::{contains, template};
@@ -135,6 +136,8 @@ impl Group {
             Doubt::Unchecked | Doubt::Harness => ("run", "runs"),
         };
         let why = if self.reason.why.is_empty() { "other reasons" } else { &self.reason.why };
+        // In a list of many runs, "never started" would be untrue of the system.
+        let why = why.strip_prefix(NEVER_STARTED).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(why);
         harmless(&format!("{}: {}", counted(self.count, one, many), clipped(why, 2 * WHY_MAX))).to_string()
     }
 }
