@@ -67,6 +67,8 @@ pub struct Watches {
     pub batches: Vec<Batch>,
     /// Each watcher, by its number.
     pub watchers: BTreeMap<u64, Watcher>,
+    /// Each reply of an open stream: its line, its node, and the revision that is wanted next.
+    pub(crate) positions: Vec<(u64, Node, u64)>,
     /// The listings.
     pub listings: Vec<Listing>,
     /// Keys and values.
@@ -141,6 +143,7 @@ impl Watches {
                 changes,
             });
         }
+        self.positions.extend(watcher.next.map(|next| (replied.index, node, next)));
         self.watchers.insert(number, watcher);
         Some(())
     }

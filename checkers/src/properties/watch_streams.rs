@@ -105,8 +105,8 @@ fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a S
 fn behind(end: &Ending<'_>) -> Option<String> {
     let (watches, healed) = (&end.ledger.watches, end.ledger.service.healed?);
     let (last, _) = watches.changes.known.iter().rfind(|(_, sighting)| sighting.at.index < healed.index)?;
-    let has_all = |watcher: &&Watcher| watcher.replied.index > healed.index && watcher.next > Some(last.revision);
-    let served: BTreeSet<_> = watches.watchers.values().filter(has_all).map(|watcher| watcher.node).collect();
+    let complete = watches.positions.iter().filter(|(line, _, next)| *line > healed.index && *next > last.revision);
+    let served: BTreeSet<_> = complete.map(|(_, node, _)| *node).collect();
     let node = end.correct().into_iter().find(|node| !served.contains(node))?;
     let (name, revision) = (end.name(node), last.revision);
     let why = end.excuse().map_or(" (--settle gives it more time)".to_owned(), |excuse| format!(", but {excuse}"));

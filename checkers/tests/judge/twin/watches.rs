@@ -110,7 +110,7 @@ pub fn undecided(past: &Past) -> bool {
         return false;
     };
     let is_served = |node: u16| {
-        watchers(past).iter().any(|of| of[0].node == node && end(&of[0]) > healed && next(&of[0]) > Some(last))
+        watchers(past).iter().flatten().any(|of| of.node == node && end(of) > healed && next(of) > Some(last))
     };
     past.nodes().into_iter().any(|node| past.correct(node) && !is_served(node))
 }

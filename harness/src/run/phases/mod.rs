@@ -110,6 +110,20 @@ pub(super) enum Phase {
     Over,
 }
 
+impl Phase {
+    /// Whether the workload has ended. A later request would be abandoned, or change the copies that are being compared.
+    pub(super) fn is_after_workload(&self) -> bool {
+        matches!(
+            self,
+            Self::Rewritten(_)
+                | Self::Judging { .. }
+                | Self::Judged(..)
+                | Self::Comparing(_, Some(_))
+                | Self::Compared(Some(_))
+        )
+    }
+}
+
 impl Conductor<'_> {
     /// Begins the run by starting the first nodes.
     pub(super) fn begin_run(&mut self, now_ns: u64) {

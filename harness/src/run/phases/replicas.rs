@@ -47,9 +47,18 @@ pub(in crate::run) struct Replicas {
     /// The end of the extra time that a busy machine has got, in ns.
     extra_until_ns: Option<u64>,
     is_told: bool,
+    /// Whether the round before the heal is the second one.
+    is_repeated: bool,
     /// Whether the copies never agreed before any load.
     pub has_mistake: bool,
     pub facts: CopyFacts,
+}
+
+impl Replicas {
+    /// Whether the latest round has to be confirmed. While the last writes arrive, even two reads of one node can differ.
+    fn needs_second_round(&self) -> bool {
+        self.occasion == Occasion::Faults && !self.is_repeated && self.comparison.has_difference()
+    }
 }
 
 impl Conductor<'_> {
@@ -90,10 +99,13 @@ impl Conductor<'_> {
             self.begin_round();
         }
         if self.end_round() {
-            self.heal();
-        } else {
-            self.phases.current = Phase::Main(self.now_ns + LOOK_NS);
+            if !self.phases.replicas.needs_second_round() || self.is_in_a_hurry() {
+                return self.heal();
+            }
+            self.phases.replicas.is_repeated = true;
+            self.begin_round();
         }
+        self.phases.current = Phase::Main(self.now_ns + LOOK_NS);
     }
 
     pub(super) fn is_comparing_before_heal(&self) -> bool {
@@ -272,8 +284,10 @@ impl Conductor<'_> {
         round.answered.sort();
         self.recorder.nemesis(Type::Info, copies::ROUND, &round);
         replicas.comparison.add(self.now_ns, &round, &replicas.latest);
-        replicas.facts.rounds_under_faults += u64::from(round.when == Occasion::Faults && round.answered.len() > 1);
-        replicas.facts.differing_rounds += u64::from(replicas.comparison.has_difference());
+        if !replicas.needs_second_round() {
+            replicas.facts.rounds_under_faults += u64::from(round.when == Occasion::Faults && round.answered.len() > 1);
+            replicas.facts.differing_rounds += u64::from(replicas.comparison.has_difference());
+        }
         let longest_ns = round.within_us * 1_000 / PAUSE_PARTS.1;
         replicas.next_round_ns =
             self.now_ns + ((self.now_ns - replicas.begun_ns) / PAUSE_PARTS.0).max(PAUSE_MIN_NS).min(longest_ns);

@@ -70,7 +70,7 @@ impl Conductor<'_> {
 
     /// Sends the next request of a client whose pause is over.
     pub(in crate::run) fn resume_client(&mut self, client: u32) {
-        if matches!(self.phases.current(), Phase::Rewritten(_)) {
+        if self.phases.current().is_after_workload() {
             return;
         }
         if let Some((node, asked)) = self.consult(|clients, run| clients.resume(client, run)) {
@@ -88,9 +88,8 @@ impl Conductor<'_> {
     /// Takes the next step of a task.
     pub(in crate::run) fn wake_task(&mut self, task: u64) {
         let step = match self.phases.current() {
-            Phase::Reading(..) | Phase::Closing(_) | Phase::Rewriting(..) | Phase::Rewritten(_) => {
-                Step::Pause(CLOSING_NS)
-            }
+            Phase::Reading(..) | Phase::Closing(_) | Phase::Rewriting(..) => Step::Pause(CLOSING_NS),
+            phase if phase.is_after_workload() => Step::End,
             _ => self.consult(|clients, run| clients.wake(task, run)),
         };
         match step {
