@@ -23,12 +23,18 @@ impl Load {
 
     /// The busy share lately, in percent; 100 if nobody knows. A container's quota counts as the whole.
     pub(crate) fn look(&mut self) -> u64 {
+        self.percent = 0.7 * self.percent + 0.3 * self.since_last_look() as f64;
+        self.percent as u64
+    }
+
+    /// The same over the whole time since it began or was last asked.
+    pub(crate) fn since_last_look(&mut self) -> u64 {
         let (now, ticks) = (Instant::now(), busy_ticks());
         let cores = std::thread::available_parallelism().map_or(1, usize::from) as f64;
         let possible = (now - self.since).as_secs_f64().max(0.01) * TICKS * cores;
         let busy = ticks.zip(self.ticks).map_or(1.0, |(now, before)| now.saturating_sub(before) as f64 / possible);
-        (self.since, self.ticks, self.percent) = (now, ticks, 0.7 * self.percent + 30.0 * busy);
-        self.percent as u64
+        (self.since, self.ticks) = (now, ticks);
+        (100.0 * busy) as u64
     }
 }
 

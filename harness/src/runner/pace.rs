@@ -2,6 +2,8 @@
 //!
 //! A harness that is late can't judge liveness. So each time it is late, there is one run less at a time; after several runs on
 //! time, there is one more again. A search also adds runs while processors are idle.
+//!
+//! A pace that begins below the usual number also adds a run for each one that ends on time, until the first late one.
 
 use std::sync::Mutex;
 
@@ -11,7 +13,7 @@ use crate::store::record::facts::RunFacts;
 const CALM: u32 = 6;
 /// Below the first share of busy processors a search adds a run, and above the second it takes one away, in percent.
 pub(crate) const IDLE: u64 = 85;
-const FULL: u64 = 94;
+pub(crate) const FULL: u64 = 94;
 /// For so many looks after a late run it adds none. Nor does it take another one away: runs side by side are late together.
 const DOUBT: u32 = 20;
 
@@ -32,21 +34,31 @@ struct State {
     /// For how many more looks at the processors a late run forbids more runs.
     doubt: u32,
     on_time: u32,
+    is_starting: bool,
 }
 
 impl Pace {
     /// The maximum, which is also the first value.
     pub fn new(most: usize) -> Self {
-        Self::growing(most, most)
+        Self::growing(most, most, most)
     }
 
-    /// One that begins with the usual number, and may grow.
-    pub(crate) fn growing(usual: usize, most: usize) -> Self {
-        Self {
-            usual,
-            most,
-            state: Mutex::new(State { now: usual, lowest: usual, highest: usual, doubt: 0, on_time: 0 }),
-        }
+    /// One that begins with the first number, and may grow.
+    pub(crate) fn growing(first: usize, usual: usize, most: usize) -> Self {
+        let state =
+            State { now: first, lowest: first, highest: first, doubt: 0, on_time: 0, is_starting: first < usual };
+        Self { usual, most, state: Mutex::new(state) }
+    }
+
+    /// Whether it is still on its way up to the usual number.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.state().is_starting
+    }
+
+    /// Goes back to one run at a time, because several at once did not even start.
+    pub(crate) fn restart(&self) {
+        let mut state = self.state();
+        *state = State { now: 1, lowest: 1, doubt: DOUBT, on_time: 0, is_starting: false, ..*state };
     }
 
     /// Takes the share of the processors that was busy lately, in percent. Call it about once a second.
@@ -84,14 +96,16 @@ impl Pace {
     /// Records the end of a run, and whether the harness was late.
     pub fn heed(&self, late: bool) {
         let mut state = self.state();
+        state.is_starting &= !late && state.now < self.usual;
         if late && (1..DOUBT).contains(&state.doubt) {
             state.on_time = 0;
         } else if late {
             state.now = (state.now - 1).max(1);
             (state.lowest, state.doubt) = (state.lowest.min(state.now), DOUBT);
             state.on_time = 0;
-        } else if state.on_time + 1 >= CALM {
+        } else if state.on_time + 1 >= CALM || state.is_starting {
             state.now += usize::from(state.now < self.usual);
+            state.highest = state.highest.max(state.now);
             state.on_time = 0;
         } else {
             state.on_time += 1;
@@ -113,6 +127,11 @@ pub(crate) fn on_processes() -> usize {
     2 * in_virtual_time()
 }
 
+/// The same before anything is known about a system. One cluster may well need two processors to start.
+pub(crate) fn at_first() -> usize {
+    in_virtual_time().div_ceil(2)
+}
+
 /// Whether the harness was late by a tenth of the bound, so that liveness can't be judged.
 pub(crate) fn was_late(facts: &RunFacts, bound_ms: u64) -> bool {
     facts.drain_worst_lateness_us.unwrap_or(0) / 1_000 * 10 >= bound_ms
@@ -124,7 +143,7 @@ mod tests {
 
     #[test]
     fn idle_processors_get_more_runs_but_not_soon_after_a_late_one() {
-        let pace = Pace::growing(4, 6);
+        let pace = Pace::growing(4, 4, 6);
         (0..9).for_each(|_| pace.adapt(20, true));
         assert_eq!(pace.now(), 6);
         pace.heed(true);
@@ -133,6 +152,18 @@ mod tests {
         assert_eq!(pace.now(), 5);
         (0..9).for_each(|_| pace.adapt(99, true));
         assert_eq!((pace.now(), pace.range()), (4, (4, 6)));
+    }
+
+    #[test]
+    fn on_a_busy_host_only_runs_that_end_on_time_raise_the_pace() {
+        let pace = Pace::growing(1, 4, 6);
+        (0..9).for_each(|_| pace.adapt(99, true));
+        assert_eq!(pace.now(), 1);
+        (0..2).for_each(|_| pace.heed(false));
+        assert_eq!(pace.now(), 3);
+        pace.heed(true);
+        pace.heed(false);
+        assert_eq!((pace.now(), pace.range()), (2, (1, 3)));
     }
 
     #[test]

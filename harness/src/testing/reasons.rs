@@ -11,7 +11,6 @@ use temblor_workloads::plan::Plan;
 
 use super::Check;
 use super::seeds::{Attempt, Attempts};
-use crate::campaign::records::entry::Entries;
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::record::{Line, RunLine};
@@ -90,7 +89,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
         line.reached.get_or_insert_default().causes = causes_in(record, &cell.system);
         journal.append(&Line::Run(Box::new(line))).unwrap();
     }
-    let entries = Entries::from_iter(journal::read_entries(&path).unwrap());
+    let entries = journal::read_entries(&path).unwrap();
     Summary::of_entries(&Outline::of(&definition), 1, &entries, &[Shard::default()])
 }
 

@@ -18,13 +18,14 @@ use crate::campaign::settings::search_settings::options;
 use crate::config::options::{Executor, Keep};
 use crate::executor::processes::Capture;
 use crate::executor::virtual_time::RunIo;
+use crate::host::load::Load;
 use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::undecided::Undecided;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
-use crate::runner::pace::was_late;
+use crate::runner::pace::{FULL, was_late};
 use crate::runner::sources::feedback::observed_in;
 use crate::runner::trial::{Trials, TypedTrial};
 use crate::store::excused_exits::KEPT_EXITS_MAX;
@@ -61,6 +62,8 @@ impl WorkerPool<'_> {
         loop {
             let begun = Instant::now();
             self.context.folder.remove(&CampaignFolder::run(k))?;
+            let (mut load, next) = (Load::begin(), self.board().next);
+            let had_company = self.board().slots.runs.len() > 1;
             let made = self.attempt(k, cell, plan, capture.as_deref_mut());
             let was_alone = std::mem::replace(&mut self.board().slots.of(k).company, Company::Any) == Company::Alone;
             let Attempt { mut line, is_late: late, is_hopeless, observed, awaited } = match made {
@@ -84,8 +87,20 @@ impl WorkerPool<'_> {
                 self.context.folder.remove(&CampaignFolder::run(k))?;
                 return Ok(None);
             }
+            let may_lack_cpu = line.reason() == Some(MarkReason::NeverStarted) && !is_hopeless;
+            if may_lack_cpu && load.since_last_look() >= FULL {
+                line.why += "; the host was busy during this start";
+                let was_crowded = !was_alone && (had_company || self.board().next > next);
+                if was_crowded && self.wait_to_start_alone(k) {
+                    repeats.push(line.why);
+                    continue;
+                }
+            }
+            self.board().has_tried_start |= was_alone || !line.outcome().never_started();
             // A search fills the machine on purpose. That is only too much if it costs verdicts.
-            self.pace.heed(late && (cell.system.search.is_none() || line.mark == RunMark::Undecided));
+            if late || !line.outcome().never_started() {
+                self.pace.heed(late && (cell.system.search.is_none() || line.mark == RunMark::Undecided));
+            }
             if was_alone && line.reason() == Some(MarkReason::LateHost) {
                 line.set_undecided(Undecided::blame_the_plan(&line.why));
             }
@@ -117,6 +132,15 @@ impl WorkerPool<'_> {
         }
     }
 
+    /// Before any start has succeeded, one that failed beside others on a busy host says nothing yet. Returns whether to repeat it.
+    fn wait_to_start_alone(&self, k: u64) -> bool {
+        let is_open = || !self.board().has_tried_start;
+        if is_open() {
+            self.pace.restart();
+        }
+        self.wait_until_alone(k, is_open)
+    }
+
     /// Lets the other runs end, and begins none until the next attempt at run `k` is over. Returns whether there is still time.
     pub(super) fn wait_until_alone(&self, k: u64, has_time: impl Fn() -> bool) -> bool {
         self.board().slots.of(k).company = Company::Waiting;
@@ -144,8 +168,8 @@ impl WorkerPool<'_> {
                     .judged_by(options(cell))
                     .run_observed(plan, RunIo::default(), &mut sequences)?;
             let mut line = RunLine::of_run(k, cell, plan, &judged, &facts, report.history.as_slice());
-            if !is_kept(line.mark) {
-                line.expect(sort(&expected, &judged.verdict, scratch));
+            line.expect(sort(&expected, &judged.verdict, scratch));
+            if !is_kept(line.mark) || self.skip_repeat(cell, &mut line) {
                 return Ok(Attempt {
                     line,
                     is_late: false,
@@ -171,7 +195,10 @@ impl WorkerPool<'_> {
         let is_hopeless = matches!(record.facts().blame, Some(Blame::ExitsOf(_)));
         let has_started = !RunOutcome::of(&record.judged).never_started();
         let observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
-        if keep_all || is_kept(line.mark) && !self.repeats_expected(&line) || self.has_new_exit(&line) {
+        let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line);
+        let is_wanted = is_kept(line.mark) && !is_repeat && !self.repeats_expected(&line);
+        // A run that is only counted has no line that could name its folder.
+        if is_wanted || keep_all && !self.board().journal.is_full() || self.has_new_exit(&line) {
             line.folder = Some(CampaignFolder::run(k));
         } else {
             self.context.folder.remove(&CampaignFolder::run(k))?;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::{LOOK, WorkerPool};
+use super::{LOOK, WorkerPool, follow_ups};
 use crate::campaign::search::status::Status;
 use crate::host::load::Load;
 use crate::runner::engine::pool::{self, Job, Source};
@@ -20,12 +20,12 @@ struct Dispatch<'a> {
 /// Makes the runs of a pool, at most so many at once.
 pub(super) fn run(pool: &WorkerPool<'_>, width: usize) -> Result<()> {
     let mut dispatch = Dispatch { pool, width, load: None, error: None };
-    if pool.searcher.is_some() || !pool.explorers.is_empty() {
+    if pool.has_status() || pool.pace.is_starting() {
         dispatch.load = Some((Load::begin(), Instant::now()));
         pool.show_status();
     }
     let ran = pool::run(&mut dispatch);
-    if dispatch.load.is_some() {
+    if pool.has_status() {
         Status::hide();
     }
     dispatch.error.map_or(ran, Err)
@@ -45,6 +45,9 @@ impl<'a> Source<'a> for Dispatch<'a> {
         }
         if running >= self.width {
             return None;
+        }
+        if let Some(allowance) = pool.begin_follow_up() {
+            return Some(Job::new(follow_ups::JOB, move |_| pool.follow_up(allowance)));
         }
         let k = pool.begin_run()?;
         Some(Job::new(k, move |stop| pool.make(k, stop)))

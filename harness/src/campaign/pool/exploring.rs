@@ -30,7 +30,7 @@ impl<'a> WorkerPool<'a> {
     /// # Errors
     /// This host can't serve disks.
     pub(crate) fn exploring(mut self) -> Result<Self> {
-        let (context, done) = (self.context, self.board().done.len() as u64);
+        let (context, done) = (self.context, self.board().earlier_runs);
         for (at, cell) in context.definition.cells.iter().enumerate() {
             // Other shards and later sessions make other recordings.
             let first = (0..).find(|k| context.shard.has(*k)).expect("each shard has runs");
@@ -60,7 +60,7 @@ impl<'a> WorkerPool<'a> {
         let is_enough = |part: &Part| {
             let is_whole =
                 part.counts.reopened >= PART_STATES || part.counts.reopened > 0 && begun.elapsed() >= PART_TIME;
-            is_whole || self.is_over() || self.left_to_search(&self.board()).is_zero()
+            is_whole || self.is_over() || self.left_to_search().is_zero()
         };
         let part = match explorer.work(&self.context.folder.below(&folder), stop, is_enough) {
             Ok(part) if part.counts == Default::default() && part.kept.is_none() => return Ok(None),

@@ -5,8 +5,10 @@ pub mod canary;
 pub mod disk_quota;
 mod dispatch;
 mod exploring;
-mod follow_up_time;
+mod failures;
+mod follow_ups;
 mod invalid_draws;
+mod repeats;
 mod searching;
 mod slots;
 
@@ -18,12 +20,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 
 use self::disk_quota::Quota;
-use self::follow_up_time::{kept, kept_to_shrink};
+use self::follow_ups::FollowUps;
+use self::repeats::Repeats;
 pub use crate::campaign::records::context::CampaignContext;
-use crate::campaign::records::entry::Entry;
+use crate::campaign::records::counts;
+use crate::campaign::records::entry::{Entries, Entry, Runs, total};
 pub use crate::campaign::records::folder::SCRATCH;
 use crate::campaign::records::journal::Journal;
+use crate::campaign::records::migration;
 use crate::campaign::records::record::{Line, RunLine};
+use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
 use crate::campaign::search::status::Status;
@@ -78,7 +84,9 @@ pub struct WorkerPool<'a> {
 struct Board {
     journal: Journal,
     quota: Option<Quota>,
-    done: BTreeSet<u64>,
+    /// The runs of earlier sessions, and their number.
+    done: RunNumbers,
+    earlier_runs: u64,
     next: u64,
     finished: u64,
     violations: u64,
@@ -90,8 +98,10 @@ struct Board {
     last_progress: Instant,
     /// How long the longest run took.
     longest: Duration,
-    /// How many new failures have to be tried again on real processes.
-    to_retry: u32,
+    follow_ups: FollowUps,
+    repeats: Repeats,
+    /// Whether a start has succeeded, or has failed while no other run was under way.
+    has_tried_start: bool,
     status: Status,
     slots: Slots,
     /// By the positions of the combinations.
@@ -110,7 +120,7 @@ impl Board {
         while let Some(entry) = self.uncounted.first_entry().filter(|entry| *entry.key() < first_open) {
             let (k, outcome) = entry.remove_entry();
             // The runs of an earlier session come between.
-            if self.done.range(self.counted.min(k)..k).next().is_some() {
+            if self.done.within(self.counted.min(k)..k, 1).next().is_some() {
                 self.starts.add(&RunOutcome::Held);
             }
             self.starts.add(&outcome);
@@ -120,7 +130,12 @@ impl Board {
 
     /// Appends a line to the journal. If the campaign now keeps too much, files are removed.
     fn append(&mut self, entry: &Entry) -> Result<()> {
+        let was_full = self.journal.is_full();
         self.journal.append_entry(entry)?;
+        if self.journal.is_full() && !was_full {
+            let (lines, file) = (counts::LINES_MAX, counts::FILE);
+            progress(&format!("runs.jsonl has {lines} runs; further runs that hold are only counted, in {file}"));
+        }
         let Some(quota) = &mut self.quota else { return Ok(()) };
         quota.take(&entry.line);
         quota.enforce(&mut self.journal).map(drop)
@@ -144,24 +159,27 @@ impl<'a> WorkerPool<'a> {
         width: usize,
         time: Option<(Duration, Instant)>,
     ) -> Self {
+        Self::after(context, journal, &migration::entries(lines), width, time)
+    }
+
+    /// Like [`WorkerPool::new`], for a journal with this content.
+    pub(crate) fn after(
+        context: &'a CampaignContext<'a>,
+        journal: Journal,
+        entries: &Entries,
+        width: usize,
+        time: Option<(Duration, Instant)>,
+    ) -> Self {
         let begun = Instant::now();
-        let earlier = lines.iter().filter_map(|line| match line {
-            Line::Regression(line) => Some((line.name.clone(), line.today)),
-            _ => None,
-        });
-        let earlier = earlier.collect();
-        let mut status = Status::new();
-        lines.iter().for_each(|line| {
-            if let Line::Run(run) = line {
-                status.add(run)
-            }
-        });
+        let earlier = entries.regressions().map(|(line, _)| (line.name.clone(), line.today)).collect();
+        let (mut status, runs, done) = (Status::new(), entries.runs(), entries.counts().finished.clone());
+        runs.iter().for_each(|runs| status.add(*runs));
         let cells = &context.definition.cells;
         let mut tallies = vec![CellProgress::default(); cells.len()];
         for (at, tally) in tallies.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
             tally.group = context.definition.workloads_beside(at, context.shard);
         }
-        done(lines).into_iter().for_each(|k| tallies[schedule::cell(k, cells.len())].has_verdict = true);
+        done.cells(cells.len()).into_iter().for_each(|at| tallies[at].has_verdict = true);
         let board = Board {
             slots: Slots::default(),
             tallies,
@@ -170,7 +188,8 @@ impl<'a> WorkerPool<'a> {
             kept_exits: BTreeSet::new(),
             journal,
             quota: None,
-            done: done(lines),
+            done,
+            earlier_runs: total(&runs),
             next: 0,
             finished: 0,
             violations: 0,
@@ -180,7 +199,9 @@ impl<'a> WorkerPool<'a> {
             uncounted: BTreeMap::new(),
             last_progress: begun,
             longest: Duration::ZERO,
-            to_retry: 0,
+            follow_ups: FollowUps::default(),
+            repeats: Repeats::default(),
+            has_tried_start: false,
         };
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
         Self {
@@ -202,10 +223,15 @@ impl<'a> WorkerPool<'a> {
         self
     }
 
-    /// The same for a search, if it is one. That begins with the `usual` number of threads, and adds the others as the machine allows.
-    pub(crate) fn searching(self, searcher: Option<&'a Searcher>, usual: usize) -> Self {
+    /// The same for a search, if it is one.
+    pub(crate) fn searching(self, searcher: Option<&'a Searcher>) -> Self {
+        Self { searcher, ..self }
+    }
+
+    /// The same, beginning with the `first` number of runs at once. It goes beyond the `usual` one only while processors are idle.
+    pub(crate) fn paced(self, first: usize, usual: usize) -> Self {
         let (_, most) = self.pace.range();
-        Self { searcher, pace: Pace::growing(usual.min(most), most), ..self }
+        Self { pace: Pace::growing(first.min(most), usual.min(most), most), ..self }
     }
 
     /// Makes the runs.
@@ -253,7 +279,15 @@ impl<'a> WorkerPool<'a> {
         self.over.fetch_or(is_over, Ordering::Relaxed);
     }
 
+    /// Whether it has a status line, instead of a line for each run.
+    fn has_status(&self) -> bool {
+        self.searcher.is_some() || !self.explorers.is_empty()
+    }
+
     fn show_status(&self) {
+        if !self.has_status() {
+            return;
+        }
         let mut explored = self.explorers.values().next().map(|_| Explored::default());
         explored.iter_mut().for_each(|sum| self.explorers.values().for_each(|explorer| sum.add(&explorer.total())));
         self.board().status.show(self.left(), explored.as_ref());
@@ -264,13 +298,9 @@ impl<'a> WorkerPool<'a> {
         self.time.map(|(_, until)| until.saturating_duration_since(Instant::now()))
     }
 
-    /// The same without the time that a search keeps to try its new failures again.
-    fn left_to_search(&self, board: &Board) -> Duration {
-        let kept = |(time, _): (Duration, Instant)| match self.searcher {
-            Some(_) => kept_to_shrink(time, board.longest, board.to_retry),
-            None => kept(time / 2, board.longest, board.to_retry),
-        };
-        self.left().zip(self.time.map(kept)).map_or(Duration::MAX, |(left, kept)| left.saturating_sub(kept))
+    /// The same, which is unlimited if the budget is a number of runs.
+    fn left_to_search(&self) -> Duration {
+        self.left().unwrap_or(Duration::MAX)
     }
 
     /// Whether no new runs begin. Those on real processes hear of an interrupt too, and end early.
@@ -305,7 +335,7 @@ impl<'a> WorkerPool<'a> {
         let cells = self.context.definition.cells.len();
         let has_turn = |k: &u64| self.time.is_none() || board.has_turn(schedule::cell(*k, cells));
         let open =
-            (board.next..most).filter(|k| self.context.shard.has(*k) && !board.done.contains(k)).filter(has_turn);
+            (board.next..most).filter(|k| self.context.shard.has(*k) && !board.done.contains(*k)).filter(has_turn);
         // In a search, the runs of one combination may fit when those of another don't.
         open.take(if self.searcher.is_some() { cells } else { 1 }).find(|k| self.has_time(*k, board))
     }
@@ -321,15 +351,15 @@ impl<'a> WorkerPool<'a> {
         let cell = &self.context.definition.cells[at];
         if let Some(searcher) = self.searcher.filter(|_| cell.system.search.is_some()) {
             return board.is_first(at) && (board.next == 0 || self.begun.elapsed() < time * 2)
-                || searcher.has_time(at, cell, self.left_to_search(board));
+                || searcher.has_time(at, cell, self.left_to_search());
         }
         if k < board.tallies.len() as u64 {
             return self.begun.elapsed() < time * 2;
         }
         if cell.system.explore.is_some() {
-            return !self.left_to_search(board).is_zero();
+            return !self.left_to_search().is_zero();
         }
-        Instant::now() + board.longest + kept(time, board.longest, board.to_retry) < until
+        Instant::now() + board.longest < until
     }
 
     /// Makes a run, records the result, and examines its failure.
@@ -353,7 +383,7 @@ impl<'a> WorkerPool<'a> {
             }
         }
         let Some(line) = line else { return Ok(()) };
-        let failed = line.failure.is_some().then(|| line.clone());
+        let failed = (line.failure.is_some() && !line.is_repeat()).then(|| line.clone());
         self.book(line)?;
         if let Some(run) = failed {
             self.over.fetch_or(cell.system.fails_fast(), Ordering::Relaxed);
@@ -382,12 +412,12 @@ impl<'a> WorkerPool<'a> {
         board.longest = board.longest.max(Duration::from_millis(line.took_ms));
         board.violations += u64::from(line.mark == RunMark::Violation);
         board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
-        board.status.add(&line);
+        board.status.add(Runs { line: &line, count: 1 });
         board.count_start(&line);
         if let Some(searcher) = self.searcher {
             // A system that never starts, or has stopped starting, needs no more runs to show that.
             let is_only_system = board.tallies[0].group.len() == board.tallies.len();
-            let is_futile = !searcher.has_started() && board.done.is_empty() && board.finished >= FAILURES_MAX.into()
+            let is_futile = !searcher.has_started() && board.earlier_runs == 0 && board.finished >= FAILURES_MAX.into()
                 || is_only_system && board.starts.is_hopeless();
             self.over.fetch_or(is_futile, Ordering::Relaxed);
         } else if self.explorers.is_empty() {
@@ -406,14 +436,15 @@ impl<'a> WorkerPool<'a> {
     /// Reports the progress after a run.
     fn tell(&self, board: &mut Board, line: &RunLine) {
         let is_followed = is_followed();
-        let telling = is_followed && (is_kept(line.mark) || line.executor == Executor::Processes.name());
+        let telling =
+            is_followed && (is_kept(line.mark) && !line.is_repeat() || line.executor == Executor::Processes.name());
         if telling || board.last_progress.elapsed() >= if is_followed { TELLING } else { TELLING_FILES } {
             board.last_progress = Instant::now();
             let of = match self.context.definition.budget {
                 Budget::Runs(runs) => format!(" of {}", self.context.shard.share(runs)),
                 Budget::Time(_) => String::new(),
             };
-            let done = board.done.len() as u64 + board.finished;
+            let done = board.earlier_runs + board.finished;
             progress(&match is_followed {
                 true => {
                     let (system, under) = line.place();

@@ -64,7 +64,7 @@ impl WorkerPool<'_> {
         let board = self.board();
         let slot = &board.slots.runs[&k];
         let Some(expected) = slot.expected else { return false };
-        if self.left_to_search(&board) > CLOSING {
+        if self.left_to_search() > CLOSING {
             return false;
         }
         if slot.begun.elapsed() >= slot.patience {
@@ -101,7 +101,7 @@ impl WorkerPool<'_> {
         self.with_screener(searcher, k, |screener, site| while (site.goes_on)() && screener.work(site) {})?;
         for attempt in 0..SEEDS {
             let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
-            let left = self.left_to_search(&self.board());
+            let left = self.left_to_search();
             let turn = Turn { cell, at: schedule::cell(k, cells), round, seed, left, is_first };
             let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
             let would_be_cut = left <= CLOSING && !is_first && !is_in_memory;
@@ -137,8 +137,8 @@ impl WorkerPool<'_> {
         if let Some(screener) = searcher.screener(schedule::cell(k, self.context.definition.cells.len())) {
             let interrupts = self.board().slots.of(k).interrupts.clone();
             // One slow recovery must not use up a short search.
-            let kept = (self.left_to_search(&self.board()) / 3 * 2).max(CLOSING);
-            let goes_on = || !self.is_over() && self.left_to_search(&self.board()) > kept;
+            let kept = (self.left_to_search() / 3 * 2).max(CLOSING);
+            let goes_on = || !self.is_over() && self.left_to_search() > kept;
             work(
                 &screener,
                 &Site { scratch: &self.context.folder.make(SCRATCH)?, interrupts: &interrupts, goes_on: &goes_on },
@@ -207,7 +207,7 @@ impl WorkerPool<'_> {
             }
             let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
             let has_room = match line.undecided().filter(|_| is_repeatable && !*is_hopeless).map(|why| why.doubt) {
-                Some(Doubt::Host) => self.wait_until_alone(k, || self.left_to_search(&self.board()) >= chosen.expected),
+                Some(Doubt::Host) => self.wait_until_alone(k, || self.left_to_search() >= chosen.expected),
                 Some(Doubt::Unchecked) => self.make_room(k, chosen.expected),
                 _ => false,
             };
@@ -234,7 +234,7 @@ impl WorkerPool<'_> {
         loop {
             let mut board = self.board();
             board.slots.of(k).is_repeated = true;
-            let left = self.left_to_search(&board);
+            let left = self.left_to_search();
             if board.slots.busy() <= board.slots.limit(self.pace.now())
                 || begun.elapsed() > expected
                 || left < 2 * expected

@@ -18,6 +18,8 @@ pub(super) struct Slots {
 
 pub(super) struct Slot {
     pub begun: Instant,
+    /// How many runs it has at once.
+    pub places: usize,
     pub expected: Option<Duration>,
     /// Whether it is the first run of its system, and whether it repeats one that was undecided.
     pub is_first: bool,
@@ -55,6 +57,7 @@ impl Slots {
             k,
             Slot {
                 begun: Instant::now(),
+                places: 1,
                 expected: None,
                 is_first,
                 is_repeated: false,
@@ -75,7 +78,7 @@ impl Slots {
         let hangs = |slot: &&Slot| {
             self.is_idle && slot.expected.is_some_and(|expected| slot.begun.elapsed() > 2 * expected + SLACK)
         };
-        self.runs.len() - self.runs.values().filter(hangs).count()
+        self.runs.values().filter(|slot| !hangs(slot)).map(|slot| slot.places).sum()
     }
 
     pub fn has_repetition(&self) -> bool {

@@ -1,7 +1,5 @@
 //! The pool with simulated runs: which runs it makes, which it repeats, and which files it keeps.
 
-use std::time::Duration;
-
 use tempfile::TempDir;
 
 use super::{CampaignContext, WorkerPool};
@@ -104,10 +102,4 @@ fn a_violation_keeps_its_files_and_is_examined() {
     assert!(campaign.folder.below(&run.folder.unwrap()).join("history.jsonl").is_file());
     let lines = journal::read(&campaign.folder.journal()).unwrap();
     assert!(matches!(lines.last(), Some(Line::Triage(triage)) if triage.k == 0 && triage.is_new), "{lines:?}");
-}
-
-#[test]
-fn new_failures_keep_as_much_time_as_they_need_and_no_more_than_a_quarter() {
-    let kept = |failures| super::kept(Duration::from_secs(100), Duration::from_secs(2), failures).as_secs();
-    assert_eq!([0, 1, 2, 9].map(kept), [0, 14, 25, 25]);
 }

@@ -3,9 +3,13 @@
 //! The public types of triage and regression lines are closed, so their state travels beside them. In `runs.jsonl` it is the key `state`.
 
 use serde::Serialize;
+use temblor_workloads::chance::{mix, of_bytes};
 
+use super::counts::{Counts, LINES_MAX};
 use super::line_state::{RetryState, TriageState};
-use super::record::{Line, RegressionLine, TriageLine};
+use super::record::{Line, RegressionLine, RunLine, TriageLine};
+use crate::campaign::settings::shard::Shard;
+use crate::host::sort::SortCold;
 
 /// One line of a journal.
 #[derive(Clone, Debug, Serialize)]
@@ -23,12 +27,26 @@ enum State {
     Retry(RetryState),
 }
 
-/// All lines of a journal. Most readers need no state, and take the plain [`Entries::lines`].
-#[derive(Debug, Default)]
+/// The content of a journal, in a size that does not depend on the number of runs that held.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Entries {
     lines: Vec<Line>,
     /// By the position of the line.
     states: Vec<Option<State>>,
+    /// The numbers, plans and times of all runs, and the sums of those that are not among the lines.
+    counts: Counts,
+    /// The number and the plan's hash of each run, up to the most that have a line.
+    plans: Vec<(u64, u64)>,
+    /// How many sessions have begun, and the shard of the last one.
+    sessions: usize,
+    shard: Shard,
+}
+
+/// The line of one run, or the sums of many that are alike.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Runs<'a> {
+    pub line: &'a RunLine,
+    pub count: u64,
 }
 
 impl Entry {
@@ -47,8 +65,90 @@ impl Entry {
 }
 
 impl Entries {
+    /// Adds a line. A run that no report needs is only counted.
+    pub fn add(&mut self, entry: Entry) {
+        match entry.line {
+            Line::Run(run) if run.is_countable() => {
+                self.observe(&run);
+                self.counts.groups.add(self.shard_of(run.k), *run);
+            }
+            _ => self.keep(entry),
+        }
+    }
+
+    /// Like [`Entries::add`], for a line of a file, which may have a run twice.
+    pub fn add_once(&mut self, entry: Entry) {
+        if !matches!(&entry.line, Line::Run(run) if run.is_countable() && self.counts.finished.contains(run.k)) {
+            self.add(entry);
+        }
+    }
+
+    fn keep(&mut self, Entry { line, state }: Entry) {
+        match &line {
+            Line::Began(began) => {
+                self.sessions += 1;
+                self.shard = Shard::parse(&began.shard, |_| None).unwrap_or_default();
+            }
+            Line::Run(run) => self.observe(run),
+            _ => {}
+        }
+        self.lines.push(line);
+        self.states.push(state);
+    }
+
+    fn observe(&mut self, run: &RunLine) {
+        self.counts.observe(self.sessions, run);
+        self.counts.finished.insert(self.shard_of(run.k), run.k);
+        if (self.plans.len() as u64) < LINES_MAX {
+            self.plans.push((run.k, of_bytes(run.plan.as_bytes())));
+        }
+    }
+
+    pub(super) fn shard_of(&self, k: u64) -> Shard {
+        if self.shard.has(k) { self.shard } else { Shard::default() }
+    }
+
+    /// How many sessions have begun.
+    pub fn sessions(&self) -> usize {
+        self.sessions
+    }
+
+    pub fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    pub(super) fn counts_mut(&mut self) -> &mut Counts {
+        &mut self.counts
+    }
+
+    /// All lines but those of the runs that are only counted.
     pub fn lines(&self) -> &[Line] {
         &self.lines
+    }
+
+    /// Each run once, in the order of their numbers. A sum has the place of its first run.
+    pub fn runs(&self) -> Vec<Runs<'_>> {
+        let single = self.lines.iter().filter_map(|line| match line {
+            Line::Run(line) => Some(Runs { line, count: 1 }),
+            _ => None,
+        });
+        let mut all = Vec::from_iter(single);
+        all.sort_cold_by_key(|runs| runs.line.k);
+        all.dedup_by_key(|runs| runs.line.k);
+        all.extend(self.counts.groups.iter().map(|group| Runs { line: &group.sum, count: group.runs }));
+        all.sort_cold_by_key(|runs| runs.line.k);
+        all
+    }
+
+    /// A hash over the plans of all runs, which does not depend on the order in which they ended.
+    pub fn plans_hash(&self) -> u64 {
+        if total(&self.runs()) > self.plans.len() as u64 {
+            return self.counts.plans;
+        }
+        let mut plans = self.plans.clone();
+        plans.sort_cold_by_key(|(k, _)| *k);
+        plans.dedup_by_key(|(k, _)| *k);
+        plans.iter().fold(0, |hash, (k, plan)| mix(hash, &[*k, *plan]))
     }
 
     pub fn triages(&self) -> impl Iterator<Item = (&TriageLine, &TriageState)> {
@@ -66,19 +166,16 @@ impl Entries {
     }
 }
 
-impl Extend<Entry> for Entries {
-    fn extend<I: IntoIterator<Item = Entry>>(&mut self, entries: I) {
-        for Entry { line, state } in entries {
-            self.lines.push(line);
-            self.states.push(state);
-        }
-    }
-}
-
+/// For lines that are in memory anyway: all of them are kept.
 impl FromIterator<Entry> for Entries {
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
         let mut all = Self::default();
-        all.extend(entries);
+        entries.into_iter().for_each(|entry| all.keep(entry));
         all
     }
+}
+
+/// The number of these runs.
+pub(crate) fn total<'a>(all: impl IntoIterator<Item = &'a Runs<'a>>) -> u64 {
+    all.into_iter().map(|runs| runs.count).fold(0, u64::saturating_add)
 }

@@ -4,6 +4,7 @@
 //! campaign.toml    what was asked for, word by word
 //! invocation.json  what the command line said: seed, budget, shard
 //! runs.jsonl       a line for each finished run, synced
+//! counts.json      the runs that a very long journal has no lines for
 //! runs/000017/     a run that failed: history, trace, logs; the smallest plan's run in shrunk/
 //! campaign.json    what it came to, as data
 //! matrix.txt       the same for people

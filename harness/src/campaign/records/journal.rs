@@ -5,30 +5,45 @@
 //! **Why does a campaign compute everything from its journal?** `runs.jsonl` is synced line by line. So every run that finished
 //! before a crash counts, and none counts twice. To join shards, temblor only has to join their lines, because the summary is a
 //! function of the lines.
+//!
+//! A night in virtual time has millions of runs. Beyond [`LINES_MAX`], those that no report needs are added to the counts beside
+//! the journal. These are saved every few seconds, so a killed controller repeats the last of those runs.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use nix::fcntl::{Flock, FlockArg, OFlag};
-use serde::Serialize;
 
-use super::entry::Entry;
+use super::counts::{Counts, LINES_MAX};
+use super::entry::{Entries, Entry};
 use super::migration;
-use super::record::Line;
+use super::record::{Line, RunLine};
 use crate::host::exit::usage;
 use crate::host::files::{open_regular, regular};
 
 /// The longest line, in bytes.
 const LINE_MAX: u64 = 16 << 20;
+/// The interval at which the counts are saved.
+const SAVING: Duration = Duration::from_secs(5);
+/// A search skips the numbers of workloads that have no turn. The counts keep so many of these gaps.
+const GAPS_MAX: usize = 1_000;
 
 /// The file, locked and open for appending.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
     file: Flock<File>,
+    /// Its content, with the counts.
+    entries: Entries,
+    /// How many more runs get a line whatever their result.
+    lines_left: u64,
+    /// The runs without a line, and since when some of them are not saved.
+    counts: Counts,
+    unsaved_since: Option<Instant>,
 }
 
 impl Journal {
@@ -37,6 +52,12 @@ impl Journal {
     /// # Errors
     /// Another session has it, it can't be written, or a line before its last is no line of a journal.
     pub fn open(path: &Path) -> Result<(Self, Vec<Line>)> {
+        let journal = Self::lock(path)?;
+        Ok((journal, read(path)?))
+    }
+
+    /// Like [`Journal::open`], without holding all lines in memory.
+    pub(crate) fn lock(path: &Path) -> Result<Self> {
         let failed = || format!("failed to open {}", path.display());
         let mut options = OpenOptions::new();
         options.read(true).append(true).create(true).custom_flags(OFlag::O_NONBLOCK.bits());
@@ -44,14 +65,35 @@ impl Journal {
         let mut file = Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
             usage(format!("another process is running this campaign and has {} open", path.display()))
         })?;
-        let (entries, whole) = read_from(&file, path)?;
+        let (mut entries, mut lines_left) = (Entries::default(), LINES_MAX);
+        let whole = read_from(&file, path, &mut |entry| {
+            lines_left = lines_left.saturating_sub(u64::from(matches!(entry.line, Line::Run(_))));
+            entries.add_once(entry);
+            Ok(())
+        })?;
+        let counts = Counts::read(path)?;
+        entries.counts_mut().add_all(&counts, 0);
         let length = file.metadata().with_context(failed)?.len();
         if whole < length {
             file.set_len(whole)
                 .with_context(|| format!("failed to remove an incomplete line from {}", path.display()))?;
         }
         file.seek(SeekFrom::End(0)).with_context(failed)?;
-        Ok((Self { path: path.to_owned(), file }, into_lines(entries)))
+        Ok(Self { path: path.to_owned(), file, entries, lines_left, counts, unsaved_since: None })
+    }
+
+    pub(crate) fn entries(&self) -> &Entries {
+        &self.entries
+    }
+
+    /// Whether runs that no report needs are only counted from now on.
+    pub(crate) fn is_full(&self) -> bool {
+        self.lines_left == 0
+    }
+
+    #[cfg(test)]
+    pub(crate) fn limit_lines(&mut self, lines_left: u64) {
+        self.lines_left = lines_left;
     }
 
     /// Appends a line, and waits until it is on disk.
@@ -59,19 +101,70 @@ impl Journal {
     /// # Errors
     /// It is not. What was there before still is.
     pub fn append(&mut self, line: &Line) -> Result<()> {
-        self.write(line)
+        self.add(migration::with_state(line.clone()), &serde_json::to_vec(line)?, true)
     }
 
     /// Like [`Journal::append`], with the state of the line.
     pub(crate) fn append_entry(&mut self, entry: &Entry) -> Result<()> {
-        self.write(entry)
+        self.add(entry.clone(), &serde_json::to_vec(entry)?, true)
     }
 
-    fn write(&mut self, line: &impl Serialize) -> Result<()> {
-        let mut text = serde_json::to_vec(line).context("a line of a journal is plain data")?;
-        text.push(b'\n');
+    /// Adds the lines of another journal that `keep` accepts, and these counts of it.
+    pub(crate) fn append_journal(&mut self, path: &Path, counts: &Counts, keep: impl Fn(&Line) -> bool) -> Result<()> {
+        let sessions_before = self.entries.sessions();
+        for_each(path, &mut |entry| {
+            let is_known = matches!(&entry.line, Line::Run(run) if self.has_counted(run));
+            if is_known || !keep(&entry.line) {
+                return Ok(());
+            }
+            let text = serde_json::to_vec(&entry)?;
+            self.add(entry, &text, false)
+        })?;
+        if counts.groups.runs() > 0 {
+            self.entries.counts_mut().add_all(counts, sessions_before);
+            self.counts.add_all(counts, sessions_before);
+            self.unsaved_since.get_or_insert_with(Instant::now);
+        }
+        self.file.sync_data().with_context(|| format!("failed to write {}", self.path.display()))?;
+        self.save_counts()
+    }
+
+    fn has_counted(&self, run: &RunLine) -> bool {
+        run.is_countable() && self.entries.counts().finished.contains(run.k)
+    }
+
+    fn add(&mut self, entry: Entry, text: &[u8], is_synced: bool) -> Result<()> {
+        match &entry.line {
+            Line::Run(run) if self.is_full() && run.is_countable() => {
+                self.counts.observe(self.entries.sessions(), run);
+                self.counts.groups.add(self.entries.shard_of(run.k), RunLine::clone(run));
+                self.entries.add(entry);
+                let is_due = self.unsaved_since.get_or_insert_with(Instant::now).elapsed() >= SAVING;
+                return if is_due { self.save_counts() } else { Ok(()) };
+            }
+            Line::Run(_) => self.lines_left = self.lines_left.saturating_sub(1),
+            Line::Ended(_) => self.save_counts()?,
+            _ => {}
+        }
+        self.write(&[text, b"\n"].concat(), is_synced)?;
+        self.entries.add(entry);
+        Ok(())
+    }
+
+    fn save_counts(&mut self) -> Result<()> {
+        if self.unsaved_since.is_some() {
+            let finished = &mut self.entries.counts_mut().finished;
+            finished.fill_gaps(GAPS_MAX);
+            self.counts.finished = finished.clone();
+            self.counts.write(&self.path)?;
+            self.unsaved_since = None;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, text: &[u8], is_synced: bool) -> Result<()> {
         let before = self.file.metadata().map(|facts| facts.len());
-        let written = self.file.write_all(&text).and_then(|()| self.file.sync_data());
+        let written = self.file.write_all(text).and_then(|()| if is_synced { self.file.sync_data() } else { Ok(()) });
         if let (Err(_), Ok(before)) = (&written, before) {
             // Removes an incomplete line after the disk was full, so that the next session need not.
             let _ = self.file.set_len(before);
@@ -83,43 +176,60 @@ impl Journal {
     }
 }
 
-/// The lines of a journal that no process is writing.
+impl Drop for Journal {
+    fn drop(&mut self) {
+        // If this fails, the next session repeats these runs.
+        let _ = self.save_counts();
+    }
+}
+
+/// The lines of a journal that no process is writing. Beyond 100,000 runs, those that held have none.
 ///
 /// # Errors
 /// It can't be read, or a line before its last is no line of a journal.
 pub fn read(path: &Path) -> Result<Vec<Line>> {
-    read_entries(path).map(into_lines)
+    let mut lines = Vec::new();
+    for_each(path, &mut |entry| {
+        lines.push(entry.line);
+        Ok(())
+    })?;
+    Ok(lines)
 }
 
-/// Like [`read`], with the state of each line.
-pub(crate) fn read_entries(path: &Path) -> Result<Vec<Entry>> {
+/// The content of a journal, with its counts.
+pub(crate) fn read_entries(path: &Path) -> Result<Entries> {
+    let mut entries = Entries::default();
+    for_each(path, &mut |entry| {
+        entries.add_once(entry);
+        Ok(())
+    })?;
+    entries.counts_mut().add_all(&Counts::read(path)?, 0);
+    Ok(entries)
+}
+
+pub(crate) fn for_each(path: &Path, take: &mut dyn FnMut(Entry) -> Result<()>) -> Result<()> {
     let file = open_regular(path).with_context(|| format!("failed to open {}", path.display()))?;
-    Ok(read_from(&file, path)?.0)
+    read_from(&file, path, take).map(drop)
 }
 
-fn into_lines(entries: Vec<Entry>) -> Vec<Line> {
-    entries.into_iter().map(|entry| entry.line).collect()
-}
-
-/// The lines, and their total length; anything after that is an incomplete line.
-fn read_from(mut file: &File, path: &Path) -> Result<(Vec<Entry>, u64)> {
+/// Hands each line to `take`, and returns their total length; anything after that is an incomplete line.
+fn read_from(mut file: &File, path: &Path, take: &mut dyn FnMut(Entry) -> Result<()>) -> Result<u64> {
     let failed = || format!("failed to read {}", path.display());
     file.seek(SeekFrom::Start(0)).with_context(failed)?;
-    let (mut reader, mut lines, mut whole) = (BufReader::new(file), Vec::new(), 0);
+    let (mut reader, mut number, mut whole) = (BufReader::new(file), 1_u64, 0);
     loop {
         let mut bytes = Vec::new();
         match reader.by_ref().take(LINE_MAX).read_until(b'\n', &mut bytes) {
-            Ok(0) => return Ok((lines, whole)),
+            Ok(0) => return Ok(whole),
             Ok(count) if count as u64 == LINE_MAX => {
-                let place = format!("{}, line {}", path.display(), lines.len() + 1);
+                let place = format!("{}, line {number}", path.display());
                 return Err(anyhow!("{place}: the line is longer than the limit of {} MiB", LINE_MAX >> 20));
             }
-            Ok(_) if bytes.last() != Some(&b'\n') => return Ok((lines, whole)),
+            Ok(_) if bytes.last() != Some(&b'\n') => return Ok(whole),
             Ok(count) => {
-                let line = migration::entry(&bytes).map_err(|error| {
-                    anyhow!("{}, line {}: not a campaign record: {error}", path.display(), lines.len() + 1)
-                })?;
-                lines.push(line);
+                let wrong = |error| anyhow!("{}, line {number}: not a campaign record: {error}", path.display());
+                take(migration::entry(&bytes).map_err(wrong)?)?;
+                number += 1;
                 whole += count as u64;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}

@@ -8,7 +8,7 @@ use crate::runner::engine::outcome::Doubt;
 const FIRST_IN_SITUATION: &str = "; the first in its situation";
 
 /// Why a run is hardly tested or undecided, as far as that changes a campaign's result or its advice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum MarkReason {
     /// A search ran it without faults, only to record steps or calls.
@@ -72,6 +72,9 @@ pub(crate) struct TriageState {
     pub shrinking_note: String,
     /// Whether the failure had no saved plan for the situation of this run.
     pub is_first_in_situation: bool,
+    /// Whether the plan of this run was replayed on real processes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_replayed: bool,
 }
 
 /// What replays on real processes have shown.

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use temblor_workloads::faults;
 use toml::Spanned;
 
+pub(super) use self::sentences::entry as with_state;
 pub(crate) use self::sentences::{entries, error, read_note, signature, triage_state};
 use super::entry::Entry;
 use super::identity::{Identity, Symptom, Trouble};

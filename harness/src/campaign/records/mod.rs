@@ -1,6 +1,7 @@
 //! What a campaign stores: its folder, and a line in `runs.jsonl` for each finished run.
 
 pub(crate) mod context;
+pub(crate) mod counts;
 pub(crate) mod entry;
 pub(crate) mod failure_summary;
 pub mod folder;
@@ -12,5 +13,8 @@ pub(crate) mod migration;
 pub mod outline;
 pub mod reached;
 pub mod record;
+pub(crate) mod run_groups;
+pub(crate) mod run_numbers;
+mod run_outcome;
 pub mod shape;
 pub mod status;

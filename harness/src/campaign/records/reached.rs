@@ -83,6 +83,9 @@ pub struct Reached {
     /// Of a cell of the summary: a witness for each further wording of a failure.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) wordings: Vec<Wording>,
+    /// The runs that repeated a failure, and were neither kept nor shrunk.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) unexamined_repeats: u64,
     /// Of one run: why each earlier attempt at it was discarded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) repeated_because: Vec<String>,
@@ -95,6 +98,10 @@ pub struct Reached {
     /// Of a cell of the summary: the failures that are not simply shrunk in virtual time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) triages: Vec<FailureTriage>,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// How far the examination of a failure in the summary has got.
@@ -190,10 +197,11 @@ impl Reached {
         all.flatten().fold(None, |sum: Option<Self>, one| Some(sum.unwrap_or_default().plus(one)))
     }
 
-    fn plus(mut self, other: &Self) -> Self {
+    pub(super) fn plus(mut self, other: &Self) -> Self {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.exits = self.exits.into_iter().chain(other.exits).reduce(u64::saturating_add);
         self.restarts = self.restarts.saturating_add(other.restarts);
+        self.unexamined_repeats = self.unexamined_repeats.saturating_add(other.unexamined_repeats);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
         self.always_evaluated =

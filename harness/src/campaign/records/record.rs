@@ -17,8 +17,7 @@ use crate::campaign::records::status::{RunMark, of_outcome};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
 use crate::runner::engine::cause::{Cause, causes_in, wording};
-use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::engine::undecided::Undecided;
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;
 use crate::runner::trial::{Failure, first_failure};
@@ -330,51 +329,6 @@ impl RunLine {
         }
     }
 
-    /// Marks the run as hardly tested or undecided.
-    pub(crate) fn set_unproven(&mut self, mark: RunMark, reason: MarkReason, why: impl Into<String>) {
-        self.mark = mark;
-        self.why = why.into();
-        self.reached.get_or_insert_default().reason = Some(reason);
-    }
-
-    /// Marks the run as undecided for this reason.
-    pub(crate) fn set_undecided(&mut self, Undecided { doubt, why, expected }: Undecided) {
-        self.set_unproven(RunMark::Undecided, MarkReason::of(doubt), why);
-        self.reached.get_or_insert_default().expected.extend(expected.map(|label| (label, 1)));
-    }
-
-    /// Why the run is undecided, if it is.
-    pub(crate) fn undecided(&self) -> Option<Undecided> {
-        match self.outcome() {
-            RunOutcome::Undecided(doubt) if self.mark == RunMark::Undecided => Some(Undecided::new(doubt, &self.why)),
-            _ => None,
-        }
-    }
-
-    /// Notes that earlier attempts at the run were discarded for these reasons.
-    pub(crate) fn add_repeats(&mut self, reasons: Vec<String>) {
-        self.again += reasons.len() as u32;
-        if !reasons.is_empty() {
-            self.reached.get_or_insert_default().repeated_because.splice(..0, reasons);
-        }
-    }
-
-    /// The reasons for a later attempt that takes the place of this one.
-    pub(crate) fn repeats_with_itself(&self) -> Vec<String> {
-        let earlier = self.reached.iter().flat_map(|reached| reached.repeated_because.clone());
-        earlier.chain([self.why.clone()]).collect()
-    }
-
-    /// Whether the run is hardly tested or undecided.
-    pub(crate) fn proves_nothing(&self) -> bool {
-        matches!(self.mark, RunMark::Idle | RunMark::Undecided)
-    }
-
-    /// Why the run proves nothing, if it does.
-    pub(crate) fn reason(&self) -> Option<MarkReason> {
-        self.reached.as_ref()?.reason
-    }
-
     /// Sets the expected failures aside, so that its own failure is the first other one.
     pub(crate) fn expect(&mut self, sorted: Sorted<'_>) {
         if sorted.met.values().any(|count| *count > 0) {
@@ -426,33 +380,6 @@ impl RunLine {
     /// The item of the worklist that it tried.
     pub(crate) fn item(&self) -> Option<&RunItem> {
         self.reached.as_ref()?.item.as_ref()
-    }
-
-    /// Whether it has violations, and all of them are expected.
-    pub(crate) fn is_expected(&self) -> bool {
-        let has_expected = self.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
-        self.mark == RunMark::Violation && self.failure.is_none() && has_expected
-    }
-
-    /// What it proved. Whether a planted bug was found is counted separately.
-    pub(crate) fn outcome(&self) -> RunOutcome {
-        match self.mark {
-            RunMark::Violation if self.is_expected() => RunOutcome::Expected,
-            RunMark::Violation => RunOutcome::Failed,
-            RunMark::Held | RunMark::Found | RunMark::Missed => RunOutcome::Held,
-            RunMark::Idle => RunOutcome::untested(Gap::Everything),
-            // A part of an exploration stands for many states, and none of them may lack a verdict.
-            RunMark::Undecided if self.reached.as_ref().is_some_and(|reached| reached.explored.is_some()) => {
-                RunOutcome::Undecided(Doubt::Unchecked)
-            }
-            RunMark::Undecided => RunOutcome::Undecided(self.reason().map_or(Doubt::Unchecked, MarkReason::doubt)),
-            RunMark::Failed => RunOutcome::Undecided(Doubt::Harness),
-        }
-    }
-
-    /// Whether a search only ran it to record steps or calls, and it held.
-    pub(crate) fn is_recording(&self) -> bool {
-        self.reason() == Some(MarkReason::Recording)
     }
 
     /// The cause of its failure, if it is the example of an exploration.

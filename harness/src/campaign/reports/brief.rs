@@ -37,6 +37,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     lines.extend(coverage::expected_in(summary));
     lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(search.items_in_words());
+    lines.extend(coverage::only_counted(summary, folder));
     let mut gaps = search.gap_counts();
     if let count @ 1.. = summary.left_out.len() {
         gaps.push(format!("{} outside the fault model", counted(count, "combination", "combinations")));

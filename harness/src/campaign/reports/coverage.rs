@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::summary::{CellSummary, Summary};
+use crate::campaign::records::counts;
 use crate::campaign::records::identity::is_same_system;
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
+use crate::host::text::counted;
 use crate::runner::engine::undecided::UndecidedRuns;
 use crate::store::excused_exits::ExcusedExits;
 
@@ -36,6 +38,18 @@ pub(super) fn undecided(summary: &Summary) -> UndecidedRuns {
 /// Both lists for a terminal, with the folders of their runs below `folder`.
 pub(super) fn kept_runs(summary: &Summary, folder: &Path) -> String {
     undecided(summary).text(folder) + &excused_exits(summary).text(folder)
+}
+
+/// Sentences about the runs of which only counts are left. `folder` is that of the campaign.
+pub(super) fn only_counted(summary: &Summary, folder: &Path) -> Vec<String> {
+    let repeats = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().unexamined_repeats;
+    let repeats = (repeats > 0).then(|| {
+        format!(
+            "to save time, {} neither kept nor shrunk",
+            counted(repeats, "run that repeated a failure was", "runs that repeated a failure were")
+        )
+    });
+    repeats.into_iter().chain(counts::in_words(folder)).collect()
 }
 
 /// A reason for each system whose assertions have checked nothing.

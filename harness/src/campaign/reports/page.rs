@@ -60,7 +60,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             (coverage(summary))
             @if let Some(exploration) = Exploration::of(folder) { (exploration.section()) }
             @if !earlier.is_empty() { (trends(&earlier)) }
-            (here(summary))
+            (here(summary, folder))
         }
     };
     document(&format!("{word}: campaign {}", safe_text(&summary.name)), &body)
@@ -259,7 +259,7 @@ fn bar(value: u64, most: u64) -> Markup {
     html! { svg width="80" height="10" aria-hidden="true" { rect class="bar" width=(width) height="10" {} } }
 }
 
-fn here(summary: &Summary) -> Markup {
+fn here(summary: &Summary, folder: &Path) -> Markup {
     let here = &summary.here;
     html! {
         section {
@@ -270,6 +270,7 @@ fn here(summary: &Summary) -> Markup {
                 @for session in &here.sessions { div { dt { "Session" } dd { (safe_text(&session.date)) ", shard " (safe_text(&session.shard)) ", " (safe_text(&crate::host::info::in_words(&session.machine))) } } }
                 @for (shard, runs) in &here.shards { div { dt { "Shard " (safe_text(shard)) } dd { (runs) " runs" } } }
                 @if let Some(dropped) = disk_quota::in_words(&here.dropped) { div { dt { "Files" } dd { (dropped) } } }
+                @for line in coverage::only_counted(summary, folder) { div { dt { "Only counted" } dd { (line) } } }
                 @if here.again > 0 { div { dt { "Repeated" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
             }
         }

@@ -9,7 +9,6 @@ use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use super::wordings;
 use crate::campaign::pool::disk_quota;
-use crate::campaign::records::entry::Entries;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
 use crate::campaign::records::record::{Line, RegressionLine, Today};
@@ -72,6 +71,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     }
     text.push_str(&next_steps(summary, folder));
     text.extend(disk_quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
+    text.extend(coverage::only_counted(summary, folder).iter().map(|line| format!("\n{}\n", wrap(line, 0))));
     let _ = writeln!(text, "\n{}", wrap(&closing_in(summary, folder), 0));
     text.trim_start_matches('\n').to_owned()
 }
@@ -138,7 +138,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     if !has_undecided && !summary.regressions.iter().any(|line| is_open(&line)) {
         return text;
     }
-    let entries = Entries::from_iter(journal::read_entries(&folder.join("runs.jsonl")).unwrap_or_default());
+    let entries = journal::read_entries(&folder.join("runs.jsonl")).unwrap_or_default();
     // A broken build makes no regression obsolete.
     let never_started =
         |name: &str| entries.regressions().any(|(line, state)| line.name == name && state == RetryState::NeverStarted);

@@ -1,16 +1,19 @@
 //! The summary: the result of a campaign, computed only from the lines of its journal. Place and time are separate, so the
 //! result does not depend on the number of shards.
 
+mod failed_starts;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use temblor_workloads::chance::{mix, of_bytes};
 
+use self::failed_starts::Schedule;
 use super::coverage::unreached;
 use crate::campaign::pool::disk_quota::DroppedLine;
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entry::{Entries, Runs, total};
 pub use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
@@ -19,9 +22,9 @@ use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{CanaryLine, Ended, Line, RegressionLine, RunLine, Today};
+use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::{RunMark, combine};
 pub use crate::campaign::settings::definition::cell_of;
-use crate::campaign::settings::schedule;
 use crate::campaign::settings::shard::Shard;
 use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
@@ -169,18 +172,11 @@ impl Summary {
     /// Like [`Summary::new`], for lines that have their state.
     pub(crate) fn of_entries(outline: &Outline, seed: u64, entries: &Entries, shards: &[Shard]) -> Self {
         let lines = entries.lines();
-        let mut runs: Vec<&RunLine> = lines
-            .iter()
-            .filter_map(|line| match line {
-                Line::Run(run) => Some(run.as_ref()),
-                _ => None,
-            })
-            .collect();
-        runs.sort_cold_by_key(|run| run.k);
-        runs.dedup_by_key(|run| run.k);
+        let all = entries.runs();
+        let runs = Vec::from_iter(all.iter().map(|runs| runs.line));
         let asked = outline.runs.map(|runs| shards.iter().map(|shard| shard.share(runs)).sum());
         let regressions = regressions(entries, shards);
-        let DistinctFailures { failures, items, wordings, triages } = distinct_failures(&runs, entries, &regressions);
+        let DistinctFailures { failures, items, wordings, triages } = distinct_failures(&all, entries, &regressions);
         let mut summary = Self {
             format: FORMAT,
             name: outline.name.clone(),
@@ -189,11 +185,11 @@ impl Summary {
             outcome: String::new(),
             exit: 0,
             reasons: Vec::new(),
-            runs: counts(&runs),
-            finished: runs.len() as u64,
+            runs: counts(&all),
+            finished: total(&all),
             asked,
-            plans: plans(&runs),
-            matrix: matrix(outline, &runs, shards),
+            plans: format!("{:016x}", entries.plans_hash()),
+            matrix: matrix(outline, &all, shards),
             failures,
             canaries: once(lines.iter().filter_map(|line| match line {
                 Line::Canary(canary) => Some((canary.executor.clone(), canary.clone())),
@@ -201,9 +197,9 @@ impl Summary {
             })),
             regressions,
             left_out: outline.left_out.clone(),
-            without_run: without_run(outline, &runs, shards),
+            without_run: without_run(outline, &all, &entries.counts().finished, shards),
             unreached: unreached(&runs),
-            here: here(&runs, lines, shards),
+            here: here(&all, lines, shards),
         };
         let place_of = |k: u64| runs.iter().find(|run| run.k == k).map(|run| outline.place(run));
         for items in items {
@@ -224,7 +220,7 @@ impl Summary {
         for run in &runs {
             summary.add_undecided(run, outline.place(run));
         }
-        let exit = summary.decide(&runs);
+        let exit = summary.decide(&all, &Schedule { outline, finished: &entries.counts().finished });
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary
@@ -284,22 +280,19 @@ pub fn word(exit: Exit) -> &'static str {
     }
 }
 
-fn counts(runs: &[&RunLine]) -> BTreeMap<String, u64> {
-    let mut counts = BTreeMap::new();
-    for run in runs {
+fn counts(all: &[Runs<'_>]) -> BTreeMap<String, u64> {
+    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+    for Runs { line: run, count } in all {
         let result = match run.mark {
             _ if run.is_expected() => EXPECTED,
             _ if run.is_recording() => RECORDED,
             _ if run.outcome().never_started() => UNSTARTED,
             mark => mark.name(),
         };
-        *counts.entry(result.to_owned()).or_insert(0) += 1;
+        let sum = counts.entry(result.to_owned()).or_default();
+        *sum = sum.saturating_add(*count);
     }
     counts
-}
-
-fn plans(runs: &[&RunLine]) -> String {
-    format!("{:016x}", runs.iter().fold(0, |hash, run| mix(hash, &[run.k, of_bytes(run.plan.as_bytes())])))
 }
 
 /// What became of earlier failures, by name. One shard runs a plan, the others don't.
@@ -330,24 +323,23 @@ fn any_workload<'a>((row, under): (&'a str, &'a str)) -> [&'a str; 3] {
 }
 
 /// The places in which a search has tested one of several workloads. The others may have had no turn.
-fn searched<'a>(outline: &'a Outline, runs: &[&'a RunLine]) -> BTreeSet<[&'a str; 3]> {
+fn searched<'a>(outline: &'a Outline, all: &[Runs<'a>]) -> BTreeSet<[&'a str; 3]> {
     let is_searched = |run: &RunLine| run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some());
     let counts = |run: &RunLine| {
         is_searched(run)
             && mark_in_cell(run, true) != RunMark::Idle
             && run.system.contains(&format!(" ({}", run.workload))
     };
-    runs.iter().filter(|run| counts(run)).map(|run| any_workload(outline.place(run))).collect()
+    all.iter().map(|runs| runs.line).filter(|run| counts(run)).map(|run| any_workload(outline.place(run))).collect()
 }
 
 /// The combinations without a run; unknown if a shard is missing.
-fn without_run(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<String> {
+fn without_run(outline: &Outline, runs: &[Runs<'_>], finished: &RunNumbers, shards: &[Shard]) -> Vec<String> {
     let all_shards = shards.first().is_some_and(|shard| shards.len() as u64 == shard.of);
     if !all_shards || runs.is_empty() {
         return Vec::new();
     }
-    let cells = outline.cells.len();
-    let ran: BTreeSet<usize> = runs.iter().map(|run| schedule::cell(run.k, cells)).collect();
+    let ran = finished.cells(outline.cells.len());
     let searched = searched(outline, runs);
     let missing = outline
         .cells
@@ -368,7 +360,7 @@ fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
 }
 
 /// A cell without a run only counts as missing if one of its runs belongs to these shards.
-fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSummary> {
+fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> Vec<CellSummary> {
     let mut places: Vec<(&str, &str)> = Vec::new();
     let mut expected = BTreeSet::new();
     let (cells, most) = (outline.cells.len(), outline.runs.unwrap_or(u64::MAX));
@@ -384,12 +376,13 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         }
     }
     let all_shards = shards.first().is_some_and(|shard| shards.len() as u64 == shard.of);
-    let mut placed: BTreeMap<_, Vec<&RunLine>> = BTreeMap::new();
-    runs.iter().for_each(|run| placed.entry(outline.place(run)).or_default().push(run));
+    let mut placed: BTreeMap<_, Vec<Runs<'_>>> = BTreeMap::new();
+    runs.iter().for_each(|runs| placed.entry(outline.place(runs.line)).or_default().push(*runs));
     let others: Vec<_> = placed.keys().copied().filter(|place| !places.contains(place)).collect();
     let (mut matrix, searched) = (Vec::new(), searched(outline, runs));
     for place in places.into_iter().chain(others) {
-        let here = placed.remove(&place).unwrap_or_default();
+        let all = placed.remove(&place).unwrap_or_default();
+        let here = Vec::from_iter(all.iter().map(|runs| runs.line));
         let has_started =
             searched.contains(&any_workload(place)) || here.iter().any(|run| !run.outcome().never_started());
         let mark_of = |run: &RunLine| mark_in_cell(run, has_started);
@@ -422,12 +415,12 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         if let Some(reached) = &mut reached {
             reached.reason = example.and_then(|run| run.reason()).filter(|reason| *reason != MarkReason::Other);
         }
-        matrix.push(CellSummary { system, under, mark, why, runs: counts(&here), bites, exercised, reached });
+        matrix.push(CellSummary { system, under, mark, why, runs: counts(&all), bites, exercised, reached });
     }
     matrix
 }
 
-fn here(runs: &[&RunLine], lines: &[Line], shards: &[Shard]) -> Here {
+fn here(all: &[Runs<'_>], lines: &[Line], shards: &[Shard]) -> Here {
     let mut here = Here { temblor: env!("CARGO_PKG_VERSION").to_owned(), dropped: dropped(lines), ..Here::default() };
     for line in lines {
         match line {
@@ -437,8 +430,9 @@ fn here(runs: &[&RunLine], lines: &[Line], shards: &[Shard]) -> Here {
         }
     }
     for shard in shards {
-        here.shards.insert(shard.to_string(), runs.iter().filter(|run| shard.has(run.k)).count() as u64);
+        here.shards.insert(shard.to_string(), total(all.iter().filter(|runs| shard.has(runs.line.k))));
     }
+    let runs = Vec::from_iter(all.iter().map(|runs| runs.line));
     here.again = runs.iter().map(|run| u64::from(run.again)).sum();
     here.took_ms = runs.iter().map(|run| run.took_ms).fold(0, u64::saturating_add);
     for (fault, us) in runs.iter().flat_map(|run| &run.recovery_us) {

@@ -15,6 +15,7 @@ use super::source::name_of;
 use super::status::clock;
 use super::suspects::Screening;
 use super::{InvalidDraw, Searcher, State, omissions};
+use crate::campaign::records::entry::{Entries, Runs};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::Line;
 use crate::campaign::records::status::RunMark;
@@ -43,7 +44,7 @@ pub(crate) struct Exploration {
     took_ms: u64,
     /// The behaviours that are known, those of earlier searches included.
     behaviours: u64,
-    /// Each run with new ones: its end in ms, its number, and how many.
+    /// Each run with new ones: its end in ms, its number, and how many. In a long search, neighbours are added up.
     new: Vec<(u64, u64, u64)>,
     /// The pairs of the grammar that scenes have had.
     pairs: u64,
@@ -73,8 +74,8 @@ pub(crate) struct Exploration {
 }
 
 impl Searcher {
-    /// Writes that file for the campaign with these lines in its journal.
-    pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, lines: &[Line]) -> Result<()> {
+    /// Writes that file for the campaign with this journal.
+    pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, entries: &Entries) -> Result<()> {
         let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
         let (mut report, mut rows) = (Exploration { cut: cut.clone(), ..Exploration::default() }, Vec::new());
         report.invalid_draws.extend(known.invalid_draws.iter().cloned());
@@ -114,12 +115,12 @@ impl Searcher {
         if self.shard.of > 1 {
             folder.write(OF_SHARD, &(serde_json::to_string(&learned)? + "\n"))?;
         }
-        report.write(folder, lines, &learned, rows)
+        report.write(folder, entries, &learned, rows)
     }
 }
 
-/// Unites what the shards in these folders have learned and tried, for the campaign with this name and these lines.
-pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines: &[Line]) -> Result<()> {
+/// Unites what the shards in these folders have learned and tried, for the campaign with this name and this journal.
+pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
     let (mut learned, mut rows) = (Learned::default(), Vec::new());
     for shard in shards {
         learned.unite(learned::read(&shard.join(OF_SHARD))?);
@@ -167,7 +168,7 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines:
         invalid_draws,
         ..Exploration::default()
     }
-    .write(whole, lines, &learned, rows)?;
+    .write(whole, entries, &learned, rows)?;
     learned.save(&learned::path_for(whole.path(), name)?)
 }
 
@@ -181,8 +182,14 @@ impl Exploration {
     }
 
     /// Adds what the journal, the memories and the items say, and writes the files.
-    fn write(mut self, folder: &CampaignFolder, lines: &[Line], learned: &Learned, mut rows: Vec<Row>) -> Result<()> {
-        self.add_runs(lines);
+    fn write(
+        mut self,
+        folder: &CampaignFolder,
+        entries: &Entries,
+        learned: &Learned,
+        mut rows: Vec<Row>,
+    ) -> Result<()> {
+        self.add_runs(entries);
         for memory in learned.systems.values() {
             self.behaviours += memory.behaviours.len() as u64;
             self.pairs += memory.pairs.len() as u64;
@@ -209,25 +216,25 @@ impl Exploration {
         folder.write(FILE, &(serde_json::to_string_pretty(&self)? + "\n"))
     }
 
-    fn add_runs(&mut self, lines: &[Line]) {
+    fn add_runs(&mut self, entries: &Entries) {
         // The sessions of one shard follow each other, and shards run at the same time.
-        let (mut shard, mut before_ms, mut latest_ms) = ("", 0_u64, 0_u64);
-        for line in lines {
-            match line {
-                Line::Began(began) => {
-                    before_ms = if shard == began.shard { latest_ms } else { 0 };
-                    (shard, latest_ms) = (&began.shard, before_ms);
-                }
-                Line::Run(run) => {
-                    latest_ms = latest_ms.max(before_ms.saturating_add(run.at_ms));
-                    (self.runs, self.took_ms) = (self.runs + 1, self.took_ms.max(latest_ms));
-                    self.item_runs += u64::from(run.item().is_some());
-                    let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
-                    self.new.extend(new.map(|new| (latest_ms, run.k, new)));
-                    self.workloads_not_run.retain(|name| *name != run.workload || run.mark == RunMark::Idle);
-                }
-                _ => {}
-            }
+        let shards = entries.lines().iter().filter_map(|line| match line {
+            Line::Began(began) => Some(began.shard.as_str()),
+            _ => None,
+        });
+        let (mut last_shard, mut latest_ms) = ("", 0_u64);
+        for (session, shard) in [""].into_iter().chain(shards).enumerate() {
+            let before_ms = if shard == last_shard { latest_ms } else { 0 };
+            let timeline = entries.counts().sessions.get(&session).cloned().unwrap_or_default();
+            last_shard = shard;
+            latest_ms = before_ms.saturating_add(timeline.latest_ms);
+            self.took_ms = self.took_ms.max(latest_ms);
+            self.new.extend(timeline.new.iter().map(|(at_ms, k, new)| (before_ms.saturating_add(*at_ms), *k, *new)));
+        }
+        for Runs { line: run, count } in entries.runs() {
+            self.runs += count;
+            self.item_runs += if run.item().is_some() { count } else { 0 };
+            self.workloads_not_run.retain(|name| *name != run.workload || run.mark == RunMark::Idle);
         }
         self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
         self.workloads_not_run.sort();

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::campaign::records::entry::Runs;
 use crate::campaign::records::reached::in_brief;
-use crate::campaign::records::record::RunLine;
 use crate::host::terminal::{can_show_status, progress, status};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
@@ -29,11 +29,12 @@ impl Status {
         Self { runs: 0, faults: 0, new_behaviours: 0, expected: 0, failures: Vec::new(), told: Instant::now() }
     }
 
-    pub(crate) fn add(&mut self, run: &RunLine) {
-        self.runs += 1;
-        self.faults += run.bites.values().sum::<u64>();
-        self.new_behaviours += run.reached.as_ref().and_then(|reached| reached.new_behaviours).unwrap_or(0);
-        self.expected += u64::from(run.is_expected());
+    pub(crate) fn add(&mut self, Runs { line: run, count }: Runs<'_>) {
+        self.runs += count;
+        self.faults = run.bites.values().copied().fold(self.faults, u64::saturating_add);
+        let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).unwrap_or(0);
+        self.new_behaviours = self.new_behaviours.saturating_add(new);
+        self.expected += if run.is_expected() { count } else { 0 };
         for cause in run.causes() {
             if !self.failures.iter().any(|known| known.is(&cause)) {
                 self.failures.push(cause);

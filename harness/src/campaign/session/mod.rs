@@ -4,7 +4,7 @@ mod saved_failures;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
@@ -15,14 +15,15 @@ use crate::campaign::cells::Cell;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::SAVED;
 use crate::campaign::journal::{self, Journal};
-use crate::campaign::pool::{CampaignContext, SCRATCH, WorkerPool, done};
+use crate::campaign::pool::{CampaignContext, SCRATCH, WorkerPool};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
 use crate::campaign::records::entry::Entries;
+use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::regression::retry_runner::RetryRunner;
 use crate::campaign::search::Searcher;
 use crate::campaign::summary::cell_of;
-use crate::campaign::triage::follow_up::follow_up;
+use crate::campaign::triage::follow_up::follow_up_rest;
 use crate::config::options::Executor;
 use crate::executor::processes::provide_descriptors;
 use crate::host::info;
@@ -43,26 +44,26 @@ const SEARCHES_MAX: usize = 128;
 pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Result<(Entries, Option<anyhow::Error>)> {
     let CampaignContext { definition, folder, shard, .. } = context;
     // If another process holds the journal, nothing in the folder may be touched.
-    let (journal, lines) = Journal::open(&folder.journal())?;
+    let journal = Journal::lock(&folder.journal())?;
     let searcher = Searcher::open(definition, folder, *shard)?;
     announce();
-    let failed = run_steps(context, searcher.as_ref(), journal, &lines).err();
+    let result = run_steps(context, searcher.as_ref(), journal);
     let _ = folder.remove(SCRATCH);
-    let entries = Entries::from_iter(journal::read_entries(&folder.journal())?);
-    let save = |searcher: Searcher| searcher.save().and_then(|()| searcher.report(definition, folder, entries.lines()));
+    let (entries, failed) = match result {
+        Ok(entries) => (entries, None),
+        Err(error) => (journal::read_entries(&folder.journal())?, Some(error)),
+    };
+    let save = |searcher: Searcher| searcher.save().and_then(|()| searcher.report(definition, folder, &entries));
     let unsaved = searcher.and_then(|searcher| save(searcher).err());
     Ok((entries, failed.or(unsaved)))
 }
 
-fn run_steps(
-    context: &CampaignContext<'_>,
-    searcher: Option<&Searcher>,
-    mut journal: Journal,
-    lines: &[Line],
-) -> Result<()> {
+fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut journal: Journal) -> Result<Entries> {
     let begun = Instant::now();
+    let earlier = journal.entries().clone();
+    let lines = earlier.lines();
     let (usual, mut width) = width(context.definition);
-    sweep(context, &done(lines))?;
+    sweep(context, &earlier.counts().finished)?;
     let largest = context.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
     if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
         width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
@@ -79,7 +80,7 @@ fn run_steps(
     }
     let time = match context.definition.budget {
         Budget::Runs(_) => None,
-        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(lines))),
+        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(&earlier))),
     };
     let until = time.map(|time| begun + time);
     let share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
@@ -90,34 +91,36 @@ fn run_steps(
     let at_once = if searcher.is_some() { usual } else { 1 };
     let retries = RetryRunner { width: at_once, deadlines: deadlines(context.definition, time), fails_fast, ..retries };
     let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
-    let lines = journal::read(&context.folder.journal())?;
+    let entries = journal.entries().clone();
+    let lines = entries.lines();
     // Whatever earlier failures took, the rest belongs to the runs.
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
-    let pool = WorkerPool::new(context, journal, &lines, width, time.zip(until))
-        .within(Quota::open(context.folder, &lines)?)
-        .searching(searcher, usual)
+    let pool = WorkerPool::after(context, journal, &entries, width, time.zip(until))
+        .within(Quota::open(context.folder, lines)?)
+        .searching(searcher)
+        .paced(first_width(context.definition, usual), usual)
         .exploring()?;
-    for line in &lines {
+    for line in lines {
         if let Line::Run(run) = line {
-            pool.look_into_run(run, cell_of(context.definition, run.k), &lines)?;
+            pool.look_into_run(run, cell_of(context.definition, run.k), lines)?;
         }
     }
     pool.end_if(has_returned && fails_fast);
     let mut outcome = pool.work(width)?;
     let at_once = outcome.at_once.0.midpoint(outcome.at_once.1).max(1);
-    follow_up(context, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
+    follow_up_rest(context, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
     let interrupted = context.is_interrupted().then(|| context.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {
         took_ms: begun.elapsed().as_millis() as u64,
         interrupted: interrupted.clone(),
         at_once: outcome.at_once,
     }))?;
-    tidy(context, lines.len())?;
+    tidy(context, outcome.journal.entries(), lines.len())?;
     if let Some(signal) = interrupted {
         let path = quoted_path(context.folder.path());
         note(&format!("interrupted by {signal}; continue with\n  temblor campaign --resume {path}"));
     }
-    Ok(())
+    Ok(outcome.journal.entries().clone())
 }
 
 /// The usual number of simultaneous runs, and the largest one: a search fills the machine.
@@ -129,32 +132,35 @@ fn width(definition: &Definition) -> (usize, usize) {
     (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
 }
 
+/// The number of simultaneous runs at first. Nobody knows yet how much a cluster of a real system needs.
+fn first_width(definition: &Definition, usual: usize) -> usize {
+    let is_unknown = |cell: &Cell| cell.system.real().is_some() && cell.system.explore.is_none();
+    if definition.jobs.is_none() && definition.cells.iter().any(is_unknown) { pace::at_first() } else { usual }
+}
+
 /// The time of earlier sessions; for a killed one, until its last run.
-fn used(lines: &[Line]) -> Duration {
-    let (mut sum, mut session) = (0_u64, 0_u64);
-    for line in lines {
+fn used(entries: &Entries) -> Duration {
+    let mut took_ms = BTreeMap::from_iter(entries.counts().sessions.iter().map(|(at, runs)| (*at, runs.latest_ms)));
+    let mut session = 0;
+    for line in entries.lines() {
         match line {
-            Line::Began(_) => {
-                sum = sum.saturating_add(session);
-                session = 0;
-            }
-            Line::Run(run) => session = session.max(run.at_ms),
-            Line::Ended(ended) => session = ended.took_ms,
+            Line::Began(_) => session += 1,
+            Line::Ended(ended) => _ = took_ms.insert(session, ended.took_ms),
             _ => {}
         }
     }
-    Duration::from_millis(sum.saturating_add(session))
+    Duration::from_millis(took_ms.into_values().fold(0, u64::saturating_add))
 }
 
 /// Deletes the files of unfinished runs from a killed session.
-fn sweep(context: &CampaignContext<'_>, done: &BTreeSet<u64>) -> Result<()> {
+fn sweep(context: &CampaignContext<'_>, done: &RunNumbers) -> Result<()> {
     context.folder.remove(SCRATCH)?;
     let runs = context.folder.make("runs")?;
     let entries = std::fs::read_dir(&runs).with_context(|| format!("failed to read {}", runs.display()))?;
     for entry in entries {
         let name = entry.with_context(|| format!("failed to read {}", runs.display()))?.file_name();
         let name = name.to_string_lossy();
-        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(&k)) {
+        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(k)) {
             context.folder.remove(&format!("runs/{name}"))?;
         }
     }

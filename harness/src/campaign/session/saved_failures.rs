@@ -11,7 +11,7 @@ use crate::campaign::cells::Cell;
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::{self, CampaignFolder};
 use crate::campaign::identity::is_same_system;
-use crate::campaign::journal::{self, Journal};
+use crate::campaign::journal::Journal;
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
 use crate::campaign::record::{Line, RegressionLine, Today};
@@ -233,9 +233,8 @@ fn without(regression: &Regression, today: Today, why: &str) -> RegressionLine {
 }
 
 /// One failure has one regression: the others that this session wrote for it go. Its lines in the journal begin after this many others.
-pub(super) fn tidy(context: &CampaignContext<'_>, others: usize) -> Result<()> {
-    let entries = Entries::from_iter(journal::read_entries(&context.folder.journal())?);
-    let summary = Summary::of_entries(&Outline::of(context.definition), context.seed, &entries, &[context.shard]);
+pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, others: usize) -> Result<()> {
+    let summary = Summary::of_entries(&Outline::of(context.definition), context.seed, entries, &[context.shard]);
     let kept: BTreeSet<&String> = summary.failures.iter().filter_map(|failure| failure.regression.as_ref()).collect();
     let written = entries.lines()[others..].iter().filter_map(|line| match line {
         Line::Triage(triage) if triage.is_new => triage.regression.as_ref(),

@@ -213,7 +213,7 @@ impl Project {
         journal.append(&Line::Run(Box::new(held))).unwrap();
         let interrupted = context.is_interrupted().then(|| "SIGINT".to_owned());
         journal.append(&Line::Ended(Ended { interrupted, ..Ended::default() })).unwrap();
-        tidy(&context, 0).unwrap();
+        tidy(&context, journal.entries(), 0).unwrap();
         folder
     }
 

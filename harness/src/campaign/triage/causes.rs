@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::campaign::records::entry::Entries;
+use crate::campaign::records::entry::{Entries, Runs};
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::{Identity, Symptom, Trouble, split_error};
 use crate::campaign::records::line_state::TriageState;
@@ -19,15 +19,18 @@ use crate::store::crashes::FIRST_START;
 const NAMED: usize = 10;
 
 /// A failure of a run.
+#[derive(Clone)]
 struct Case<'a> {
     run: &'a RunLine,
+    /// How many runs that line stands for.
+    count: u64,
     failure: &'a FailureLine,
     /// The one of its failures that is meant.
     cause: Cause,
     triage: Option<&'a TriageLine>,
     /// The state of that triage.
     state: Option<&'a TriageState>,
-    /// Whether its folder was removed.
+    /// Whether its folder was removed, or never kept.
     is_dropped: bool,
 }
 
@@ -47,7 +50,8 @@ struct Group<'a> {
 
 /// The distinct failures: new ones first, then those that are back, each in the order of their runs. Those that only their old plan shows come last.
 pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine]) -> Vec<FailureSummary> {
-    distinct_failures(runs, &migration::entries(lines), regressions).failures
+    let runs = Vec::from_iter(runs.iter().map(|line| Runs { line, count: 1 }));
+    distinct_failures(&runs, &migration::entries(lines), regressions).failures
 }
 
 /// The distinct failures of a campaign, and further facts that refer to them by their positions.
@@ -69,7 +73,7 @@ pub(crate) struct Example<'a> {
 
 /// Like [`failures`], with the items that showed them, their further wordings, and how far their examination has got.
 pub(crate) fn distinct_failures(
-    runs: &[&RunLine],
+    runs: &[Runs<'_>],
     entries: &Entries,
     regressions: &[RegressionLine],
 ) -> DistinctFailures {
@@ -94,26 +98,32 @@ pub(crate) fn distinct_failures(
 
 /// The example of each distinct failure that has been examined.
 pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
-    let runs = entries.lines().iter().filter_map(|line| if let Line::Run(run) = line { Some(&**run) } else { None });
-    let first =
-        groups(&Vec::from_iter(runs), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
+    let first = groups(&entries.runs(), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
     first
         .filter_map(|case| Some(Example { run: case.run, cause: case.cause, line: case.triage?, state: case.state? }))
         .collect()
 }
 
-fn groups<'a>(runs: &[&'a RunLine], entries: &'a Entries, regressions: &'a [RegressionLine]) -> Vec<Group<'a>> {
+/// Each failure of each run.
+fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
     // A later line about the same failure of a run replaces the earlier one.
     let key = |triage: &TriageLine| (triage.k, split_error(&triage.shape).1.map(str::to_owned));
     let triages: BTreeMap<_, _> = entries.triages().map(|(triage, state)| (key(triage), (triage, state))).collect();
     let dropped: BTreeSet<u64> =
         dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
-    let causes = runs.iter().flat_map(|run| run.causes().into_iter().map(move |cause| (*run, cause)));
-    let cases = causes.filter_map(|(run, cause)| {
+    let causes = runs.iter().flat_map(|runs| runs.line.causes().into_iter().map(move |cause| (*runs, cause)));
+    let cases = causes.filter_map(|(Runs { line: run, count }, cause)| {
         let failure = run.failure.as_ref()?;
         let (triage, state) = triages.get(&(run.k, cause.error.clone())).copied().unzip();
-        Some(Sight::Run(Case { run, failure, cause, triage, state, is_dropped: dropped.contains(&run.k) }))
+        let is_dropped = dropped.contains(&run.k) || run.is_repeat();
+        Some(Case { run, count, failure, cause, triage, state, is_dropped })
     });
+    cases.collect()
+}
+
+fn groups<'a>(runs: &[Runs<'a>], entries: &'a Entries, regressions: &'a [RegressionLine]) -> Vec<Group<'a>> {
+    let (repeats, cases): (Vec<_>, Vec<_>) = cases(runs, entries).into_iter().partition(|case| case.run.is_repeat());
+    let cases = cases.into_iter().map(Sight::Run);
     let fails = |line: &&RegressionLine| matches!(line.today, Today::Fails | Today::FailsOtherwise);
     // If the journal lacks the shape of an earlier failure, a run that led to the same file has it.
     let identity = |sight: &Sight<'_>| match sight {
@@ -158,24 +168,27 @@ fn groups<'a>(runs: &[&'a RunLine], entries: &'a Entries, regressions: &'a [Regr
             Sight::Regression(line) => groups[at].regressions.push(line),
         }
     }
-    // The plan that fails most often is the best to keep, if its run is still there.
-    for group in &mut groups {
-        let size = |case: &Case<'_>| case.run.cause().map(|_| (case.cause.shape == FIRST_START, case.run.ops));
-        group.cases.sort_cold_by_key(|case| {
-            // A crash in the first start proves less, `explain` shows the first failure of a run, and a short run is the quickest to shrink.
-            let is_long = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
-            let effort = is_long.then(|| {
-                (
-                    case.cause.shape == FIRST_START,
-                    case.run.recorded_causes()[0] != case.cause,
-                    case.run.item().is_none(),
-                    case.run.took_ms,
-                )
-            });
-            (case.is_dropped, size(case), Reverse(case.triage.map_or(0, |triage| triage.percent)), effort)
-        });
+    for repeat in repeats {
+        add_repeat(&mut groups, repeat);
     }
+    groups.iter_mut().for_each(Group::sort_cases);
     groups
+}
+
+/// Nobody has shrunk a repeat, so it joins the failure that has most runs like it.
+fn add_repeat<'a>(groups: &mut Vec<Group<'a>>, repeat: Case<'a>) {
+    let is_alike = |case: &&Case<'_>| {
+        !case.run.is_repeat() && case.run.system == repeat.run.system && case.cause.is(&repeat.cause)
+    };
+    let alike = groups.iter().enumerate().map(|(at, group)| (group.cases.iter().filter(is_alike).count(), Reverse(at)));
+    let at = match alike.max() {
+        Some((1.., Reverse(at))) => Some(at),
+        _ => groups.iter().position(|group| group.identity.is_cause_of(&repeat.identity())),
+    };
+    match at {
+        Some(at) => groups[at].cases.push(repeat),
+        None => groups.push(Group { identity: repeat.identity(), cases: vec![repeat], regressions: Vec::new() }),
+    }
 }
 
 /// The causes that explorations have found for the first time.
@@ -245,6 +258,25 @@ impl Case<'_> {
 }
 
 impl Group<'_> {
+    /// Puts the best example first: the run that was replayed, or else the plan that fails most often, if its files are still there.
+    fn sort_cases(&mut self) {
+        let size = |case: &Case<'_>| case.run.cause().map(|_| (case.cause.shape == FIRST_START, case.run.ops));
+        self.cases.sort_cold_by_key(|case| {
+            // A crash in the first start proves less, `explain` shows the first failure of a run, and a short run is the quickest to shrink.
+            let is_long = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
+            let effort = is_long.then(|| {
+                (
+                    case.cause.shape == FIRST_START,
+                    case.run.recorded_causes()[0] != case.cause,
+                    case.run.item().is_none(),
+                    case.run.took_ms,
+                )
+            });
+            let is_replayed = case.state.is_some_and(|state| state.is_replayed);
+            (case.is_dropped, !is_replayed, size(case), Reverse(case.triage.map_or(0, |triage| triage.percent)), effort)
+        });
+    }
+
     /// Its items by situation; `failure` is its position in the summary.
     fn items(&self, failure: usize, is_known: bool) -> Vec<FailedItems> {
         let mut all: BTreeMap<&str, FailedItems> = BTreeMap::new();
@@ -273,7 +305,7 @@ impl Group<'_> {
             let others = case.run.reached.iter().flat_map(|reached| &reached.other_witnesses);
             for sentence in [&case.cause.sentence].into_iter().chain(others) {
                 let first = Wording { failure, sentence: sentence.clone(), run: case.run.k, count: 0 };
-                all.entry(wording(sentence)).or_insert(first).count += 1;
+                all.entry(wording(sentence)).or_insert(first).count += case.count;
             }
         }
         all.remove(&wording(example));
@@ -306,7 +338,7 @@ impl Group<'_> {
             back: back.map(|line| line.name.clone()),
             was: back.map_or_else(String::new, |line| line.identity.symptom.to_string()),
             is_changed: known.is_some_and(|line| line.is_changed),
-            count: self.cases.len() as u64,
+            count: self.cases.iter().map(|case| case.count).sum(),
             runs: std::iter::once(run.k).chain(others).take(NAMED).collect(),
             seed: run.seed,
             reproduced: triage.and_then(|triage| triage.reproduced.clone()),

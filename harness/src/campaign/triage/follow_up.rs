@@ -1,4 +1,4 @@
-//! What follows the runs of a campaign: new failures that only real processes show are tried again, and a search shrinks them.
+//! The follow-up of new failures that only real processes show: they are replayed, and a search shrinks them.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -13,7 +13,7 @@ use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::Tries;
-use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::journal::Journal;
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
 use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
@@ -50,18 +50,38 @@ struct Open<'a> {
     regression: Regression,
 }
 
-/// Replays and shrinks the new failures of a campaign until this time, with `width` runs in parallel.
-pub(crate) fn follow_up(
+/// Writes a regression and appends its line, while nothing else changes either.
+pub(crate) type Save<'s> = dyn Fn(&Regression, &Entry) -> Result<()> + Sync + 's;
+
+/// Like [`follow_up`], after the last run.
+pub(crate) fn follow_up_rest(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
     until: Option<Instant>,
     width: usize,
 ) -> Result<()> {
-    let entries = Entries::from_iter(journal::read_entries(&context.folder.journal())?);
+    let entries = journal.entries().clone();
+    let journal = Mutex::new(journal);
+    let save = |regression: &Regression, entry: &Entry| {
+        let mut journal = journal.lock().expect("a panic ends the process");
+        regression.write(&context.definition.regressions)?;
+        journal.append_entry(entry)
+    };
+    follow_up(context, &entries, &save, until, width)
+}
+
+/// Replays and shrinks the new failures among these entries until this time, with `width` runs in parallel.
+pub(crate) fn follow_up(
+    context: &CampaignContext<'_>,
+    entries: &Entries,
+    save: &Save<'_>,
+    until: Option<Instant>,
+    width: usize,
+) -> Result<()> {
     let folder = &context.definition.regressions;
     let kept = regressions::load_for(&context.definition.cells, folder)?;
     let mut all = Vec::new();
-    for Example { run, cause, line, state } in examples(&entries) {
+    for Example { run, cause, line, state } in examples(entries) {
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()));
         if let (Replays::Pending, Some(regression)) = (state.replays, regression) {
             all.push(Open {
@@ -76,15 +96,13 @@ pub(crate) fn follow_up(
         }
     }
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
-    let journal = Mutex::new(journal);
     let save = |open: &mut Open<'_>| {
-        let mut journal = journal.lock().expect("a panic ends the process");
-        open.regression.write(folder)?;
+        open.state.is_replayed = true;
         open.line.learn(&open.regression);
         open.state.replays = replays(&open.regression);
         open.line.unshrunk =
             often(&open.regression) + &open.longer_wait + &open.state.shrinking_note + open.state.situation_note();
-        journal.append_entry(&Entry::triage(open.line.clone(), open.state.clone()))
+        save(&open.regression, &Entry::triage(open.line.clone(), open.state.clone()))
     };
     // Each failure is tried before any is shrunk.
     in_turns(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;

@@ -17,14 +17,14 @@ use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 use temblor_workloads::plan::Plan;
 
-use self::follow_up::follow_up;
+use self::follow_up::follow_up_rest;
 use self::virtual_plan::{Obstacle, VirtualPlan, smallest};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
-use crate::campaign::records::record::{FailureLine, Line, Today, TriageLine, has_causes};
+use crate::campaign::records::record::{FailureLine, Today, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::remembered::{Scope, scope};
@@ -224,7 +224,7 @@ pub(crate) fn often(Regression { found, plan, .. }: &Regression) -> String {
 /// # Errors
 /// The journal or the regressions can't be read or written.
 pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Option<Instant>) -> Result<()> {
-    follow_up(context, journal, until, 1)
+    follow_up_rest(context, journal, until, 1)
 }
 
 /// Whether a regression can stand for a combination's failures: the next campaign would try it, under any of its workloads.
@@ -261,12 +261,9 @@ fn known(
         };
         // An earlier release kept it without its error, but today's try of its plan may have shown that.
         if its.error().is_none() && known.property == new.property && identity.error().is_some() {
-            let lines = journal::read(&context.folder.journal()).unwrap_or_default();
-            let today = lines.into_iter().rev().find_map(|line| match line {
-                Line::Regression(line) if line.name == name => Some(line.identity),
-                _ => None,
-            });
-            its = today.unwrap_or(its);
+            let entries = journal::read_entries(&context.folder.journal()).unwrap_or_default();
+            let today = entries.regressions().filter(|(line, _)| line.name == name).last();
+            its = today.map_or(its, |(line, _)| line.identity.clone());
         }
         let is_same = if has_causes(cell) { its.is_cause_of(&identity) } else { its.explains(&identity) };
         is_there && is_same && is_of_system(context, known, cell)

@@ -16,7 +16,8 @@ use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Line, Today};
-use crate::campaign::records::entry::{Entries, Entry};
+use crate::campaign::records::counts::Counts;
+use crate::campaign::records::entry::{Entries, Entry, total};
 use crate::campaign::regression::remembered;
 use crate::campaign::search;
 use crate::campaign::shard::Shard;
@@ -35,9 +36,10 @@ struct Part {
     folder: CampaignFolder,
     text: String,
     invocation: Invocation,
-    entries: Vec<Entry>,
-    /// The runs that come from another attempt, and their folders there.
-    adopted: BTreeMap<u64, PathBuf>,
+    entries: Entries,
+    /// The violations that come from other attempts, each with its campaign's folder, and their lines.
+    adopted: BTreeMap<Subject, CampaignFolder>,
+    adopted_entries: Vec<Entry>,
 }
 
 /// The run or the regression that a line of a journal is about.
@@ -52,25 +54,23 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let parts: Result<Vec<Part>> = args.shards.iter().map(|path| Part::open(path)).collect();
     let parts = parts?;
     check(&parts)?;
-    let parts = one_per_shard(parts);
+    let parts = one_per_shard(parts)?;
     let first = &parts[0];
     let of = first.invocation.shard.of;
     let whole = Invocation { shard: Shard::default(), ..first.invocation.clone() };
     let folder = CampaignFolder::create(&args.out, &first.text, &whole)?;
-    let (mut journal, _) = Journal::open(&folder.journal())?;
-    let mut entries = Entries::default();
+    let mut journal = Journal::lock(&folder.journal())?;
     for part in &parts {
-        part.entries.iter().try_for_each(|entry| journal.append_entry(entry))?;
-        entries.extend(part.entries.iter().cloned());
+        part.copy_journal(&mut journal)?;
         part.copy_runs(&folder)?;
         // A copy has no holes.
         punch_holes(&folder.below("runs"));
     }
-    let dropped = Quota::open(&folder, entries.lines())?.enforce(&mut journal)?;
-    entries.extend(dropped.into_iter().map(Entry::plain));
+    Quota::open(&folder, journal.entries().lines())?.enforce(&mut journal)?;
+    let entries = journal.entries();
     rewrite_pages(&folder.below("runs"));
     let shards: Vec<Shard> = (1..=of).map(|number| Shard { number, of }).collect();
-    let mut summary = Summary::of_entries(&whole.outline, whole.seed, &entries, &shards);
+    let mut summary = Summary::of_entries(&whole.outline, whole.seed, entries, &shards);
     summary.add_saved_runs(&folder);
     let mut exit = Exit::of_code(summary.exit);
     for shard in &shards {
@@ -96,7 +96,7 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
         &Vec::from_iter(parts.iter().map(|part| part.folder.path())),
         &folder,
         &whole.outline.name,
-        entries.lines(),
+        entries,
     )
     .err();
     let kept = remembered::folder(folder.path(), &whole.outline.name);
@@ -113,27 +113,27 @@ impl Part {
     fn open(path: &Path) -> Result<Self> {
         let (folder, text, invocation) = CampaignFolder::open(path)?;
         let entries = journal::read_entries(&folder.journal())?;
-        Ok(Self { folder, text, invocation, entries, adopted: BTreeMap::new() })
+        Ok(Self { folder, text, invocation, entries, adopted: BTreeMap::new(), adopted_entries: Vec::new() })
     }
 
     fn lines(&self) -> impl DoubleEndedIterator<Item = &Line> {
-        self.entries.iter().map(|entry| &entry.line)
+        self.entries.lines().iter()
     }
 
     /// Whether its last session ended by itself.
     fn is_over(&self) -> bool {
-        let last = self.lines().rfind(|line| !matches!(line, Line::Dropped(_)));
+        let last = self.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
         matches!(last, Some(Line::Ended(ended)) if ended.interrupted.is_none())
     }
 
     /// Orders the attempts at a shard: by whether they finished, then by the runs that they could make, then by their date.
-    fn rank(&self) -> (bool, usize, Option<String>) {
-        let made = self.lines().filter(|line| matches!(line, Line::Run(run) if run.mark != RunMark::Failed));
+    fn rank(&self) -> (bool, u64, Option<String>) {
+        let made = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
         let date = self.lines().rev().find_map(|line| match line {
             Line::Began(began) => Some(began.date.clone()),
             _ => None,
         });
-        (self.is_over(), made.count(), date)
+        (self.is_over(), made, date)
     }
 
     /// The runs and regressions that broke a promise.
@@ -143,34 +143,60 @@ impl Part {
             Line::Regression(regression) => matches!(regression.today, Today::Fails | Today::FailsOtherwise),
             _ => false,
         };
-        self.lines().filter(violates).filter_map(Subject::of).collect()
+        self.lines().filter(violates).filter_map(Subject::of).chain(self.adopted.keys().cloned()).collect()
     }
 
     /// Takes over the violations that only another attempt at this shard found.
-    fn adopt(&mut self, other: Part) {
+    fn adopt(&mut self, other: &Part) -> Result<()> {
         let missed = &other.violations() - &self.violations();
         let (shard, used, repeated) =
             (self.invocation.shard, self.folder.path().display(), other.folder.path().display());
         let more = counted(missed.len(), "more violation", "more violations");
         note(&wrap(&format!("shard {shard} was repeated: using {used}, and {more} from {repeated}"), 0));
-        let is_missed = |entry: &Entry| Subject::of(&entry.line).is_some_and(|subject| missed.contains(&subject));
-        self.entries.retain(|entry| !is_missed(entry));
-        // The end of a session stays the last line.
-        let at = self.entries.len() - usize::from(matches!(self.lines().next_back(), Some(Line::Ended(_))));
-        self.entries.splice(at..at, other.entries.into_iter().filter(is_missed));
-        for subject in missed {
-            if let Subject::Run(k) = subject {
-                self.adopted.insert(k, other.folder.below(&CampaignFolder::run(k)));
+        journal::for_each(&other.folder.journal(), &mut |entry| {
+            if Subject::of(&entry.line).is_some_and(|subject| missed.contains(&subject)) {
+                self.adopted_entries.push(entry);
+            }
+            Ok(())
+        })?;
+        self.adopted.extend(missed.into_iter().map(|subject| (subject, other.folder.clone())));
+        Ok(())
+    }
+
+    /// Appends its journal to that of the whole, with the adopted lines in the place of its own.
+    fn copy_journal(&self, whole: &mut Journal) -> Result<()> {
+        let path = self.folder.journal();
+        let adopted_runs = self.adopted_entries.iter().filter_map(|entry| match &entry.line {
+            Line::Run(run) => Some((run.k, &**run)),
+            _ => None,
+        });
+        let mut without_line = BTreeMap::from_iter(adopted_runs);
+        let mut counts = Counts::read(&path)?;
+        if !without_line.is_empty() {
+            journal::for_each(&path, &mut |entry| {
+                if let Line::Run(run) = &entry.line {
+                    without_line.remove(&run.k);
+                }
+                Ok(())
+            })?;
+        }
+        for run in without_line.into_values() {
+            if counts.finished.contains(run.k) {
+                counts.remove(run);
             }
         }
+        let is_own = |line: &Line| Subject::of(line).is_none_or(|subject| !self.adopted.contains_key(&subject));
+        whole.append_journal(&path, &counts, is_own)?;
+        self.adopted_entries.iter().try_for_each(|entry| whole.append_entry(entry))
     }
 
     fn copy_runs(&self, whole: &CampaignFolder) -> Result<()> {
         copy(&self.folder.below("runs"), &whole.below("runs"))?;
-        for (k, from) in &self.adopted {
+        for (subject, from) in &self.adopted {
+            let Subject::Run(k) = subject else { continue };
             let run = CampaignFolder::run(*k);
             whole.remove(&run)?;
-            copy(from, &whole.below(&run))?;
+            copy(&from.below(&run), &whole.below(&run))?;
         }
         Ok(())
     }
@@ -223,16 +249,16 @@ fn difference(one: &Invocation, other: &Invocation) -> Option<String> {
 }
 
 /// Joins the attempts at each shard, in the order of the shards.
-fn one_per_shard(mut attempts: Vec<Part>) -> Vec<Part> {
+fn one_per_shard(mut attempts: Vec<Part>) -> Result<Vec<Part>> {
     attempts.sort_by_cached_key(|part| (part.invocation.shard, Reverse((part.rank(), part.folder.path().to_owned()))));
     let mut parts: Vec<Part> = Vec::new();
     for attempt in attempts {
         match parts.last_mut() {
-            Some(best) if best.invocation.shard == attempt.invocation.shard => best.adopt(attempt),
+            Some(best) if best.invocation.shard == attempt.invocation.shard => best.adopt(&attempt)?,
             _ => parts.push(attempt),
         }
     }
-    parts
+    Ok(parts)
 }
 
 /// Copies a folder with all its files, without links. It may be absent: CI artifacts and git drop empty folders.

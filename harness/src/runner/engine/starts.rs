@@ -34,11 +34,25 @@ pub(crate) enum StartProblem {
 
 impl Starts {
     pub fn add(&mut self, outcome: &RunOutcome) {
-        self.all += 1;
-        self.failed += u64::from(outcome.never_started());
-        self.crashed += u64::from(*outcome == RunOutcome::Undecided(Doubt::CrashedAtStart));
-        self.in_a_row = if outcome.never_started() { self.in_a_row + 1 } else { 0 };
+        self.add_many(outcome, 1);
+    }
+
+    pub fn add_many(&mut self, outcome: &RunOutcome, count: u64) {
+        self.all = self.all.saturating_add(count);
+        if !outcome.never_started() {
+            return self.end_streak();
+        }
+        self.failed = self.failed.saturating_add(count);
+        if *outcome == RunOutcome::Undecided(Doubt::CrashedAtStart) {
+            self.crashed = self.crashed.saturating_add(count);
+        }
+        self.in_a_row = self.in_a_row.saturating_add(count);
         self.has_stopped |= self.in_a_row >= IN_A_ROW_MAX;
+    }
+
+    /// Takes a successful start that is counted elsewhere.
+    pub fn end_streak(&mut self) {
+        self.in_a_row = 0;
     }
 
     /// Whether more runs would only fail to start too.

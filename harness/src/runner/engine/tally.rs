@@ -105,32 +105,36 @@ impl Tally {
     }
 
     pub fn add(&mut self, outcome: &RunOutcome) {
-        self.runs += 1;
+        self.add_many(outcome, 1);
+    }
+
+    pub fn add_many(&mut self, outcome: &RunOutcome, count: u64) {
+        self.runs += count;
         if self.tolerance.excuses_failed_starts {
-            self.starts.add(outcome);
+            self.starts.add_many(outcome, count);
         }
         match outcome {
             RunOutcome::Held => {}
-            RunOutcome::Failed => self.failed += 1,
-            RunOutcome::Expected => self.expected += 1,
-            RunOutcome::Untested { gap, missed } => self.add_gap(*gap, missed),
-            RunOutcome::Undecided(Doubt::Harness) => self.not_executed += 1,
-            RunOutcome::Undecided(Doubt::Host) => self.late += 1,
-            RunOutcome::Undecided(Doubt::Expected) => self.declared += 1,
+            RunOutcome::Failed => self.failed += count,
+            RunOutcome::Expected => self.expected += count,
+            RunOutcome::Untested { gap, missed } => self.add_gap(*gap, missed, count),
+            RunOutcome::Undecided(Doubt::Harness) => self.not_executed += count,
+            RunOutcome::Undecided(Doubt::Host) => self.late += count,
+            RunOutcome::Undecided(Doubt::Expected) => self.declared += count,
             _ if outcome.never_started() && self.tolerance.excuses_failed_starts => {}
-            RunOutcome::Undecided(_) => self.undecided += 1,
+            RunOutcome::Undecided(_) => self.undecided += count,
         }
     }
 
-    fn add_gap(&mut self, gap: Gap, missed: &[String]) {
+    fn add_gap(&mut self, gap: Gap, missed: &[String], count: u64) {
         if gap == Gap::SomeFaults {
-            self.partial += 1;
+            self.partial += count;
         } else {
-            self.untested += 1;
+            self.untested += count;
         }
-        self.empty += u64::from(gap.is_empty_run());
+        self.empty += if gap.is_empty_run() { count } else { 0 };
         for name in missed {
-            *self.missed.entry(name.clone()).or_default() += 1;
+            *self.missed.entry(name.clone()).or_default() += count;
         }
     }
 

@@ -24,7 +24,7 @@ pub(crate) fn entries(lines: &[Line]) -> Entries {
     lines.iter().cloned().map(entry).collect()
 }
 
-pub(super) fn entry(line: Line) -> Entry {
+pub(crate) fn entry(line: Line) -> Entry {
     match line {
         Line::Triage(triage) => {
             let state = triage_state(&triage.unshrunk, triage.reproduced.is_some());
@@ -91,7 +91,7 @@ pub(crate) fn triage_state(note: &str, is_virtual: bool) -> TriageState {
         Shrinking::Skipped
     };
     let shrinking_note = note.strip_prefix(UNTRIED).unwrap_or_default().to_owned();
-    TriageState { replays, shrinking, shrinking_note, is_first_in_situation }
+    TriageState { replays, shrinking, shrinking_note, is_first_in_situation, is_replayed: false }
 }
 
 /// Reads the note on a failure, and replaces the phrases of the first releases.

@@ -1,10 +1,10 @@
 //! The exit code of a campaign, and the reasons for it.
 
-use std::collections::BTreeMap;
-
+use super::failed_starts::{Schedule, start_problems};
 use super::{CellSummary, Summary, any_workload};
+use crate::campaign::records::entry::Runs;
 use crate::campaign::records::line_state::MarkReason;
-use crate::campaign::records::record::{RunLine, Today};
+use crate::campaign::records::record::Today;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::others;
 use crate::campaign::reports::coverage::unevaluated;
@@ -12,7 +12,6 @@ use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, listed};
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
-use crate::runner::engine::starts::{StartProblem, Starts};
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The most combinations to name.
@@ -20,7 +19,7 @@ const NAMED: usize = 3;
 
 impl Summary {
     /// The exit code, and the reasons for it.
-    pub(super) fn decide(&mut self, runs: &[&RunLine]) -> Exit {
+    pub(super) fn decide(&mut self, runs: &[Runs<'_>], schedule: &Schedule<'_>) -> Exit {
         let (mut exit, mut reasons) = (Exit::Clean, Vec::new());
         let mut say = |worse: Exit, reason: String| {
             exit = exit.worst(worse);
@@ -56,7 +55,7 @@ impl Summary {
             say(Exit::Inconclusive, format!("interrupted by {signal}"));
         }
         let mut tally = Tally::new(Tolerance::SEARCH);
-        runs.iter().for_each(|run| tally.add(&run.outcome()));
+        runs.iter().for_each(|runs| tally.add_many(&runs.line.outcome(), runs.count));
         for objection in tally.objections() {
             let example = match objection {
                 // Each system has its own count of starts.
@@ -77,7 +76,7 @@ impl Summary {
         if of(RunMark::Missed) > 0 {
             say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
         }
-        self.failed_starts(runs).into_iter().for_each(|(exit, reason)| say(exit, reason));
+        self.failed_starts(runs, schedule).into_iter().for_each(|(exit, reason)| say(exit, reason));
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
@@ -91,7 +90,7 @@ impl Summary {
     }
 
     /// The reasons for a cell that never started, and for the systems whose starts have a problem.
-    fn failed_starts(&self, runs: &[&RunLine]) -> Vec<(Exit, String)> {
+    fn failed_starts(&self, runs: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(Exit, String)> {
         let never_started = |cell: &&CellSummary| {
             cell.mark == RunMark::Undecided && cell.reason().is_some_and(MarkReason::is_failed_start)
         };
@@ -100,8 +99,9 @@ impl Summary {
             .iter()
             .find(never_started)
             .map(|cell| (Exit::Nothing, format!("{}: {}", cell.system, cell.why)));
-        let systems =
-            start_problems(runs).into_iter().map(|(system, problem)| (problem.exit(), format!("{system}: {problem}")));
+        let systems = start_problems(runs, schedule)
+            .into_iter()
+            .map(|(system, problem)| (problem.exit(), format!("{system}: {problem}")));
         cell.into_iter().chain(systems).collect()
     }
 
@@ -141,39 +141,11 @@ impl Summary {
     }
 }
 
-/// The systems whose starts have a problem. One that never started has its cells to say so.
-fn start_problems(runs: &[&RunLine]) -> Vec<(String, StartProblem)> {
-    // Each system over all its workloads, and each workload.
-    let mut systems: BTreeMap<_, (Starts, BTreeMap<String, Starts>)> = BTreeMap::new();
-    for run in runs {
-        let (row, _) = run.place();
-        let (all, rows) = systems.entry(without_workload(&row, &run.workload)).or_default();
-        all.add(&run.outcome());
-        rows.entry(row).or_default().add(&run.outcome());
-    }
-    let mut problems = Vec::new();
-    for (system, (all, rows)) in systems {
-        match all.problem() {
-            Some(StartProblem::AllFailed) => {}
-            Some(problem) => problems.push((system, problem)),
-            None => {
-                let hopeless = rows.into_iter().filter(|(_, starts)| starts.is_hopeless());
-                problems.extend(hopeless.filter_map(|(row, starts)| Some((row, starts.problem()?))));
-            }
-        }
-    }
-    problems
-}
-
-/// `etcd (my-etcd)` for the row `etcd (lock, my-etcd)`.
-fn without_workload(row: &str, workload: &str) -> String {
-    row.replace(&format!(" ({workload}, "), " (").replace(&format!(" ({workload})"), "")
-}
-
 /// The first run with this doubt and its reason, in parentheses. A system that never started has a sentence of its own.
-fn first_reason(runs: &[&RunLine], doubt: Doubt) -> String {
+fn first_reason(runs: &[Runs<'_>], doubt: Doubt) -> String {
     let first = runs
         .iter()
+        .map(|runs| runs.line)
         .find(|run| run.outcome() == RunOutcome::Undecided(doubt) && run.reason() != Some(MarkReason::NeverStarted));
     first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
 }

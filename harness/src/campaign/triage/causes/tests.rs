@@ -40,6 +40,10 @@ fn earlier(today: &str, property: &str, shape: &str, needs: &[&str], is_small: b
     serde_json::from_value(line).expect("a line")
 }
 
+fn each_once(runs: &[RunLine]) -> Vec<Runs<'_>> {
+    runs.iter().map(|line| Runs { line, count: 1 }).collect()
+}
+
 #[test]
 fn crashes_differ_by_their_errors_and_list_their_items() {
     let rows = [
@@ -61,7 +65,7 @@ fn crashes_differ_by_their_errors_and_list_their_items() {
     }
     let known = [earlier("not-seen", "recovers", "never-ready; error: torn", &[], false)];
     let DistinctFailures { failures: all, items, .. } =
-        distinct_failures(&Vec::from_iter(&runs), &migration::entries(&lines), &known);
+        distinct_failures(&each_once(&runs), &migration::entries(&lines), &known);
     assert_eq!(Vec::from_iter(all.iter().map(|of| (news(of), of.count))), [("new", 1), ("known", 3)]);
     assert_eq!(
         Vec::from_iter(items.iter().map(|of| of.in_words(1))),
@@ -102,7 +106,7 @@ fn each_wording_of_a_failure_has_a_witness() {
         serde_json::from_value::<RunLine>(run).expect("a run")
     }));
     let DistinctFailures { failures: all, wordings, .. } =
-        distinct_failures(&Vec::from_iter(&runs), &Entries::default(), &[]);
+        distinct_failures(&each_once(&runs), &Entries::default(), &[]);
     assert_eq!(Vec::from_iter(all.iter().map(|failure| &failure.sentence)), [sentences[0]]);
     assert_eq!(wordings, [Wording { failure: 0, sentence: sentences[1].to_owned(), run: 1, count: 2 }]);
 }

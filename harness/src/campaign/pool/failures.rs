@@ -1,6 +1,6 @@
-//! What the pool does with the failures of a run, and the time that it keeps for new ones.
+//! What the pool does with the failures of a run.
 
-use std::time::Duration;
+use std::time::Instant;
 
 use anyhow::Result;
 
@@ -10,7 +10,6 @@ use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
 use crate::campaign::records::reached::occasion;
 use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
-use crate::campaign::regression::rerun::TRIES_MAX;
 use crate::campaign::regression::situations;
 use crate::campaign::regression::state::RegressionState;
 use crate::campaign::settings::cells::Cell;
@@ -19,9 +18,6 @@ use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::replay::PastRun;
-
-/// Shrinking on real processes takes about as long as so many runs in a row.
-const SHRINKING: u32 = 12;
 
 impl WorkerPool<'_> {
     /// Examines the failure of a recorded run.
@@ -45,6 +41,7 @@ impl WorkerPool<'_> {
         // The triage of a real system makes no runs. One at a time, each knows the failures of the others.
         let board = cell.system.real().map(|_| self.board());
         let bound = self.time.map(|(_, until)| until).filter(|_| cell.system.search.is_some());
+        let begun = Instant::now();
         let triaged = of_cause(self.context, (k, cell), cause, &self.earlier, bound);
         if self.context.is_interrupted() {
             // The next session examines it.
@@ -53,9 +50,10 @@ impl WorkerPool<'_> {
         let (Triaged { mut line, regression }, mut state) = triaged?;
         let (mut board, folder) = (board.unwrap_or_else(|| self.board()), &self.context.definition.regressions);
         line.is_new = regression.keep(folder)?;
+        board.repeats.count_time(begun.elapsed());
+        // It need not be new: an earlier campaign may have had no time for it.
         if regression.is_real() && regression.found.is_none() {
-            // An earlier campaign may have had no time for it.
-            board.to_retry = (board.to_retry + u32::from(line.is_new)).max(1);
+            board.follow_ups.request(regression.name());
         }
         let (name, run) = (regression.name(), self.context.folder.below(&CampaignFolder::run(k)));
         let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
@@ -79,14 +77,4 @@ impl WorkerPool<'_> {
         }
         Ok(())
     }
-}
-
-/// The time that is kept to try so many new failures again on real processes: enough for all tries, and at most a quarter.
-pub(super) fn kept(time: Duration, longest: Duration, failures: u32) -> Duration {
-    (longest * TRIES_MAX).saturating_mul(failures).min(time / 4)
-}
-
-/// The same for a search, which also shrinks them: at most a quarter too.
-pub(super) fn kept_to_shrink(time: Duration, longest: Duration, failures: u32) -> Duration {
-    (longest * (TRIES_MAX + SHRINKING)).saturating_mul(failures).min(time / 4)
 }

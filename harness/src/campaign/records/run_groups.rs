@@ -1,0 +1,133 @@
+//! Runs that the reports only count. Those that are alike share one line, which has their sums.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::identity::Symptom;
+use super::line_state::MarkReason;
+use super::record::RunLine;
+use super::status::RunMark;
+use crate::campaign::settings::shard::Shard;
+use crate::runner::engine::cause::wording;
+use crate::runner::sources::explore::add_all;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "Vec<RunGroup>", into = "Vec<RunGroup>")]
+pub(crate) struct RunGroups(BTreeMap<Key, RunGroup>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RunGroup {
+    shard: Shard,
+    pub runs: u64,
+    /// The line of its first run, with the counts of the others added.
+    pub sum: RunLine,
+}
+
+/// All that the reports tell runs apart by.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    shard: Shard,
+    names: [String; 4],
+    mark: RunMark,
+    reason: Option<MarkReason>,
+    is_searched: bool,
+    has_item: bool,
+    /// Each cause of its failure, with its wording.
+    causes: Vec<(Symptom, String)>,
+    symptoms: Vec<Symptom>,
+}
+
+impl Key {
+    fn of(RunGroup { shard, sum: run, .. }: &RunGroup) -> Self {
+        Self {
+            shard: *shard,
+            names: [&run.scenario, &run.system, &run.under, &run.workload].map(String::clone),
+            mark: run.mark,
+            reason: run.reason(),
+            is_searched: run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some()),
+            has_item: run.item().is_some(),
+            causes: run.causes().iter().map(|cause| (Symptom::of_cause(cause), wording(&cause.sentence))).collect(),
+            symptoms: run.failure.iter().flat_map(|failure| failure.symptoms.clone()).collect(),
+        }
+    }
+}
+
+impl RunLine {
+    /// Whether no report needs the run itself: it has no files, and it held, tested little, or repeated a failure.
+    pub(crate) fn is_countable(&self) -> bool {
+        let is_explored = self.reached.as_ref().is_some_and(|reached| reached.explored.is_some());
+        let is_plain = matches!(self.mark, RunMark::Held | RunMark::Idle) || self.is_expected() || self.is_repeat();
+        is_plain && self.folder.is_none() && !is_explored
+    }
+
+    fn add_counts(&mut self, other: &Self) {
+        self.ops = self.ops.saturating_add(other.ops);
+        self.again = self.again.saturating_add(other.again);
+        self.took_ms = self.took_ms.saturating_add(other.took_ms);
+        add_all(&mut self.exercised, &other.exercised);
+        add_all(&mut self.bites, &other.bites);
+        for (fault, us) in &other.recovery_us {
+            let longest = self.recovery_us.entry(fault.clone()).or_default();
+            *longest = (*longest).max(*us);
+        }
+        if let Some(reached) = &other.reached {
+            self.reached = Some(self.reached.take().unwrap_or_default().plus(reached));
+        }
+    }
+}
+
+impl RunGroups {
+    pub fn add(&mut self, shard: Shard, run: RunLine) {
+        self.add_group(RunGroup { shard, runs: 1, sum: run });
+    }
+
+    pub fn add_all(&mut self, other: &Self) {
+        other.iter().for_each(|group| self.add_group(group.clone()));
+    }
+
+    fn add_group(&mut self, mut new: RunGroup) {
+        let key = Key::of(&new);
+        let Some(group) = self.0.get_mut(&key) else {
+            self.0.insert(key, new);
+            return;
+        };
+        // The order in which runs end must not change the reports.
+        if new.sum.k < group.sum.k {
+            std::mem::swap(&mut group.sum, &mut new.sum);
+        }
+        group.runs = group.runs.saturating_add(new.runs);
+        group.sum.add_counts(&new.sum);
+    }
+
+    /// Takes back a run of the same combination as this one, if there is any. Its share of the sums is unknown, and stays.
+    pub fn remove_one_like(&mut self, run: &RunLine) {
+        let alike = self.0.values_mut().filter(|group| group.shard.has(run.k) && group.sum.place() == run.place());
+        if let Some(group) = alike.max_by_key(|group| group.runs) {
+            group.runs = group.runs.saturating_sub(1);
+        }
+        self.0.retain(|_, group| group.runs > 0);
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &RunGroup> {
+        self.0.values()
+    }
+
+    pub fn runs(&self) -> u64 {
+        self.iter().map(|group| group.runs).fold(0, u64::saturating_add)
+    }
+}
+
+impl From<Vec<RunGroup>> for RunGroups {
+    fn from(all: Vec<RunGroup>) -> Self {
+        let mut groups = Self::default();
+        all.into_iter().filter(|group| group.shard.is_sound()).for_each(|group| groups.add_group(group));
+        groups
+    }
+}
+
+impl From<RunGroups> for Vec<RunGroup> {
+    fn from(groups: RunGroups) -> Self {
+        groups.0.into_values().collect()
+    }
+}

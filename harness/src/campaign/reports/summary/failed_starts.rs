@@ -1,0 +1,63 @@
+//! Applies the rule for failed starts to each system of a campaign.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::campaign::records::entry::Runs;
+use crate::campaign::records::outline::Outline;
+use crate::campaign::records::run_numbers::RunNumbers;
+use crate::runner::engine::starts::{StartProblem, Starts};
+
+/// Which runs were made, and of which combinations. A sum of runs doesn't say where among the others they were.
+pub(super) struct Schedule<'a> {
+    pub outline: &'a Outline,
+    pub finished: &'a RunNumbers,
+}
+
+impl Schedule<'_> {
+    /// The starts of all runs in some rows of the matrix, which are in the order of their numbers.
+    fn starts(&self, all: &[Runs<'_>]) -> Starts {
+        let rows = BTreeSet::from_iter(all.iter().map(|runs| self.outline.place(runs.line).0));
+        let is_own = |k: u64| rows.contains(self.outline.cell(k).row.as_str());
+        let (mut starts, mut last_failed) = (Starts::default(), None::<u64>);
+        for Runs { line, count } in all {
+            let outcome = line.outcome();
+            if outcome.never_started()
+                && let Some(last) = last_failed.replace(line.k)
+                && self.finished.within(last.saturating_add(1)..line.k, self.outline.cells.len()).any(is_own)
+            {
+                starts.end_streak();
+            }
+            starts.add_many(&outcome, *count);
+        }
+        starts
+    }
+}
+
+/// The systems whose starts have a problem. One that never started has its cells to say so.
+pub(super) fn start_problems(all: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(String, StartProblem)> {
+    let mut systems: BTreeMap<String, Vec<Runs<'_>>> = BTreeMap::new();
+    for runs in all {
+        systems.entry(without_workload(&runs.line.place().0, &runs.line.workload)).or_default().push(*runs);
+    }
+    let mut problems = Vec::new();
+    for (system, all) in systems {
+        match schedule.starts(&all).problem() {
+            Some(StartProblem::AllFailed) => {}
+            Some(problem) => problems.push((system, problem)),
+            // The system may fail to start for one of its workloads only.
+            None => {
+                let mut rows: BTreeMap<String, Vec<Runs<'_>>> = BTreeMap::new();
+                all.iter().for_each(|runs| rows.entry(runs.line.place().0).or_default().push(*runs));
+                let starts = rows.into_iter().map(|(row, all)| (row, schedule.starts(&all)));
+                let hopeless = starts.filter(|(_, starts)| starts.is_hopeless());
+                problems.extend(hopeless.filter_map(|(row, starts)| Some((row, starts.problem()?))));
+            }
+        }
+    }
+    problems
+}
+
+/// `etcd (my-etcd)` for the row `etcd (lock, my-etcd)`.
+fn without_workload(row: &str, workload: &str) -> String {
+    row.replace(&format!(" ({workload}, "), " (").replace(&format!(" ({workload})"), "")
+}

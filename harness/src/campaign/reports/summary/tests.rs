@@ -1,0 +1,113 @@
+//! A summary is the same whether runs have their lines or are only counted. Its naive twin keeps every line in memory.
+
+use std::path::Path;
+
+use serde_json::json;
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::Plan;
+
+use super::Summary;
+use crate::campaign::records::counts::{self, Counts};
+use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::line_state::MarkReason;
+use crate::campaign::records::outline::Outline;
+use crate::campaign::records::record::{Began, Line, RunLine};
+use crate::campaign::records::status::RunMark;
+use crate::campaign::settings::definition::{Definition, cell_of};
+use crate::campaign::settings::shard::Shard;
+
+const RUNS: u64 = 240;
+
+fn definition() -> Definition {
+    let text = format!(
+        "runs = {RUNS}\n[[scenario]]\nsystems = ['fifo', 'raft']\nfaults = ['none', 'pause']\nexecutors = ['sim']\nnodes = [3, 5]"
+    );
+    Definition::new("test", &text, Path::new(".")).unwrap_or_else(|mistake| panic!("{}", mistake.message))
+}
+
+/// A random result for run `k`. The seed decides how often starts fail.
+fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
+    let chance = |purpose: u64, of: u64| mix(seed, &[k, purpose]) % of;
+    let mut run = RunLine::failed(k, cell_of(definition, k), &Plan { seed: k, ..Plan::default() }, "");
+    run.mark = RunMark::Held;
+    run.took_ms = chance(1, 50);
+    run.bites = [("pause".to_owned(), chance(2, 3))].into();
+    run.recovery_us = [("pause".to_owned(), chance(3, 900))].into();
+    match chance(4, 100) {
+        drawn if drawn < seed % 8 * 6 => run.set_unproven(RunMark::Undecided, MarkReason::NeverStarted, "no port"),
+        50..60 => run.set_unproven(RunMark::Idle, MarkReason::Other, format!("little happened in run {k}")),
+        60..70 if seed.is_multiple_of(2) => {
+            let failure = json!({ "property": "validity", "shape": "missing", "sentence": format!("m{k} is lost") });
+            run.mark = RunMark::Violation;
+            run.failure = serde_json::from_value(failure).unwrap();
+            run.reached.get_or_insert_default().unexamined_repeats = u64::from(k > 60);
+        }
+        _ => {}
+    }
+    run
+}
+
+/// The lines of a shard. Its runs end out of order.
+fn lines(definition: &Definition, seed: u64, shard: Shard) -> Vec<Line> {
+    let mut numbers = Vec::from_iter((0..RUNS).filter(|k| shard.has(*k)));
+    numbers.sort_by_key(|k| k + mix(seed, &[*k]) % 20);
+    let runs = numbers.into_iter().map(|k| Line::Run(Box::new(run(definition, seed, k))));
+    [Line::Began(Began { shard: shard.to_string(), ..Began::default() })].into_iter().chain(runs).collect()
+}
+
+/// The parts of a summary that don't need each run's line.
+fn comparable(mut summary: Summary) -> Summary {
+    summary.plans.clear();
+    summary.failures.iter_mut().for_each(|failure| failure.runs.truncate(1));
+    summary
+}
+
+#[test]
+fn counted_runs_give_the_same_summary_as_their_lines() {
+    let definition = definition();
+    let outline = Outline::of(&definition);
+    for seed in 0..24 {
+        let shards = Vec::from_iter((1..=1 + seed % 3).map(|number| Shard { number, of: 1 + seed % 3 }));
+        let whole = tempfile::tempdir().unwrap();
+        let path = whole.path().join("runs.jsonl");
+        let (mut merged, mut all) = (Journal::lock(&path).unwrap(), Vec::new());
+        merged.limit_lines(50);
+        for shard in &shards {
+            let (folder, lines) = (tempfile::tempdir().unwrap(), lines(&definition, seed, *shard));
+            let path = folder.path().join("runs.jsonl");
+            // The second session opens the counts of the first.
+            for (part, lines_left) in lines.chunks(lines.len() / 2 + 1).zip([30, 0]) {
+                let mut journal = Journal::lock(&path).unwrap();
+                journal.limit_lines(lines_left);
+                part.iter().for_each(|line| journal.append(line).unwrap());
+            }
+            let entries = journal::read_entries(&path).unwrap();
+            let counted = Summary::of_entries(&outline, 1, &entries, &[*shard]);
+            assert_eq!(comparable(counted), comparable(Summary::new(&outline, 1, &lines, &[*shard])), "seed {seed}");
+            merged.append_journal(&path, &Counts::read(&path).unwrap(), |_| true).unwrap();
+            all.extend(lines);
+        }
+        let expected = comparable(Summary::new(&outline, 1, &all, &shards));
+        assert_eq!(expected.finished, RUNS);
+        for entries in [merged.entries(), &journal::read_entries(&path).unwrap()] {
+            assert_eq!(comparable(Summary::of_entries(&outline, 1, entries, &shards)), expected, "seed {seed}");
+        }
+        let without_line = all.len() - journal::read(&path).unwrap().len();
+        assert!(counts::in_words(whole.path()).unwrap().starts_with(&format!("{without_line} runs have no line")));
+    }
+}
+
+#[test]
+fn while_each_run_has_a_line_the_hash_of_the_plans_is_that_of_the_lines() {
+    let (definition, folder) = (definition(), tempfile::tempdir().unwrap());
+    let (outline, shards) = (Outline::of(&definition), [Shard::default()]);
+    let lines = lines(&definition, 1, shards[0]);
+    let mut journal = Journal::lock(&folder.path().join("runs.jsonl")).unwrap();
+    lines.iter().for_each(|line| journal.append(line).unwrap());
+    assert!(journal.entries().lines().len() < lines.len() / 4);
+    assert_eq!(
+        Summary::of_entries(&outline, 1, journal.entries(), &shards),
+        Summary::new(&outline, 1, &lines, &shards)
+    );
+    assert_eq!(counts::in_words(folder.path()), None);
+}
