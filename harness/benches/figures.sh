@@ -15,6 +15,8 @@ measurements=(
   "sensitivity sensitivity"
   "executors lockstep"
   "machines machines"
+  "long-campaigns campaigns growth"
+  "search-cpu campaigns cpu"
   "check-broadcast judge 2000000"
   "check-logs log_files"
   "check-transactions judge transactions"

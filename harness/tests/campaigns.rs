@@ -429,12 +429,12 @@ fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
     assert!(temblor.run("regressions list").expect(0).err_has("--regressions DIR/regressions"));
     fs::rename(temblor.file("one"), temblor.file("two")).unwrap();
     let again = temblor.run("campaign two/night.toml --seed 1").expect(1);
-    assert!(again.said().contains("earlier failure eager-") && again.said().contains("still there"), "{}", again.err);
+    assert!(again.said().contains("regression eager-") && again.said().contains("still there"), "{}", again.err);
     temblor.run("regressions verify --regressions two/regressions").expect(1);
     // The campaign names what it can't run.
     temblor.write("two/other.toml", text.replace("eager", "fifo"));
     let other = temblor.run("campaign two/other.toml --seed 1").expect(1);
-    assert!(other.out_has("not run: 1 earlier failure (not part of this campaign)"), "{}", other.err);
+    assert!(other.out_has("not run: 1 regression (not part of this campaign)"), "{}", other.err);
     // Resuming somebody else's campaign folder does not start its program.
     fs::rename(temblor.file("state"), temblor.file("forgotten")).unwrap();
     let resumed = temblor.run("campaign --resume results/latest").expect(2);

@@ -1,14 +1,16 @@
-//! What a campaign costs and what it survives: `cargo bench -p temblor --bench campaigns [-- speed|memory|kills]`.
+//! What a campaign costs and what it survives: `cargo bench -p temblor --bench campaigns [-- speed|memory|growth|cpu|kills]`.
 //!
-//! Without an argument all three: how many runs an hour each executor makes of the smoke scenarios, and what a run costs
+//! Without an argument all of them: how many runs an hour each executor makes of the smoke scenarios, and what a run costs
 //! beside its main phase; 10,000 runs in virtual time, with the memory of the controller and whether the journal is complete;
-//! and a campaign whose controller is killed with SIGKILL twenty times and always goes on.
+//! what grows with the number of runs; who gets the processor in a search of etcd; and a campaign whose controller is killed with SIGKILL twenty times and always goes on.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 #[path = "../census/mod.rs"]
 mod census;
+mod cpu;
 #[path = "../figures/mod.rs"]
 mod figures;
+mod growth;
 mod kills;
 mod memory;
 mod speed;
@@ -27,6 +29,12 @@ fn main() {
     }
     if asked("memory") {
         memory::measure();
+    }
+    if asked("growth") {
+        growth::measure();
+    }
+    if asked("cpu") {
+        cpu::measure();
     }
     if asked("kills") {
         kills::measure();

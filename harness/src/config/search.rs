@@ -20,6 +20,8 @@ pub(crate) struct SearchTable {
     pub fail_fast: bool,
     /// Whether some plans are storms. By default they are, unless a scenario has a `nemesis-interval`.
     pub storms: Option<bool>,
+    /// Whether a short search begins with short plans. By default it does, unless a scenario has a `time-limit`.
+    pub short_first: Option<bool>,
     /// The rest is as on the command line of `run`.
     #[serde(deserialize_with = "deserialize_some")]
     pub settle: Option<u64>,
@@ -89,6 +91,7 @@ impl Default for SearchTable {
             feedback: true,
             fail_fast: false,
             storms: None,
+            short_first: None,
             settle: None,
             disk: None,
             machines: false,

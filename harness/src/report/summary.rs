@@ -8,7 +8,7 @@ use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
 use temblor_checkers::verdict::{
     Counts, Judgement, OTHER_WORKLOAD, Outcome, PropertyVerdict, Standing, Verdict, Witness,
 };
-use temblor_workloads::faults::FAULTS;
+use temblor_workloads::faults::{FAULTS, FaultEntry};
 
 use crate::host::text::{counted, listed, wrap};
 use crate::report::diagram::cycle::Cycle;
@@ -208,11 +208,14 @@ fn happened(counts: &Counts) -> String {
     wrap(&text, 0)
 }
 
-/// The verdict for display. Its file counts faults by class, but `--nemesis CLASS` leaves some out, so those get their own counts.
+/// The verdict for display. Its file counts faults by class. Those that `--nemesis CLASS` leaves out, or whose class says
+/// little about what happened, get their own counts.
 pub(crate) fn with_named_faults(verdict: &Verdict, history: &History) -> Verdict {
     let mut shown = verdict.clone();
     let bites = &mut shown.counts.bites;
-    let named = Vec::from_iter(FAULTS.iter().filter(|fault| fault.is_added() && bites.contains_key(fault.class)));
+    let has_own_count =
+        |fault: &&FaultEntry| fault.is_added() || ["disk", "kill", "io", "clock"].contains(&fault.class);
+    let named = Vec::from_iter(FAULTS.iter().filter(has_own_count).filter(|fault| bites.contains_key(fault.class)));
     if named.is_empty() {
         return shown;
     }

@@ -23,6 +23,7 @@ use crate::config::options::{Executor, Gaps, JudgeArgs};
 use crate::host::exit::usage;
 use crate::host::files::{is_there, open_regular};
 use crate::host::terminal::Ticker;
+use crate::host::text::quoted_path;
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::event_logs::files::{self, Source};
@@ -377,8 +378,24 @@ fn absent(path: &Path, history: &Path) -> anyhow::Error {
     usage(format!("{} does not exist; `temblor run` writes its history to results/latest", history.display()))
 }
 
+/// What to do about a campaign in this folder that has not written its reports; `None` for any other folder.
+pub(crate) fn unfinished_campaign(path: &Path) -> Option<String> {
+    let is_unfinished = path.join("invocation.json").is_file() && !path.join("campaign.json").exists();
+    let path = quoted_path(path);
+    is_unfinished.then(|| {
+        format!(
+            "{path} is a campaign or search that was killed, or is still running.\n\
+             To continue it:        temblor campaign --resume {path}\n\
+             To write its reports:  temblor merge {path}"
+        )
+    })
+}
+
 /// A search is a campaign too, so `results/latest` is often one.
 pub(crate) fn refuse_campaign(path: &Path) -> Result<()> {
+    if let Some(advice) = unfinished_campaign(path) {
+        return Err(usage(format!("{advice}\nIts failed runs, if any, are in {}", path.join("runs").display())));
+    }
     if path.join("campaign.json").is_file() {
         let runs = std::fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|entry| entry.path());
         let first = runs.filter(|run| run.is_dir()).min();

@@ -41,7 +41,7 @@ fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
         "total-sequencer with orders-twice: no-duplication (duplicate), in 1 run",
         "unclear: total-sequencer with orders-twice: no-duplication (duplicate): its plan now fails without faults too",
         "fixed: total-sequencer: no-duplication (duplicate): its plan now passes in sim",
-        "not run: 1 earlier failure (not part of this campaign)",
+        "not run: 1 regression (not part of this campaign)",
         "VIOLATION: 1 new failure, 1 fixed, 1 not run, 1 unclear; 1 of 2 runs had a violation.",
     ] {
         assert!(out.contains(said), "{said}: {}", ended.out);
@@ -109,7 +109,7 @@ fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() 
     assert!(ended.said().contains("not seen again: 0 of 1 run failed"), "{}", ended.err);
     let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(out.contains("not tried again: fifo: fifo-order (gap): time ran out"), "{out}");
-    assert!(out.contains("1 earlier failure was not tried again") && !out.contains("never ran"), "{out}");
+    assert!(out.contains("1 regression was not tried again") && !out.contains("never ran"), "{out}");
 }
 
 #[apply(trial!)]
@@ -144,7 +144,7 @@ fn an_interrupt_ends_the_trial_of_earlier_failures_at_once() {
     let ended = running.end().expect(3);
     assert!(begun.elapsed().as_secs() < 20, "{:?}", begun.elapsed());
     let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(out.contains("2 earlier failures were not tried again; interrupted by SIGINT"), "{out}");
+    assert!(out.contains("2 regressions were not tried again; interrupted by SIGINT"), "{out}");
     temblor.nothing_is_left();
 }
 

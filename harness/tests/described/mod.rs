@@ -8,6 +8,7 @@ mod crashes;
 mod evidence;
 mod keys;
 mod membership;
+mod mornings;
 mod network;
 mod own;
 pub mod own_tests;
@@ -47,7 +48,7 @@ pub fn trials() -> Vec<Trial> {
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
-        .chain([starts::trials()])
+        .chain([mornings::trials(), starts::trials()])
         .flatten()
         .collect()
 }

@@ -60,15 +60,22 @@ pub(super) fn fewer_faults(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate
     std::iter::once(calm).chain(parts.iter().rev().map(alone)).chain(parts.iter().map(lacking)).collect()
 }
 
+/// The same time with a tenth of the requests, if it has many.
+pub(super) fn a_tenth(plan: &Plan) -> Option<Candidate> {
+    (plan.operations.len() >= 50).then(|| one_in(plan, 10))
+}
+
+fn one_in(plan: &Plan, step: usize) -> Candidate {
+    // Requests often take turns, so a fixed step would keep those of one node or one kind.
+    let is_drawn = |at: usize| mix(plan.seed, &[at as u64]).is_multiple_of(step as u64);
+    let stays = |at: usize, operation: &Operation| is_drawn(at) || operation.ask.begins_task();
+    Candidate::new(format!("one in {step} requests"), retaining(plan, stays))
+}
+
 /// The same time with a lower rate, or without one kind of request.
 pub(super) fn sparser(plan: &Plan) -> Vec<Candidate> {
     let steps = [64, 16, 4].into_iter().filter(|step| plan.operations.len() > 2 * step);
-    let thinned = steps.map(|step| {
-        // Requests often take turns, so a fixed step would keep those of one node or one kind.
-        let is_drawn = |at: usize| mix(plan.seed, &[at as u64]).is_multiple_of(step as u64);
-        let stays = |at: usize, operation: &Operation| is_drawn(at) || operation.ask.begins_task();
-        Candidate::new(format!("one in {step} requests"), retaining(plan, stays))
-    });
+    let thinned = steps.map(|step| one_in(plan, step));
     let asks: BTreeSet<Ask> = plan.operations.iter().map(|operation| operation.ask).collect();
     let lacking = asks
         .iter()

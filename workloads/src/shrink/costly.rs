@@ -4,6 +4,7 @@
 //! to try first. If a failure stays away by chance, the plan only stays a little larger.
 //!
 //! 1. The faults that the explanation blames, alone and in a short run; then their scene alone; then all until the violation.
+//!    Then a tenth of the requests, again and again. These large cuts come first, since the time may end before the small ones.
 //! 2. Fewer scenes, then fewer faults.
 //! 3. Only the requests that the violation mentions, no large values, and times instead of waits.
 //! 4. If several faults are left, 1 and 2 again with more runs for each candidate.
@@ -13,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::Oracle;
-use super::candidates::{Candidate, fewer_faults, fewer_operations, fewer_scenes, retaining, smaller_bodies, sparser};
+use super::candidates::{
+    Candidate, a_tenth, fewer_faults, fewer_operations, fewer_scenes, retaining, smaller_bodies, sparser,
+};
 use super::moments::without_waits;
 use super::time::ending_at;
 use crate::chance::of_bytes;
@@ -49,6 +52,8 @@ impl Mentioned {
 /// Makes a failing plan smaller in few runs.
 pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
     let mut search = Search { best: plan, oracle, held: BTreeMap::new() };
+    search.attempt(search.suggested(), RUNS);
+    while search.attempt(a_tenth(&search.best).into_iter().collect(), 1) {}
     search.remove_faults(RUNS);
     search.simplify();
     if search.best.faults.len() > 1 {

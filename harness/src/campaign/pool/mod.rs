@@ -33,7 +33,7 @@ use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
 use crate::campaign::search::status::Status;
-use crate::campaign::settings::definition::Budget;
+use crate::campaign::settings::definition::{Budget, cell_of};
 use crate::campaign::settings::schedule;
 use crate::campaign::triage::Earlier;
 use crate::config::options::Executor;
@@ -351,7 +351,8 @@ impl<'a> WorkerPool<'a> {
         let cell = &self.context.definition.cells[at];
         if let Some(searcher) = self.searcher.filter(|_| cell.system.search.is_some()) {
             return board.is_first(at) && (board.next == 0 || self.begun.elapsed() < time * 2)
-                || searcher.has_time(at, cell, self.left_to_search());
+                || searcher.has_time(at, cell, self.left_to_search())
+                || self.may_overrun() && searcher.owes_run(at, cell);
         }
         if k < board.tallies.len() as u64 {
             return self.begun.elapsed() < time * 2;
@@ -394,6 +395,9 @@ impl<'a> WorkerPool<'a> {
 
     /// Records and reports the result of a run.
     fn book(&self, mut line: RunLine) -> Result<()> {
+        if let Some(version) = cell_of(self.context.definition, line.k).tested_version() {
+            line.reached.get_or_insert_default().versions.insert(version);
+        }
         let mut board = self.board();
         // A part of an exploration has the exits of many runs, and names the folder itself.
         if let (Some(folder), Some(reached)) = (&line.folder, line.reached.as_mut().filter(|of| of.explored.is_none()))

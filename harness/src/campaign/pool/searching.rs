@@ -26,6 +26,9 @@ use crate::runner::sources::screening::{Screener, Site};
 /// Runs are cut short this long before the end, which leaves the time to judge them.
 const CLOSING: Duration = Duration::from_millis(800);
 
+/// The first full run of a suspect may begin until this part of a search's time after its deadline.
+const OVERRUN_PART: u32 = 4;
+
 /// The first request is among so many lines of a history.
 const START_LINES: usize = 300;
 
@@ -59,7 +62,7 @@ impl Board {
 
 impl WorkerPool<'_> {
     /// Whether a run has to be cut short. Until a system has a verdict, its first run gets the time that a healthy system needs.
-    /// A run that was cut before gets the time for a verdict.
+    /// A run that was cut before, and the first one of a suspect, get the time for a verdict.
     pub(super) fn is_out_of_time(&self, k: u64) -> bool {
         let board = self.board();
         let slot = &board.slots.runs[&k];
@@ -70,7 +73,7 @@ impl WorkerPool<'_> {
         if slot.begun.elapsed() >= slot.patience {
             return true;
         }
-        if slot.was_cut {
+        if slot.needs_verdict {
             return false;
         }
         let cells = &self.context.definition.cells;
@@ -81,6 +84,10 @@ impl WorkerPool<'_> {
         }
         let shortest = group().filter_map(|tally| tally.shortest).min().or_else(|| self.start_of(k));
         slot.begun.elapsed() >= allowance(&cells[at], expected, shortest)
+    }
+
+    pub(super) fn may_overrun(&self) -> bool {
+        self.time.is_some_and(|(time, until)| Instant::now() < until + time / OVERRUN_PART)
     }
 
     /// How long the nodes of a run that is under way took to start, if they have: the time of its first request.
@@ -98,13 +105,13 @@ impl WorkerPool<'_> {
     pub(super) fn search(&self, searcher: &Searcher, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
         let (cells, mut last) = (self.context.definition.cells.len(), None::<RunLine>);
         let is_first = self.board().slots.of(k).is_first;
-        self.with_screener(searcher, k, |screener, site| while (site.goes_on)() && screener.work(site) {})?;
+        self.with_screener(searcher, k, false, |screener, site| while (site.goes_on)() && screener.work(site) {})?;
         for attempt in 0..SEEDS {
             let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
             let left = self.left_to_search();
             let turn = Turn { cell, at: schedule::cell(k, cells), round, seed, left, is_first };
             let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
-            let would_be_cut = left <= CLOSING && !is_first && !is_in_memory;
+            let would_be_cut = left <= CLOSING && !is_first && !is_in_memory && !searcher.owes_run(turn.at, cell);
             let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
             let Some(mut chosen) = chosen else {
                 thread::sleep(left.min(LOOK / 2));
@@ -115,7 +122,9 @@ impl WorkerPool<'_> {
             let has_mistake = observed.as_ref().is_some_and(|observed| observed.has_mistake);
             let is_only_system = self.board().tallies[0].group.len() == cells;
             self.end_if(has_mistake && k == 0 && attempt + 1 == SEEDS && is_only_system);
-            self.with_screener(searcher, k, |screener, site| chosen.check_goal(cell, screener, site))?;
+            self.with_screener(searcher, k, chosen.is_owed(), |screener, site| {
+                chosen.check_goal(cell, screener, site)
+            })?;
             searcher.learn(&turn, &chosen, observed, &mut line)?;
             if chosen.items.is_some() && line.mark == RunMark::Held && line.bites.values().all(|count| *count == 0) {
                 line.set_unproven(RunMark::Idle, MarkReason::Recording, "a recording without faults");
@@ -132,13 +141,19 @@ impl WorkerPool<'_> {
         Ok(last)
     }
 
-    /// Lets the screener of run `k`, if it has one, use the place of that run.
-    fn with_screener(&self, searcher: &Searcher, k: u64, work: impl FnOnce(&Screener, &Site<'_>)) -> Result<()> {
+    /// Lets the screener of run `k`, if it has one, use the place of that run; whatever the time, if the run is owed.
+    fn with_screener(
+        &self,
+        searcher: &Searcher,
+        k: u64,
+        is_owed: bool,
+        work: impl FnOnce(&Screener, &Site<'_>),
+    ) -> Result<()> {
         if let Some(screener) = searcher.screener(schedule::cell(k, self.context.definition.cells.len())) {
             let interrupts = self.board().slots.of(k).interrupts.clone();
             // One slow recovery must not use up a short search.
             let kept = (self.left_to_search() / 3 * 2).max(CLOSING);
-            let goes_on = || !self.is_over() && self.left_to_search() > kept;
+            let goes_on = || !self.is_over() && (is_owed || self.left_to_search() > kept);
             work(
                 &screener,
                 &Site { scratch: &self.context.folder.make(SCRATCH)?, interrupts: &interrupts, goes_on: &goes_on },
@@ -224,7 +239,7 @@ impl WorkerPool<'_> {
         let slot = board.slots.of(k);
         slot.begun = Instant::now();
         slot.expected = Some(chosen.expected);
-        slot.was_cut = chosen.was_cut;
+        slot.needs_verdict = chosen.was_cut || chosen.is_owed();
         slot.patience = patience;
     }
 

@@ -25,8 +25,8 @@ pub(super) struct Slot {
     pub is_first: bool,
     pub is_repeated: bool,
     pub company: Company,
-    /// Whether an earlier search cut it short, and the longest that it may then take.
-    pub was_cut: bool,
+    /// Whether it may go on after the deadline, and the longest that it may then take.
+    pub needs_verdict: bool,
     pub patience: Duration,
     pub interrupts: Interrupts,
 }
@@ -62,7 +62,7 @@ impl Slots {
                 is_first,
                 is_repeated: false,
                 company: Company::Any,
-                was_cut: false,
+                needs_verdict: false,
                 patience: Duration::ZERO,
                 interrupts,
             },

@@ -40,6 +40,11 @@ pub(crate) fn is_same_system(one: &str, other: &str) -> bool {
     one == other || rest(one).is_some_and(|rest_of_one| Some(rest_of_one) == rest(other))
 }
 
+/// `etcd (my-etcd)` for the row `etcd (lock, my-etcd)`.
+pub(crate) fn without_workload(row: &str, workload: &str) -> String {
+    row.replace(&format!(" ({workload}, "), " (").replace(&format!(" ({workload})"), "")
+}
+
 /// What identifies a failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {

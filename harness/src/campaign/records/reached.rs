@@ -83,6 +83,9 @@ pub struct Reached {
     /// Of a cell of the summary: a witness for each further wording of a failure.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) wordings: Vec<Wording>,
+    /// The versions of the real system under test.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) versions: BTreeSet<String>,
     /// The runs that repeated a failure, and were neither kept nor shrunk.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) unexamined_repeats: u64,
@@ -132,6 +135,12 @@ pub(crate) struct RunItem {
     pub situation: String,
     /// The fault and its step: `crash before create member/snap/*.snap`.
     pub text: String,
+    /// The step, if it is aimed at one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// Whether the run had only known failures that also occur without that fault.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_blocked: bool,
 }
 
 /// The items that showed one failure in one situation.
@@ -145,6 +154,9 @@ pub(crate) struct FailedItems {
     /// The run that shows it best there.
     pub run: u64,
     pub items: BTreeSet<String>,
+    /// The position of an earlier failure at the same step, with which it is shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown_with: Option<usize>,
 }
 
 /// An action or a named event that no run of a system reached.
@@ -214,6 +226,7 @@ impl Reached {
         });
         self.load_failures.add_all(&other.load_failures);
         self.excused_exits.add_all(&other.excused_exits);
+        self.versions.extend(other.versions.iter().cloned());
         self.undecided.add_all(&other.undecided);
         let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
         let counts = [&other.actions, &other.events, &other.faults, &other.expected, &other.assertions];

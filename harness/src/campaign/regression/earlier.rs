@@ -26,9 +26,8 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
     for regression in others().filter(|regression| regression.today == Today::NotRun) {
         *not_run.entry(&regression.why).or_default() += 1;
     }
-    let those = |(why, count): (&str, usize)| {
-        format!("not run: {} ({why})", counted(count, "earlier failure", "earlier failures"))
-    };
+    let those =
+        |(why, count): (&str, usize)| format!("not run: {} ({why})", counted(count, "regression", "regressions"));
     lines.extend(not_run.into_iter().map(those));
     lines
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::report::{closing_in, commands_in, details, headline, items, next_steps};
+use super::report::{closing_in, commands_in, details, headline_at, items, next_steps, shown_with};
 use super::summary::Summary;
 use super::{coverage, explored, wordings};
 use crate::campaign::records::record::Today;
@@ -12,7 +12,7 @@ use crate::campaign::search::report::Exploration;
 use crate::host::sort::SortCold;
 use crate::host::text::{clipped, counted, harmless, wrap};
 
-/// The most failures and earlier failures to show.
+/// The most failures and regressions to show.
 const SHOWN: usize = 3;
 /// The most columns of a sentence that may quote the system.
 const SENTENCE_MAX: usize = 230;
@@ -22,7 +22,8 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     let search = Exploration::read(folder).filter(|_| explored::of_all(summary).is_none())?;
     let mut text = String::new();
     for at in 0..summary.failures.len().min(SHOWN) {
-        let _ = writeln!(text, "{}", failure(summary, at, folder));
+        text += &failure(summary, at, folder);
+        text.extend((at + 1 == SHOWN || shown_with(summary, at + 1).is_none()).then_some('\n'));
     }
     // Those that change the exit code come first.
     let mut regressions = summary.regressions.clone();
@@ -33,7 +34,8 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     };
     let mut lines = Vec::from_iter(more(summary.failures.len(), "more failure", "more failures"));
     lines.extend(earlier.iter().take(SHOWN).cloned());
-    lines.extend(more(earlier.len(), "more earlier failure", "more earlier failures"));
+    lines.extend(more(earlier.len(), "more regression", "more regressions"));
+    lines.extend(coverage::versions(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(coverage::expected_in(summary));
     lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(search.items_in_words());
@@ -57,12 +59,12 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
 /// What failed, where, and the command that explains it.
 fn failure(summary: &Summary, at: usize, folder: &Path) -> String {
     let failure = &summary.failures[at];
-    let mut text = wrap(&clipped(&harmless(&headline(failure)), SENTENCE_MAX), 0) + "\n";
+    let mut text = wrap(&clipped(&harmless(&headline_at(summary, at)), SENTENCE_MAX), 0) + "\n";
     let mut details = details(failure);
     if let count @ 1.. = wordings::of(summary, at).count() {
         details += &format!("; FAILURES.md has {}", counted(count, "other wording", "other wordings"));
     }
-    let is_alone = summary.failures.len() == 1;
+    let is_alone = (1..summary.failures.len()).all(|at| shown_with(summary, at).is_some()) && at == 0;
     for line in [details].into_iter().chain(items(summary, at, 1).take(usize::from(is_alone))) {
         let _ = writeln!(text, "  {}", wrap(&harmless(&line), 2));
     }

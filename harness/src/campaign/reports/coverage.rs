@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::counts;
-use crate::campaign::records::identity::is_same_system;
+use crate::campaign::records::identity::{is_same_system, without_workload};
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
 use crate::host::text::counted;
@@ -40,6 +40,12 @@ pub(super) fn kept_runs(summary: &Summary, folder: &Path) -> String {
     undecided(summary).text(folder) + &excused_exits(summary).text(folder)
 }
 
+/// A line for each version of a real system that was tested.
+pub(super) fn versions(summary: &Summary) -> Vec<String> {
+    let all = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().versions;
+    all.iter().map(|version| format!("tested {version}")).collect()
+}
+
 /// Sentences about the runs of which only counts are left. `folder` is that of the campaign.
 pub(super) fn only_counted(summary: &Summary, folder: &Path) -> Vec<String> {
     let repeats = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().unexamined_repeats;
@@ -63,19 +69,19 @@ pub(super) fn unevaluated(cells: &[CellSummary]) -> impl Iterator<Item = String>
 
 /// What these runs never reached.
 pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
-    let mut is_reached: BTreeMap<(&str, &str, &str), bool> = BTreeMap::new();
+    let mut is_reached: BTreeMap<(String, &str, &str), bool> = BTreeMap::new();
     for (run, reached) in runs.iter().filter_map(|run| Some((run, run.reached.as_ref()?))) {
-        let system = run.system.strip_suffix(&format!(" ({})", run.workload)).unwrap_or(&run.system);
+        let system = without_workload(&run.system, &run.workload);
         for (kind, counts) in
             [("action", &reached.actions), ("event", &reached.events), ("assertion", &reached.assertions)]
         {
-            counts.iter().for_each(|(name, count)| *is_reached.entry((system, kind, name)).or_default() |= *count > 0);
+            counts
+                .iter()
+                .for_each(|(name, count)| *is_reached.entry((system.clone(), kind, name)).or_default() |= *count > 0);
         }
     }
     let never = is_reached.into_iter().filter(|(_, is_reached)| !is_reached);
-    never
-        .map(|((system, kind, name), _)| Unreached { system: system.into(), kind: kind.into(), name: name.into() })
-        .collect()
+    never.map(|((system, kind, name), _)| Unreached { system, kind: kind.into(), name: name.into() }).collect()
 }
 
 /// A line for each cell that reached something.

@@ -42,7 +42,7 @@ pub(super) fn text(summary: &Summary) -> String {
 /// The outcomes of each combination, by period and fault.
 pub(super) fn tables(summary: &Summary) -> Vec<Table> {
     let counts = |(fault, &Items { listed, tried, held, failed, not_met }): (&String, &Items)| {
-        (fault.clone(), Counts { held, failed, not_met, not_tried: listed.saturating_sub(tried), old: 0 })
+        (fault.clone(), Counts { held, failed, not_met, not_tried: listed.saturating_sub(tried), ..Counts::default() })
     };
     let of_cell = |cell: &CellSummary| {
         let items = &cell.reached.as_ref()?.explored.as_ref()?.items;

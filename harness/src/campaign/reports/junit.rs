@@ -71,7 +71,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
     )
 }
 
-/// The other test cases: canaries, earlier failures that are not there any more, and whether anything ran.
+/// The other test cases: canaries, regressions that are not there any more, and whether anything ran.
 fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
     let mut cases = Vec::new();
     for canary in &summary.canaries {
@@ -86,6 +86,7 @@ fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
             Today::NotRun | Today::Untried => Some(("skipped", regression.why.clone())),
             Today::Fixed | Today::NotSeen => None,
         };
+        // CI services follow a test case by its name, so this one stays.
         cases.push((format!("earlier failure {}", regression.name), problem));
     }
     let whole = match summary.outcome.as_str() {

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
-use super::report::{closing_in, commands_in, details, headline, items, kept_as};
+use super::report::{closing_in, commands_in, details, headline_at, items, kept_as, shown_with};
 use super::summary::{CellSummary, Summary};
 use super::wordings;
 use crate::campaign::pool::disk_quota;
@@ -48,6 +48,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 span class="system" { "campaign " (safe_text(&summary.name)) }
             }
             h1 { (html::closing(&closing_in(summary, folder))) }
+            @for line in coverage::versions(summary) { p { (safe_text(&capitalised(&line))) } }
         }
         main {
             (failures(summary, folder))
@@ -68,21 +69,16 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
 fn failures(summary: &Summary, folder: &Path) -> Markup {
     let more = summary.failures.len().saturating_sub(FAILURES);
+    let shown = 0..summary.failures.len() - more;
     html! {
         @if !summary.failures.is_empty() {
             section {
                 h2 { "Distinct failures" }
                 ol class="failures" {
-                    @for (at, failure) in summary.failures.iter().enumerate().take(FAILURES) {
-                        li {
-                            p { strong { (safe_text(&headline(failure))) } }
-                            p class="faint" { (safe_text(&details(failure))) @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) } @if let Some(kept) = kept_as(failure) { "; " (safe_text(&kept)) } "." }
-                            @for line in items(summary, at, usize::MAX) { p { (safe_text(&capitalised(&line))) } }
-                            @if let Some(below) = &failure.folder {
-                                @if folder.join(below).join("report.html").exists() { p { a href=(format!("./{below}/report.html")) { "Why it is wrong" } } }
-                            }
-                            @for command in commands_in(summary, failure, folder) { p { code { (safe_text(&command)) } } }
-                            (wordings::markup(summary, at, folder))
+                    @for first in shown.clone().filter(|at| shown_with(summary, *at).is_none()) {
+                        li value=(first + 1) {
+                            (failure(summary, first, folder))
+                            @for at in shown.clone().filter(|at| shown_with(summary, *at) == Some(first)) { (failure(summary, at, folder)) }
                         }
                     }
                 }
@@ -92,11 +88,25 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
     }
 }
 
+fn failure(summary: &Summary, at: usize, folder: &Path) -> Markup {
+    let failure = &summary.failures[at];
+    html! {
+        p { strong { (safe_text(&headline_at(summary, at))) } }
+        p class="faint" { (safe_text(&details(failure))) @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) } @if let Some(kept) = kept_as(failure) { "; " (safe_text(&kept)) } "." }
+        @for line in items(summary, at, usize::MAX) { p { (safe_text(&capitalised(&line))) } }
+        @if let Some(below) = &failure.folder {
+            @if folder.join(below).join("report.html").exists() { p { a href=(format!("./{below}/report.html")) { "Why it is wrong" } } }
+        }
+        @for command in commands_in(summary, failure, folder) { p { code { (safe_text(&command)) } } }
+        (wordings::markup(summary, at, folder))
+    }
+}
+
 fn earlier_failures(summary: &Summary) -> Markup {
     let lines = crate::campaign::regression::earlier::lines(&summary.regressions, &summary.failures);
     html! {
         @if !lines.is_empty() {
-            section { h2 { "Earlier failures" } ul { @for line in &lines { li { (safe_text(line)) } } } }
+            section { h2 { "Regressions" } ul { @for line in &lines { li { (safe_text(line)) } } } }
         }
     }
 }
@@ -135,7 +145,7 @@ fn cell(summary: &Summary, cell: &CellSummary) -> Markup {
     let runs: Vec<String> = cell.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
     let bites: Vec<String> = cell.bites.iter().map(|(class, count)| format!("{class} {count}")).collect();
     let title = format!(
-        "{}{}{}; faults that took effect: {}",
+        "{}{}{}; faults that took effect, by class: {}",
         runs.join(", "),
         if cell.why.is_empty() { "" } else { ": " },
         safe_text(&cell.why),

@@ -1,13 +1,16 @@
-//! The result of a campaign for people: the matrix, each distinct failure with a line and a command, and FAILURES.md.
+//! The result of a campaign for people: the matrix, and each distinct failure with a line and a command.
+
+mod markdown;
 
 use std::fmt::Write as _;
 use std::path::Path;
 
+pub(super) use self::markdown::code;
+pub use self::markdown::{earlier, failures, plain};
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
-use super::wordings;
 use crate::campaign::pool::disk_quota;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
@@ -18,14 +21,9 @@ use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
 use crate::campaign::reports::summary::UNSTARTED;
 use crate::campaign::search::report::Exploration;
-use crate::host::files::read_within;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, wrap};
-use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
-use crate::runner::engine::undecided;
 use crate::runner::sources::explore::{ACCOUNT, DATA};
-use crate::store::excused_exits;
-use crate::store::history::History;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
@@ -33,8 +31,6 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 const NAME_MAX: usize = 46;
 /// The width of the text, in columns.
 const WIDTH: usize = 80;
-/// The most distinct failures to explain in full in FAILURES.md.
-const EXPLAINED: usize = 50;
 /// The most items of a situation to name on the terminal.
 const ITEMS: usize = 2;
 
@@ -46,6 +42,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         let _ =
             writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside the fault model (see campaign.json)"), 0));
     }
+    text.extend(coverage::versions(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
     text.push_str(&explored::text(summary));
@@ -53,7 +50,9 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
     text.extend(coverage::expected_in(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     for (at, failure) in summary.failures.iter().enumerate() {
-        text.push_str(&in_brief(failure));
+        let is_first = shown_with(summary, at).is_none();
+        let (headline, details) = (harmless(&headline_at(summary, at)), harmless(&details(failure)));
+        let _ = writeln!(text, "{}{}\n  {}", if is_first { "\n" } else { "" }, wrap(&headline, 0), wrap(&details, 2));
         text.extend(items(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
         text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
         let triage = summary.triage_of(failure);
@@ -97,9 +96,16 @@ fn coverage(summary: &Summary) -> String {
     if lines.is_empty() { lines } else { format!("\nreached:\n{lines}") }
 }
 
-/// A failure in two sentences, below an empty line.
-fn in_brief(failure: &FailureSummary) -> String {
-    format!("\n{}\n  {}\n", wrap(&harmless(&headline(failure)), 0), wrap(&harmless(&details(failure)), 2))
+/// The position of the failure at the same step below which the one at this position is shown.
+pub(super) fn shown_with(summary: &Summary, failure: usize) -> Option<usize> {
+    let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.failed_items);
+    all.filter(|items| items.failure == failure).find_map(|items| items.shown_with)
+}
+
+/// Like [`headline`], for the failure at this position among the others.
+pub(super) fn headline_at(summary: &Summary, at: usize) -> String {
+    let headline = headline(&summary.failures[at]);
+    if shown_with(summary, at).is_some() { format!("at the same step, {headline}") } else { headline }
 }
 
 /// The closing line.
@@ -173,13 +179,18 @@ fn verdict(summary: &Summary) -> String {
     };
     let earlier = earlier::counts(&summary.regressions, &summary.failures);
     if summary.outcome == "violation" {
-        let news = std::iter::once(all_news(&summary.failures)).chain(earlier).collect::<Vec<_>>().join(", ");
+        let together = match (0..summary.failures.len()).filter_map(|at| shown_with(summary, at)).count() {
+            0 => String::new(),
+            count => format!(" ({count} at the same step as another)"),
+        };
+        let news =
+            std::iter::once(all_news(&summary.failures) + &together).chain(earlier).collect::<Vec<_>>().join(", ");
         return format!("{word}: {news}; {}", summary.reasons.join("; "));
     }
     let reasons = summary.reasons.join("; ");
     let earlier = match earlier.as_slice() {
         [] => String::new(),
-        earlier => format!("; earlier failures: {}", earlier.join(", ")),
+        earlier => format!("; regressions: {}", earlier.join(", ")),
     };
     let of = summary.asked.map_or(String::new(), |asked| format!(" of {asked}"));
     let runs = if summary.finished == 1 { "run" } else { "runs" };
@@ -243,11 +254,11 @@ pub fn details(failure: &FailureSummary) -> String {
         (None, true) => "; the program has changed since this failure was found".to_owned(),
         (Some(_), is_changed) => {
             let changed = if is_changed { " and the program has changed since" } else { "" };
-            format!("; the plan of the earlier failure, {was}, passed this time{changed}, so this may be another bug")
+            format!("; the plan of the regression, {was}, passed this time{changed}, so this may be another bug")
         }
     };
     if failure.count == 0 {
-        let plan = if failure.is_new { "the plan of another failure" } else { "its old plan" };
+        let plan = if failure.is_new { "the plan of another regression" } else { "the plan of its regression" };
         return format!("{system}: {property} ({shape}), only in {plan}{changed}");
     }
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
@@ -268,7 +279,8 @@ pub fn details(failure: &FailureSummary) -> String {
 
 /// The name that `temblor regressions verify` takes.
 pub fn kept_as(failure: &FailureSummary) -> Option<String> {
-    let words = if failure.is_new && failure.count == 0 { "found while retrying" } else { "kept as" };
+    let words =
+        if failure.is_new && failure.count == 0 { "found while retrying regression" } else { "saved as regression" };
     failure.regression.as_ref().map(|name| format!("{words} {name}"))
 }
 
@@ -343,127 +355,4 @@ fn names(rows: &[&str]) -> Vec<String> {
         _ => (*row).to_owned(),
     };
     rows.iter().enumerate().map(name).collect()
-}
-
-/// FAILURES.md, which does not depend on the number of shards.
-pub fn failures(summary: &Summary, folder: &Path) -> String {
-    let mut text = format!("# Failures of {}\n\n", plain(&summary.name));
-    if summary.failures.is_empty() {
-        let none = match summary.finished {
-            0 => "Nothing ran.",
-            _ if summary.runs.contains_key("expected") => "Only expected failures occurred.",
-            _ => "No violation was found.",
-        };
-        let _ = writeln!(text, "{none} {}\n", plain(&closing_in(summary, folder)));
-        text.push_str(&earlier(summary));
-        return text;
-    }
-    let _ = writeln!(text, "{}\n", plain(&closing_in(summary, folder)));
-    text.push_str(&earlier(summary));
-    // A directory that the user chose may differ from shard to shard, and `regressions` names it.
-    let is_chosen = Exploration::read(folder).is_none() && explored::of_all(summary).is_none();
-    let option = if is_chosen { String::new() } else { regressions_option(folder) };
-    let _ = writeln!(
-        text,
-        "Run these commands from where the campaign was started. If you moved the results, replace {} with \
-         their new path.\nAfter a fix, {} reruns the plans and closes the \
-         failures that are fixed.\n",
-        code(&folder.to_string_lossy()),
-        code(&format!("temblor regressions verify --close{option}"))
-    );
-    for (at, failure) in summary.failures.iter().enumerate() {
-        let _ = writeln!(text, "## {}. {}\n", at + 1, plain(&headline(failure)));
-        let _ = writeln!(text, "{}\n", plain(&details(failure)));
-        if !failure.runs.is_empty() {
-            let runs = failure.runs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-            let more = if failure.count > failure.runs.len() as u64 { ", ..." } else { "" };
-            let (under, first) = (plain(&failure.under.join(" and under ")), failure.runs[0]);
-            let kept = kept_as(failure).map_or(String::new(), |kept| format!(" It is {}.", plain(&kept)));
-            let _ = writeln!(
-                text,
-                "Seen under {under}. Failed runs: {runs}{more} (run {first} has seed {}).{kept}\n",
-                failure.seed
-            );
-        }
-        text.extend(items(summary, at, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
-        let commands = commands_in(summary, failure, folder);
-        if !commands.is_empty() {
-            let commands = commands.join("\n");
-            let _ = writeln!(text, "``{0}sh\n{commands}\n``{0}\n", backticks(&commands));
-        }
-        if let Some(below) = failure.folder.as_ref().filter(|_| at < EXPLAINED) {
-            if let Ok(account) = read_within(&folder.join(below), ACCOUNT) {
-                let _ = writeln!(text, "```text\n{}\n```\n", account.trim_end().replace("```", "'''"));
-            }
-            let style = Style { charset: Charset::Unicode, colours: Colours::Without };
-            match violations::first(&folder.join(below), style) {
-                Ok(Some(shown)) => {
-                    let _ = writeln!(text, "```text\n{}\n```\n", shown.trim_end().replace("```", "'''"));
-                    if let (0, Some(drawn)) = (at, drawn(&folder.join(below))) {
-                        let _ = writeln!(text, "```mermaid\n{}\n```\n", drawn.trim_end());
-                    }
-                }
-                Ok(None) => {}
-                Err(error) => {
-                    let _ = writeln!(text, "temblor could not explain it: {}\n", plain(&format!("{error:#}")));
-                }
-            }
-        }
-        text.push_str(&wordings::markdown(summary, at, folder));
-    }
-    text
-}
-
-/// What became of the failures of earlier campaigns, the expected failures, the runs without a verdict, and the excused exits.
-pub fn earlier(summary: &Summary) -> String {
-    let lines = earlier::lines(&summary.regressions, &summary.failures);
-    let items: String =
-        lines.iter().chain(&coverage::expected_in(summary)).map(|line| format!("- {}\n", plain(line))).collect();
-    let items = if items.is_empty() { items } else { format!("{items}\n") };
-    let here = Path::new("");
-    items
-        + &list_with_runs(undecided::HEADING, coverage::undecided(summary).listed(here))
-        + &list_with_runs(excused_exits::HEADING, coverage::excused_exits(summary).listed(here))
-}
-
-/// A list in Markdown, in which an item may have the folder of a run; empty without items.
-fn list_with_runs(heading: &str, listed: Vec<(String, Option<String>)>) -> String {
-    let mut items = String::new();
-    for (words, run) in listed {
-        let run = run.map(|run| format!(" ({})", code(&run)));
-        let _ = writeln!(items, "- {}{}", plain(&words), run.unwrap_or_default());
-    }
-    if items.is_empty() { items } else { format!("{heading}\n\n{items}\n") }
-}
-
-/// A failure as a diagram for GitHub and GitLab.
-fn drawn(run: &Path) -> Option<String> {
-    violations::first_as_mermaid(&History::open(run).ok()?).ok()?
-}
-
-/// Text from outside as code within a line of Markdown.
-pub(super) fn code(text: &str) -> String {
-    let (fence, space) = (backticks(text), if text.contains('`') { " " } else { "" });
-    format!("{fence}{space}{}{space}{fence}", harmless(text).replace('\n', " "))
-}
-
-/// More backticks than a text has in a row.
-fn backticks(text: &str) -> String {
-    "`".repeat(1 + text.split(|c| c != '`').map(str::len).max().unwrap_or(0))
-}
-
-/// Text from outside, escaped for Markdown.
-pub fn plain(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    for c in harmless(text).chars() {
-        match c {
-            '\\' | '`' | '*' | '_' | '[' | ']' | '#' | '|' | '~' | '$' => plain.extend(['\\', c]),
-            '<' => plain.push_str("&lt;"),
-            '>' => plain.push_str("&gt;"),
-            '&' => plain.push_str("&amp;"),
-            '\n' => plain.push(' '),
-            c => plain.push(c),
-        }
-    }
-    plain
 }

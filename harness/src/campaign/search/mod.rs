@@ -8,6 +8,7 @@ mod learned;
 mod omissions;
 mod plans;
 pub(crate) mod report;
+mod sightings;
 mod source;
 pub(super) mod status;
 mod suspects;
@@ -23,6 +24,7 @@ use temblor_workloads::faults::{class_of, name_of as fault_name};
 use temblor_workloads::plan::{Crash, Fault, Kind, Plan};
 
 use crate::campaign::records::folder::{self, CampaignFolder};
+use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
@@ -117,6 +119,12 @@ impl Searcher {
         self.state().sources[&at].iter().any(|source| source.shortest(cell) < left)
     }
 
+    /// Whether the combination at this position has a suspect that has had no full run.
+    pub(super) fn owes_run(&self, at: usize, cell: &Cell) -> bool {
+        let State { known, sources, .. } = &mut *self.state();
+        sources.get_mut(&at).into_iter().flatten().any(|source| source.owes_run(known, cell))
+    }
+
     /// Whether the combination at this position has nothing to run until a recording has ended.
     pub(super) fn awaits_recording(&self, at: usize) -> bool {
         let state = self.state();
@@ -151,10 +159,12 @@ impl Searcher {
         line: &mut RunLine,
     ) -> Result<()> {
         let mut state = self.state();
-        state.end(turn, chosen, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
         if let Some(item) = chosen.item() {
-            line.reached.get_or_insert_default().item = Some(item);
+            let is_blocked = state.known.is_blocked(turn.cell, chosen, line);
+            line.reached.get_or_insert_default().item = Some(RunItem { is_blocked, ..item });
         }
+        state.known.add_sighting(turn.cell, chosen, line);
+        state.end(turn, chosen, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
         let Some(observed) = observed else { return Ok(()) };
         let cell = turn.cell;
         let plan = &chosen.choice.plan;

@@ -44,6 +44,9 @@ const STORM_ODDS: u64 = 2;
 /// A storm of a real system takes at most this part of the search.
 const STORM_PART: u32 = 10;
 
+/// In real time, a plan takes at most the first part of the search, or the second part of its time so far.
+const SHORT_PARTS: (u32, u32) = (10, 3);
+
 /// How much longer than its plan a run takes, until that is known.
 const OVERHEAD: Duration = Duration::from_secs(1);
 
@@ -55,15 +58,22 @@ struct Scenes {
 }
 
 /// For temblor's algorithms and the user's own nodes: the plans of seeds, storms, and variants of them.
-#[derive(Default)]
 struct Variants {
+    /// The time of the whole search.
+    budget: Duration,
     overhead: Option<Duration>,
+    /// No plan is shortened below this, us. It grows when a short one has tested nothing.
+    length_min_us: u64,
 }
 
 /// The source of a combination's random plans.
 pub(super) fn source_for(cell: &Cell, budget: Budget) -> Box<dyn Source> {
     let budget = if let Budget::Time(us) = budget { Duration::from_micros(us) } else { Duration::MAX };
-    if cell.system.real().is_some() { Box::new(Scenes { budget, overhead: None }) } else { Box::<Variants>::default() }
+    if cell.system.real().is_some() {
+        Box::new(Scenes { budget, overhead: None })
+    } else {
+        Box::new(Variants { budget, overhead: None, length_min_us: LENGTH_MIN_US })
+    }
 }
 
 impl Source for Scenes {
@@ -141,31 +151,55 @@ impl Scenes {
     }
 }
 
+impl Variants {
+    /// The longest plan of a search in real time that has this much time left, us; `None` if plans keep their length.
+    fn length_max_us(&self, cell: &Cell, left: Duration) -> Option<u64> {
+        let search = cell.system.search.as_ref().expect("the combination is searched");
+        let is_wanted = search.table.short_first.unwrap_or(search.varies_length) && !cell.has_upgrade();
+        let part = (self.budget / SHORT_PARTS.0).max(self.budget.saturating_sub(left) / SHORT_PARTS.1);
+        let fitting = part.min(left.saturating_sub(self.overhead.unwrap_or(OVERHEAD)));
+        let length_us = u64::try_from(fitting.as_micros()).unwrap_or(u64::MAX).max(self.length_min_us);
+        (is_wanted && cell.executor == Executor::Processes).then_some(length_us)
+    }
+}
+
+/// The same wishes for a run of at most this length. Its requests and the interval of its faults shrink with it.
+fn shortened(wishes: Wishes, length_max_us: Option<u64>) -> Wishes {
+    let Some(length_us) = length_max_us.filter(|us| *us < wishes.length_us) else { return wishes };
+    let part = |whole: u64| (u128::from(whole) * u128::from(length_us)).div_ceil(wishes.length_us.into()) as u64;
+    Wishes { length_us, requests: wishes.requests.map(part), interval_us: wishes.interval_us.map(part), ..wishes }
+}
+
 impl Source for Variants {
     fn shortest(&self, cell: &Cell) -> Duration {
+        let length_us = self.length_max_us(cell, Duration::ZERO).unwrap_or(u64::MAX).min(cell.wishes.length_us);
         match cell.executor {
-            Executor::Processes => Duration::from_micros(cell.wishes.length_us) + self.overhead.unwrap_or(OVERHEAD),
+            Executor::Processes => Duration::from_micros(length_us) + self.overhead.unwrap_or(OVERHEAD),
             _ => Duration::ZERO,
         }
     }
 
     fn end(&mut self, _: &mut Knowledge, _: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
         self.overhead = result.map(|(line, _)| chosen.overhead(self.overhead, line)).or(self.overhead);
+        if result.is_some_and(|(line, _)| line.proves_nothing()) {
+            self.length_min_us = self.length_min_us.max(chosen.choice.plan.length_us.saturating_mul(2));
+        }
     }
 
-    fn next(&mut self, known: &mut Knowledge, &Turn { cell, seed, .. }: &Turn<'_>) -> Result<Option<Chosen>> {
+    fn next(&mut self, known: &mut Knowledge, &Turn { cell, seed, left, .. }: &Turn<'_>) -> Result<Option<Chosen>> {
         let search = cell.system.search.as_ref().expect("the combination is searched");
+        let length_max_us = self.length_max_us(cell, left);
         let original = |seed: u64| {
             let (_, varied) = vary(cell.system.asks(), cell.system.is_judged_as_statistic(), seed);
-            let mut wishes = cell.wishes_of(mix(seed, &[PURPOSE]) >> 8)?;
+            let mut wishes = shortened(cell.wishes_of(mix(seed, &[PURPOSE]) >> 8)?, length_max_us);
             // In real time, the search has made room for a run of the usual length.
             let longest_us = (cell.executor == Executor::Processes).then_some(wishes.length_us);
             if let Some(plan) = maybe_storm(cell, &wishes, longest_us, seed)? {
                 return Ok(plan);
             }
-            // The time-outs of the user's nodes are unknown, so their runs keep their length.
+            // The time-outs of the user's nodes are unknown, so only a short search changes the length of their runs.
             if cell.foreign.is_none() && search.varies_length && search.varies_rate {
-                wishes = Wishes { length_us: varied.length_us, rate: varied.rate, ..wishes };
+                wishes = shortened(Wishes { length_us: varied.length_us, rate: varied.rate, ..wishes }, length_max_us);
             }
             if cell.foreign.is_none() && search.varies_latency {
                 wishes.latency_us = varied.latency_us;
@@ -173,8 +207,12 @@ impl Source for Variants {
             let plan = draw_for(cell.executor, &cell.system, cell.nodes_of(seed), &wishes, seed)?;
             Ok(finished(cell, plan))
         };
-        let planner =
-            Planner { system: &cell.system, executor: cell.executor, wishes: cell.wishes_of(0)?, original: &original };
+        let planner = Planner {
+            system: &cell.system,
+            executor: cell.executor,
+            wishes: shortened(cell.wishes_of(0)?, length_max_us),
+            original: &original,
+        };
         // One fault at a time, and upgrades in their order, would not survive a variation.
         let varies = search.table.feedback && cell.wishes.interval_us.is_none() && !cell.has_upgrade();
         let mut choice = if varies { planner.next(known.memory(cell), seed)? } else { planner.blind(seed)? };
@@ -211,5 +249,21 @@ fn shortest_us(cell: &Cell) -> u64 {
             needed_us.min(cell.wishes.length_us)
         }
         _ => cell.wishes.length_us,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Wishes, shortened};
+
+    #[test]
+    fn a_shortened_run_keeps_its_rate_and_its_number_of_faults() {
+        let usual = Wishes { length_us: 10_000, requests: Some(50), interval_us: Some(5_000), ..Wishes::default() };
+        let parts = |length_max_us| {
+            let Wishes { length_us, requests, interval_us, .. } = shortened(usual.clone(), length_max_us);
+            (length_us, requests, interval_us)
+        };
+        assert_eq!(parts(Some(3_000)), (3_000, Some(15), Some(1_500)));
+        assert_eq!([parts(None), parts(Some(20_000))], [(10_000, Some(50), Some(5_000)); 2]);
     }
 }

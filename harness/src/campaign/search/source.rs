@@ -12,6 +12,7 @@ use temblor_workloads::plan::Plan;
 
 use super::InvalidDraw;
 use super::learned::Learned;
+use super::sightings::{Faults, Sightings};
 use super::suspects::Goal;
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
@@ -33,6 +34,11 @@ pub(super) trait Source: Send {
 
     /// Whether the sources after it should leave the machine to a recording.
     fn holds_back(&self, _known: &Knowledge) -> bool {
+        false
+    }
+
+    /// Whether it has a run that the search must not end without.
+    fn owes_run(&mut self, _known: &mut Knowledge, _cell: &Cell) -> bool {
         false
     }
 
@@ -65,6 +71,7 @@ pub(super) struct Knowledge {
     pub screeners: BTreeMap<String, Arc<Screener>>,
     /// The draws that this session avoids.
     pub invalid_draws: Vec<InvalidDraw>,
+    pub sightings: Sightings,
 }
 
 /// The request for a plan.
@@ -133,6 +140,22 @@ impl Knowledge {
         learned
     }
 
+    /// Whether the run of an item failed for a known cause that needs no such fault. A suspect has evidence of its own.
+    pub fn is_blocked(&self, cell: &Cell, chosen: &Chosen, line: &RunLine) -> bool {
+        let Some((items, drawn)) = &chosen.items else { return false };
+        let faults = Faults::of(&chosen.choice.plan, items.first(), |id| drawn.faults.concat().contains(&id));
+        chosen.goal.as_ref().is_none_or(|goal| !goal.is_suspect)
+            && self.sightings.explain(&cell.system.name(), line, &faults)
+    }
+
+    /// Notes under which faults a run of a real system has failed, if it has.
+    pub fn add_sighting(&mut self, cell: &Cell, chosen: &Chosen, line: &RunLine) {
+        if cell.system.real().is_some() {
+            let item = chosen.items.as_ref().and_then(|(items, _)| items.first());
+            self.sightings.add(&cell.system.name(), line, &Faults::of(&chosen.choice.plan, item, |_| true));
+        }
+    }
+
     pub fn memory(&mut self, cell: &Cell) -> &mut Memory {
         self.learned.systems.entry(name_of(cell)).or_default()
     }
@@ -173,10 +196,19 @@ impl Chosen {
         }
     }
 
+    /// Whether it is the first full run of a suspect, which the deadline does not cut short.
+    pub(crate) fn is_owed(&self) -> bool {
+        self.goal.as_ref().is_some_and(Goal::is_owed)
+    }
+
     /// Its items, for the journal.
     pub(super) fn item(&self) -> Option<RunItem> {
         let (items, _) = self.items.as_ref()?;
+        let first = &items[0];
+        let step = first.step().map_or(&first.text, |step| &step.event).clone();
         Some(RunItem {
+            step: (!first.is_sweep() && !first.is_recording()).then_some(step),
+            is_blocked: false,
             situation: with_value(&items[0].situation, self.value.as_deref()),
             text: Vec::from_iter(items.iter().map(|item| &*item.text)).join(", "),
         })

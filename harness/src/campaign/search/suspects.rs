@@ -32,6 +32,16 @@ pub(crate) struct Goal {
     pub is_urgent: bool,
     /// Whether it needs another run.
     pub is_open: bool,
+    /// Whether the node has failed to start alone.
+    pub is_suspect: bool,
+    is_untried: bool,
+}
+
+impl Goal {
+    /// Whether it is a suspect that has had no full run.
+    pub fn is_owed(&self) -> bool {
+        self.is_urgent && self.is_open && self.is_untried
+    }
 }
 
 /// The counts of screening, for `search.json`.
@@ -88,7 +98,8 @@ pub(super) fn items(
         item.rank = if is_urgent { 0 } else { rank };
         let tries_max = if kind.fails() { SUSPECT_TRIES } else { TRIES };
         let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < tries_max;
-        Some((item, Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open }))
+        let (is_suspect, is_untried) = (kind.fails(), kind.tries == 0);
+        Some((item, Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open, is_suspect, is_untried }))
     };
     findings.kinds.all.iter().filter_map(item).collect()
 }
@@ -111,7 +122,7 @@ impl Screening {
                 _ if !kind.fails() => continue,
                 Outcome::Failed => continue,
                 Outcome::Held => "a full run with that state held",
-                Outcome::NotMet => "no full run has confirmed that",
+                Outcome::NotMet | Outcome::Blocked => "no full run has confirmed that",
                 Outcome::NotTried => "it has had no full run yet, so search again",
             };
             self.suspects.insert(format!(

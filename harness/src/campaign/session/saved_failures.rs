@@ -93,7 +93,7 @@ pub(super) fn try_regressions(
                 line = without(regression, Today::NotRun, FAILED_FAST);
             }
             Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(context.definition, *needed))),
-            _ => (retries.progress)(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line))),
+            _ => (retries.progress)(&format!("regression {}: {}", line.name, earlier::in_words(&line))),
         }
         if !policy.is_expected() {
             line.identity.system = cell.what();

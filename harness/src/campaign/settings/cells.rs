@@ -65,6 +65,14 @@ pub struct Cell {
 }
 
 impl Cell {
+    /// The version of its real system, and that of the upgrade, after the system's name.
+    pub(crate) fn tested_version(&self) -> Option<String> {
+        let old = self.launch.real.as_ref()?.build_in_words();
+        let new = self.launch.upgrade.as_ref().and_then(|new| Some(new.real.as_ref()?.build_in_words()));
+        let upgrade = new.map_or(String::new(), |new| format!(", upgraded to {new}"));
+        Some(format!("{}: {old}{upgrade}", self.system.algorithm()))
+    }
+
     /// How its plans are run.
     pub(crate) fn settings(&self) -> RunSettings {
         RunSettings {

@@ -4,12 +4,17 @@
 use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};
 
+use anyhow::Result;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde_json::Value;
 
+use crate::campaign::folder::{CampaignFolder, Invocation};
+use crate::campaign::journal;
+use crate::campaign::summary::Summary;
 use crate::host::files::read_within;
 use crate::host::terminal::note;
 use crate::host::text::{clipped, counted, harmless, quoted_path};
+use crate::store::history::unfinished_campaign;
 
 /// The most other failures of a campaign to name.
 const NAMED: usize = 10;
@@ -29,10 +34,21 @@ fn followed(path: OsString) -> PathBuf {
     target.and_then(|target| Some(path.parent()?.join(target))).unwrap_or(path)
 }
 
+/// What `campaign.json` would say, for a campaign that has not written it.
+fn summary_so_far(path: &Path) -> Result<Value> {
+    let (folder, _, Invocation { outline, seed, shard, .. }) = CampaignFolder::open(path)?;
+    let mut summary = Summary::of_entries(&outline, seed, &journal::read_entries(&folder.journal())?, &[shard]);
+    summary.add_saved_runs(&folder);
+    Ok(serde_json::to_value(summary)?)
+}
+
 /// If a path is that of a search or campaign, replaces it with the run of its first failure, and names the others.
 pub(in crate::cli) fn choose_failure(path: &mut PathBuf) {
-    let summary: Value =
-        serde_json::from_str(&read_within(path, "campaign.json").unwrap_or_default()).unwrap_or_default();
+    let advice = unfinished_campaign(path);
+    let summary = match advice {
+        Some(_) => summary_so_far(path).unwrap_or_default(),
+        None => serde_json::from_str(&read_within(path, "campaign.json").unwrap_or_default()).unwrap_or_default(),
+    };
     let failures = summary["failures"].as_array().map_or(&[][..], Vec::as_slice);
     let run_of = |failure: &Value| {
         let below = Path::new(failure["folder"].as_str()?);
@@ -44,6 +60,7 @@ pub(in crate::cli) fn choose_failure(path: &mut PathBuf) {
     let Some((first, run)) = failures.iter().enumerate().find_map(|(at, failure)| Some((at, run_of(failure)?))) else {
         return;
     };
+    advice.iter().for_each(|advice| note(advice));
     note(&format!("failure {} of {}: {}", first + 1, failures.len(), quoted_path(&run)));
     for (at, other) in failures.iter().enumerate().filter(|(at, _)| *at != first).take(NAMED) {
         let sentence = harmless(other["sentence"].as_str().unwrap_or_default());

@@ -107,7 +107,13 @@ pub fn conduct(
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    let (entries, failed) = session::run(&context, || announce(&context))?;
+    let (entries, failed) = session::run(&context, || {
+        announce(&context);
+        // A campaign that is killed has to be found too. An error here shows again in the end.
+        if args.resume.is_none() {
+            let _ = point_latest(&args.out, folder.path());
+        }
+    })?;
     failed.iter().for_each(complain);
     let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
     summary.add_saved_runs(folder);

@@ -1,18 +1,22 @@
 //! Interrupts: Ctrl-C, SIGTERM and SIGHUP.
 //!
 //! The first one ends the main phase: all faults end, and temblor judges the history so far. The second one ends the run
-//! immediately.
+//! immediately. Nobody is there to repeat a SIGTERM or a SIGHUP, so after a few seconds each counts twice.
 //!
 //! A separate thread listens, because a run in virtual time never waits.
 
 use std::io;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::host::stop_signals;
+
+/// How long a run may still heal after SIGTERM or SIGHUP. Docker kills after 10 s, and the history has to be judged before.
+const GRACE: Duration = Duration::from_secs(4);
 
 /// Counts the signals that ask temblor to stop.
 #[derive(Clone, Debug)]
@@ -103,7 +107,7 @@ impl Interrupts {
 /// Starts the listening thread, which lives as long as the process.
 fn spawn_listener() -> io::Result<watch::Receiver<InterruptState>> {
     super::descriptors::provide_least().map_err(io::Error::other)?;
-    let runtime = Builder::new_current_thread().enable_io().build()?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
     // Signals are caught from here on, even before the thread runs.
     let streams = {
         let _inside = runtime.enter();
@@ -120,13 +124,16 @@ fn listen(
     count: &watch::Sender<InterruptState>,
 ) {
     runtime.block_on(async {
+        let mut repeated = None;
         loop {
-            let last = tokio::select! {
-                Some(()) = interrupt.recv() => "SIGINT",
-                Some(()) = terminate.recv() => "SIGTERM",
-                Some(()) = hangup.recv() => "SIGHUP",
+            let (last, is_repeated) = tokio::select! {
+                Some(()) = interrupt.recv() => ("SIGINT", false),
+                Some(()) = terminate.recv() => ("SIGTERM", true),
+                Some(()) = hangup.recv() => ("SIGHUP", true),
+                () = tokio::time::sleep(GRACE), if repeated.is_some() => (repeated.unwrap_or_default(), false),
                 else => return,
             };
+            repeated = is_repeated.then_some(last);
             stop_signals::record();
             count.send_modify(|heard| *heard = InterruptState { count: heard.count + 1, last });
         }

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::num::NonZeroU32;
 
 use temblor_checkers::check::check_typed;
 use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
@@ -252,8 +253,8 @@ impl Reading {
                     self.see(op, None, OpMeaning::Drained);
                 }
             }
-            (Process::Node(node), Event::Deliver { message, .. }) if past => {
-                self.track(*node, OrderOf::Deliveries, *message, names);
+            (Process::Node(node), Event::Deliver { message, pos }) if past => {
+                self.track(*node, OrderOf::Deliveries, *message, *pos, names);
             }
             _ if past => {}
             (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.steps.contains(&op.index) => {
@@ -322,11 +323,11 @@ impl Reading {
     fn node_did(&mut self, op: &Op, node: Node, event: &Event, names: &Names) {
         let what = match event {
             Event::Broadcast(message) => {
-                self.track(node, OrderOf::Broadcasts, *message, names);
+                self.track(node, OrderOf::Broadcasts, *message, None, names);
                 OpMeaning::Broadcast(*message)
             }
-            Event::Deliver { message, .. } => {
-                self.track(node, OrderOf::Deliveries, *message, names);
+            Event::Deliver { message, pos } => {
+                self.track(node, OrderOf::Deliveries, *message, *pos, names);
                 OpMeaning::Deliver(*message)
             }
             Event::Start { incarnation } => OpMeaning::Starts(*incarnation),
@@ -377,14 +378,14 @@ impl Reading {
         }
     }
 
-    fn track(&mut self, node: Node, of: OrderOf, message: u64, names: &Names) {
+    fn track(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
         let asked = |(name, kind): &(String, OrderOf)| *kind == of && name == names.name(node);
         if let Some(at) = self.orders.iter().position(asked) {
             self.orders.remove(at);
             self.tracks.push(Track::new(node.at(), of));
         }
         if let Some(track) = self.tracks.iter_mut().find(|track| track.node == node.at() && track.of == of) {
-            track.take(message, &self.messages);
+            track.take(message, position, &self.messages);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! comes. Then they are kept, with a few later ones.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::num::NonZeroU32;
 
 use super::{Item, OrderOf};
 
@@ -38,10 +39,20 @@ impl Track {
         self.more > 0
     }
 
-    /// Records the next message in this order.
-    pub fn take(&mut self, message: u64, named: &BTreeSet<u64>) {
-        self.count += 1;
-        let item = Item { position: self.count, message, named: named.contains(&message) };
+    /// Records the next message in this order, at its own position if it has one.
+    pub fn take(&mut self, message: u64, position: Option<NonZeroU32>, named: &BTreeSet<u64>) {
+        let position = position.map_or(self.count + 1, |position| position.get().into());
+        let item = Item { position, message, named: named.contains(&message) };
+        // After a restart, a node delivers its log again. Only a message that has changed is news.
+        if position <= self.count {
+            let is_kept = |kept: &Item| (kept.position, kept.message) == (position, message);
+            if !item.named || self.items.iter().any(is_kept) {
+                return;
+            }
+            self.recent.retain(|recent| recent.position < position);
+            self.items.retain(|kept| kept.named || kept.position < position);
+        }
+        self.count = position;
         if self.items.len() >= KEPT {
             return;
         }
@@ -68,8 +79,18 @@ mod tests {
     #[test]
     fn an_order_of_a_million_keeps_the_named_and_their_neighbours() {
         let mut track = Track::new(0, OrderOf::Deliveries);
-        (1..=1_000_000).for_each(|message| track.take(message, &BTreeSet::from([500, 777_777])));
+        (1..=1_000_000).for_each(|message| track.take(message, None, &BTreeSet::from([500, 777_777])));
         let kept: Vec<u64> = track.items.iter().map(|item| item.position).collect();
         assert_eq!(kept, [498, 499, 500, 501, 502, 777_775, 777_776, 777_777, 777_778, 777_779]);
+    }
+
+    #[test]
+    fn a_log_that_is_delivered_again_keeps_its_positions() {
+        let mut track = Track::new(0, OrderOf::Deliveries);
+        for (position, message) in [(1, 1), (2, 2), (1, 1), (2, 2), (3, 4), (1, 1), (2, 2), (3, 4), (4, 5)] {
+            track.take(message, NonZeroU32::new(position), &BTreeSet::from([3, 4]));
+        }
+        let kept = Vec::from_iter(track.items.iter().map(|item| (item.position, item.message)));
+        assert_eq!(kept, [(1, 1), (2, 2), (3, 4), (4, 5)]);
     }
 }

@@ -28,6 +28,19 @@ impl Real {
         self.identity.get_or_init(|| self.identify()).clone()
     }
 
+    /// The version that it prints. Without one, a hash of its programs, images and adapter tells builds apart.
+    pub(crate) fn build_in_words(&self) -> String {
+        let identity = self.identity();
+        match identity["version"].as_str() {
+            Some(version) => version.to_owned(),
+            None => {
+                let programs = identity["programs"].as_array().into_iter().flatten().map(|program| &program["hash"]);
+                let files = json!([Vec::from_iter(programs), identity["images"], identity["adapter"]]);
+                format!("no version known, build {}", &info::hash(files.to_string().as_bytes())[..8])
+            }
+        }
+    }
+
     fn identify(&self) -> Value {
         let programs = self.description.programs.iter().filter_map(|name| self.located(name));
         // An unreadable program is skipped here, because it keeps the run from starting anyway.

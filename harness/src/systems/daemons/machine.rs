@@ -14,6 +14,7 @@ use super::description::Process;
 use super::folders::expanded;
 use super::forbidden::Forbidden;
 use super::placeholders::Words;
+use super::python::without_shim;
 use super::ready::Ready;
 use super::roles::Role;
 use super::site::{Life, Site, Written};
@@ -310,7 +311,7 @@ impl Real {
         let chosen = self.description.programs.iter().filter_map(|name| self.chosen.get(name)?.parent());
         let mut folders: Vec<String> = chosen.map(|folder| folder.display().to_string()).collect();
         folders.dedup();
-        folders.extend(env::var("PATH"));
+        folders.extend(env::var("PATH").map(|path| without_shim(&path, SYSTEM_PATH)));
         folders.extend(self.own_words().fill_all(&self.description.path).iter().flat_map(|entry| expanded(entry)));
         folders.push(SYSTEM_PATH.to_owned());
         BTreeMap::from([("PATH".to_owned(), folders.join(":"))])

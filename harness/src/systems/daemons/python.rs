@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::sync::OnceLock;
 
 use super::Real;
 use super::identity::output_of;
@@ -28,6 +29,33 @@ const OF_SYSTEM: &str = "/usr/bin";
 pub(super) struct Python {
     program: String,
     folders: Vec<String>,
+}
+
+/// The user's `PATH`, with the folder of the real `python3` ahead of a version manager's shim for it. A shim looks the
+/// interpreter up at each start, which takes far longer than the start itself. `later` has the folders that follow `PATH`.
+pub(super) fn without_shim(path: &str, later: &str) -> String {
+    static RESOLVED: OnceLock<Option<(String, String)>> = OnceLock::new();
+    let Some((shims, real)) = RESOLVED.get_or_init(|| resolve_shim(path)) else { return path.to_owned() };
+    // Moving a folder such as /usr/bin forward would change which other programs are found.
+    if path.split(':').chain(later.split(':')).any(|folder| folder == real) {
+        return path.to_owned();
+    }
+    let with_real =
+        |folder| if Path::new(folder) == Path::new(shims) { vec![real.as_str(), folder] } else { vec![folder] };
+    Vec::from_iter(path.split(':').flat_map(with_real)).join(":")
+}
+
+/// The folder of the first `python3` and that of the interpreter that it runs, if it is a shim.
+fn resolve_shim(path: &str) -> Option<(String, String)> {
+    let shim = programs::file_in("python3".as_ref(), path.as_ref())?;
+    let shims = shim.parent().filter(|folder| folder.ends_with("shims"))?;
+    let mut command = Command::new(&shim);
+    command.args(["-c", "import sys; print(sys.executable)"]);
+    let (stdout, _) = output_of(command)?;
+    let real = Path::new(stdout.trim_end())
+        .parent()
+        .filter(|folder| folder.is_absolute() && folder.join("python3").is_file())?;
+    Some((shims.to_str()?.to_owned(), real.to_str()?.to_owned()))
 }
 
 impl Real {

@@ -109,3 +109,12 @@ fn thirty_thousand_requests_and_their_sizes_go_in_a_few_dozen_runs() {
     assert_eq!((small.operations.len(), small.sizes.len()), (1, 0));
     assert!(tried.len() < 60, "{}", tried.len());
 }
+
+#[test]
+fn most_requests_go_in_the_first_few_runs() {
+    let write =
+        |number| Operation { ask: Ask::Write, ..Operation::broadcast(When::AtUs(900_000 + number), "n1", number) };
+    let whole = Plan { operations: (1..=3_000).map(write).collect(), ..registers() };
+    let (_, tried) = shrunk(whole, |plan| has(plan, 4) && !plan.operations.is_empty());
+    assert!(tried[2].plan.operations.len() < 60, "{}", tried[2].what);
+}

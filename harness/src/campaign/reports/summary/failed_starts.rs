@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::campaign::records::entry::Runs;
+use crate::campaign::records::identity::without_workload;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::run_numbers::RunNumbers;
 use crate::runner::engine::starts::{StartProblem, Starts};
@@ -55,9 +56,4 @@ pub(super) fn start_problems(all: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(
         }
     }
     problems
-}
-
-/// `etcd (my-etcd)` for the row `etcd (lock, my-etcd)`.
-fn without_workload(row: &str, workload: &str) -> String {
-    row.replace(&format!(" ({workload}, "), " (").replace(&format!(" ({workload})"), "")
 }

@@ -32,7 +32,7 @@ impl Summary {
             say(
                 Exit::Violation,
                 match (self.finished, explored::of_all(self)) {
-                    (0, _) => "only plans of earlier failures ran".to_owned(),
+                    (0, _) => "only regressions ran".to_owned(),
                     (_, Some(explored)) => crate::campaign::records::reached::in_brief(&explored),
                     _ if of(RunMark::Violation) == 0 => format!("apart from retries, 0 of {runs} had a violation"),
                     _ => format!("{} of {runs} had a violation", of(RunMark::Violation)),
@@ -47,7 +47,7 @@ impl Summary {
         let untried =
             others(&self.regressions, &self.failures).filter(|regression| regression.today == Today::Untried).count();
         if untried > 0 {
-            let those = counted(untried, "earlier failure was", "earlier failures were");
+            let those = counted(untried, "regression was", "regressions were");
             say(Exit::Inconclusive, format!("{those} not tried again"));
         }
         let interrupted = self.here.ended.last().and_then(|ended| ended.interrupted.as_ref());

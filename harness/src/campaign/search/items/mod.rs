@@ -1,6 +1,7 @@
 //! The worklist of a real system as a source of plans.
 
 mod queue;
+mod results;
 mod values;
 
 use std::collections::BTreeSet;
@@ -8,9 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner, Step};
+use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 
-use super::learned::{Progress, Recording};
+use super::learned::Progress;
 use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
@@ -260,50 +261,6 @@ impl Worklist {
     fn spent_on(&mut self, chosen: &Chosen) -> &mut Duration {
         if chosen.items.is_some() { &mut self.spent_on_items } else { &mut self.spent_on_others }
     }
-
-    /// What became of the item at this position in a run.
-    fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Outcome {
-        let (items, drawn) = chosen.items.as_ref().expect("the run has items");
-        let has_effect = |id: &u32| {
-            observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
-        };
-        let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
-        match mark {
-            _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
-            RunMark::Violation => Outcome::Failed,
-            _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
-            RunMark::Held if has_ending && !drawn.is_approximate && !observed.has_unread_writes => Outcome::Held,
-            _ => Outcome::NotMet,
-        }
-    }
-
-    /// Records what became of an item.
-    fn record(&self, known: &mut Knowledge, item: &Item, goal: Option<&Goal>, outcome: Outcome) {
-        self.progress(known).results.record(&key_for(item, goal), &self.context, outcome, now());
-        if let Some(goal) = goal.filter(|_| outcome != Outcome::NotTried) {
-            self.screener.with_findings(|findings| {
-                let own = findings.kinds.all.iter_mut().filter(|kind| kind.id == goal.id);
-                own.for_each(|kind| kind.count_try(outcome >= Outcome::Held));
-            });
-        }
-    }
-
-    /// Keeps the steps of a recording. Returns whether its situation has come about.
-    fn keep_steps(&self, known: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
-        let seen = observed.steps.iter().filter(|step| step.node == drawn.victim && drawn.scenes.contains(&step.scene));
-        let steps = match item.is_of_calls() {
-            true => observed.calls.steps(&drawn.scenes),
-            false => Step::of_events(seen.map(|step| (step.at_us, &*step.event, step.times))),
-        };
-        let is_met = observed.scenes >= drawn.scenes.end
-            && drawn.proof.is_none_or(|proof| steps.iter().any(|step| step.event == proof));
-        if is_met {
-            let recording = Recording { build: self.context.build.clone(), at: now(), steps };
-            self.progress(known).recordings.entry(item.situation.clone()).or_default().unite(recording);
-            known.recorded += 1;
-        }
-        is_met
-    }
 }
 
 impl Source for Worklist {
@@ -321,7 +278,9 @@ impl Source for Worklist {
         self.refresh(known, turn.cell);
         known.taken.entry(self.name.clone()).or_default();
         let queue = self.queue(known);
-        for queued in queue.iter().take(BATCH) {
+        // Cut items come before a suspect, and may not fit any more.
+        let suspects = queue.iter().skip(BATCH).filter(|queued| self.goal(queued.at).is_some_and(Goal::is_owed));
+        for queued in Vec::from_iter(queue.iter().take(BATCH).chain(suspects)) {
             if self.yields(queued, turn) {
                 break;
             }
@@ -344,7 +303,7 @@ impl Source for Worklist {
             let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
             plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
             let chosen = Chosen::new(Choice::new(finished(cell, plan), Vec::new()), self.shortest(cell));
-            // A suspect fails early if it does, and otherwise the next search finishes its run.
+            // A suspect fails early if it does. Its first run may also end after the deadline.
             let is_urgent = goal.as_ref().is_some_and(|goal| goal.is_urgent);
             if chosen.expected * 5 / 4 <= turn.left || turn.is_first || is_urgent {
                 let taken =
@@ -373,6 +332,12 @@ impl Source for Worklist {
             && known.taken.get(&self.name).is_some_and(|taken| taken.values().any(Option::is_some))
     }
 
+    fn owes_run(&mut self, known: &mut Knowledge, cell: &Cell) -> bool {
+        self.refresh(known, cell);
+        known.taken.entry(self.name.clone()).or_default();
+        self.queue(known).iter().any(|queued| self.goal(queued.at).is_some_and(Goal::is_owed))
+    }
+
     fn begin(&mut self, chosen: &Chosen) {
         *self.spent_on(chosen) += chosen.expected;
     }
@@ -383,7 +348,7 @@ impl Source for Worklist {
         *self.spent_on(chosen) += took;
         self.screener.count_run(took);
         let goal = chosen.goal.as_ref();
-        let Some((items, drawn)) = chosen.items.as_ref().filter(|_| chosen.value.as_deref() == self.label()) else {
+        let Some((items, _)) = chosen.items.as_ref().filter(|_| chosen.value.as_deref() == self.label()) else {
             return;
         };
         let has_failed_start = result.is_some_and(|(line, _)| line.outcome().never_started());
@@ -408,26 +373,7 @@ impl Source for Worklist {
             self.alone.extend(items.iter().map(key));
             return;
         }
-        for (at, item) in items.iter().enumerate() {
-            let mut outcome = Self::outcome(chosen, at, line.mark, observed);
-            let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
-            if item.is_recording() && shows_steps {
-                let is_met = self.keep_steps(known, item, drawn, observed);
-                if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {
-                    self.screener.add(recording, &self.planner);
-                }
-                if item.is_of_calls() {
-                    outcome = outcome.max(Outcome::Held);
-                }
-                if outcome == Outcome::Held && !is_met {
-                    outcome = Outcome::NotMet;
-                }
-            }
-            if let Some(step) = item.step() {
-                known.memory(cell).count_aim(&step.event, outcome >= Outcome::Held);
-            }
-            self.record(known, item, goal, outcome);
-        }
+        self.record_run(known, cell, chosen, line, observed);
     }
 
     fn rows(&mut self, known: &mut Knowledge, cell: &Cell) -> Vec<Row> {
@@ -451,34 +397,5 @@ impl Source for Worklist {
             }
         };
         self.items.iter().map(row).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use temblor_workloads::draw::Wishes;
-
-    use super::{Choice, Chosen, ItemPlanner, Observed, Outcome, RunMark, Worklist};
-    use crate::config::options::SystemArgs;
-    use crate::systems::System;
-
-    #[test]
-    fn an_item_is_held_only_if_the_writes_before_its_fault_were_read() {
-        let args = SystemArgs { algorithm: "toy".to_owned(), over: None, fanout: None, http: false };
-        let system = System::find(&args, None).unwrap();
-        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["kill".to_owned()], ..Wishes::default() };
-        let planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
-        let items = Vec::from_iter(planner.list(&Default::default()).into_iter().find(|item| item.is_sweep()));
-        let drawn = planner.draw(&items, 0, 1).unwrap();
-        assert!(drawn.plan.surroundings.keeps_evidence);
-        let mut observed =
-            Observed { effective: drawn.faults[0].clone(), scenes: drawn.plan.scenes.len(), ..Observed::default() };
-        let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
-        let chosen = Chosen { items: Some((items, drawn)), ..chosen };
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::Held);
-        observed.has_unread_writes = true;
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::NotMet);
     }
 }

@@ -2,6 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::campaign::reports::report::news;
+use crate::store::crashes::FIRST_START;
 
 /// A run that failed: its number, the property, the properties that its smallest plan breaks, and what that needs.
 type Row<'a> = (u64, &'a str, &'a [&'a str], &'a [&'a str]);
@@ -180,4 +181,11 @@ fn a_known_failure_does_not_hide_a_new_one_in_the_same_run() {
     let rows: &[Row<'_>] = &[(101, "no-duplication", &["agreement", "no-duplication"], &[])];
     let known = earlier("fails", "agreement", "missing", &[], false);
     assert_eq!(found(rows, &[known]), ["new: no-duplication and [] in [101]", "known: agreement and [] in []"]);
+}
+
+#[test]
+fn failures_at_the_same_step_follow_each_other() {
+    let steps = [&["rename"][..], &[], &["fsync"], &["unlink", "rename"], &["unlink"], &["fsync"]];
+    let order = by_step(&steps.map(BTreeSet::from_iter));
+    assert_eq!(order, [(0, None), (3, Some(0)), (1, None), (2, None), (5, Some(3)), (4, None)]);
 }

@@ -65,12 +65,7 @@ fn check_command(test: &str, project: &Project) -> Result<(), String> {
 /// Writes all files, or none.
 fn write(name: &str, folder: &Path, translation: &Translation, sources: &Sources) -> Result<()> {
     let regressions = list(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]);
-    let mut campaign = CAMPAIGN.to_owned();
-    if translation.sizes.iter().map(|(_, size)| size).sum::<usize>() == 1 {
-        // Nothing can part a node from itself.
-        campaign = campaign.replace("\"partition\", ", "").replace("partition,", "");
-    }
-    let campaign = filled(&campaign, &[("%NAME%", name.to_owned()), ("%REGRESSIONS%", regressions)]);
+    let campaign = filled(CAMPAIGN, &[("%NAME%", name.to_owned()), ("%REGRESSIONS%", regressions)]);
     let files = [
         (format!("{name}.toml"), translation.text.clone(), false),
         ("campaign.toml".to_owned(), campaign, false),

@@ -101,7 +101,7 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
          {nodes}Run the system first without faults, then with some:\n\
          {build}\x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --nemesis partition,kill,pause\n\n\
-         Then run it many times, here or in CI:\n\
+         Then search it for bugs, here or in CI:\n\
          \x20 temblor campaign {campaign}\n"
     ))?;
     Ok(Exit::Clean)

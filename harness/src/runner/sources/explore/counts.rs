@@ -100,7 +100,7 @@ impl Items {
         match outcome {
             Outcome::Held => self.held += 1,
             Outcome::Failed => self.failed += 1,
-            Outcome::NotMet => self.not_met += 1,
+            Outcome::NotMet | Outcome::Blocked => self.not_met += 1,
             Outcome::NotTried => {}
         }
     }

@@ -65,6 +65,7 @@ struct State {
     quiet: BTreeMap<usize, Duration>,
     spent: Duration,
     spent_on_runs: Duration,
+    runs: u32,
 }
 
 impl Findings {
@@ -139,7 +140,9 @@ impl Screener {
 
     /// Takes the time of a run, of which screening gets its share.
     pub fn count_run(&self, took: Duration) {
-        self.state().spent_on_runs += took;
+        let mut state = self.state();
+        state.spent_on_runs += took;
+        state.runs += u32::from(!took.is_zero());
     }
 
     /// Screens some states if it is their turn. Returns whether it has.

@@ -17,8 +17,9 @@ use crate::testbed::disk::served::DiskState;
 /// A recovery is over after at least this idle time. The first one of a role is watched for longer, in case its node sleeps.
 const QUIET_MIN: Duration = Duration::from_millis(80);
 const FIRST_QUIET: Duration = Duration::from_millis(1_200);
-/// If a start takes more processor time, a few states cost as much as a cluster's run.
-const CPU_MAX: Duration = Duration::from_millis(500);
+/// A start is worth its processor time if that is short, or if a full run takes so many times as long.
+const CPU_SHORT: Duration = Duration::from_millis(500);
+const STARTS_PER_RUN: u32 = 4;
 
 /// Where, and for how long, a thread may start nodes.
 pub(crate) struct Site<'a> {
@@ -107,7 +108,13 @@ impl Screener {
         let (mut recovery, _) = solo.recover(&quiet_state(recording), 0, QUIET_MIN).await?;
         let mut idle = QUIET_MIN;
         ensure!(!recovery.is_endless(), "a node that is started alone never becomes idle");
-        ensure!(recovery.cpu <= CPU_MAX, "one start takes {:.1} s of CPU time", recovery.cpu.as_secs_f64());
+        let run = self.mean_run();
+        ensure!(
+            recovery.cpu <= CPU_SHORT.max(run / STARTS_PER_RUN),
+            "one start takes {:.1} s of CPU time, and a full run only {:.1} s",
+            recovery.cpu.as_secs_f64(),
+            run.as_secs_f64()
+        );
         if !recovery.is_ready {
             let (patient, _) = solo.recover(&quiet_state(recording), 0, FIRST_QUIET).await?;
             if patient.is_ready || patient.failure != recovery.failure || patient.pages_read > recovery.pages_read {
@@ -119,6 +126,11 @@ impl Screener {
         ensure!(recovery.pages_read > 0 || !has_data, "a node that is started alone does not read its files");
         self.state().quiet.insert(recording.item.role(), idle);
         Ok(idle)
+    }
+
+    fn mean_run(&self) -> Duration {
+        let state = self.state();
+        state.spent_on_runs / state.runs.max(1)
     }
 
     async fn quiet_recovery<'r>(

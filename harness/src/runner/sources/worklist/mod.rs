@@ -48,6 +48,8 @@ pub(crate) enum Outcome {
     NotTried,
     /// Its fault had no effect, or its run proved nothing.
     NotMet,
+    /// Its run had a known failure that also occurs without its fault.
+    Blocked,
     Held,
     Failed,
 }
@@ -85,6 +87,19 @@ struct Tried {
     /// Whether a repetition was cut short since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     cut: bool,
+    /// How many tries in a row were blocked. Their outcome is stored as `NotMet`, which earlier releases know.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    blocked: u32,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
+impl Tried {
+    fn outcome(&self) -> Outcome {
+        if self.blocked > 0 && self.outcome == Outcome::NotMet { Outcome::Blocked } else { self.outcome }
+    }
 }
 
 /// The results, by item and workload.
@@ -96,7 +111,9 @@ impl Results {
     pub fn place(&self, entry: &Entry, context: &Context) -> Option<(Urgency, u32)> {
         let all = || self.0.get(&entry.key).into_iter().flatten().map(|(_, tried)| tried);
         let is_done = |tried: &Tried| {
-            tried.outcome == Outcome::Failed || entry.expiry == Expiry::NewSearch && tried.outcome == Outcome::Held
+            tried.outcome == Outcome::Failed
+                || tried.blocked >= 2
+                || entry.expiry == Expiry::NewSearch && tried.outcome == Outcome::Held
         };
         if all().any(|tried| tried.search == context.search && is_done(tried)) {
             return None;
@@ -111,7 +128,9 @@ impl Results {
             Some(Tried { outcome: Outcome::NotTried, .. } | Tried { cut: true, .. }) => (Urgency::Unfinished, 0),
             Some(tried) if counts(&tried) => match tried {
                 _ if tried.build != context.build => (Urgency::Old, tried.tries.saturating_mul(PER_TRY)),
-                Tried { outcome: Outcome::NotMet, tries: ..2, .. } => (Urgency::Untried, MISSED),
+                Tried { outcome: Outcome::NotMet, tries: ..2, .. } | Tried { blocked: 1, .. } => {
+                    (Urgency::Untried, MISSED)
+                }
                 _ => (Urgency::Repeated, tried.tries.saturating_mul(PER_TRY)),
             },
             _ => (
@@ -138,15 +157,22 @@ impl Results {
         let is_weaker = outcome < Outcome::Held && outcome < tried.outcome && tried.build == context.build;
         let tries = tried.tries.saturating_add(u32::from(outcome != Outcome::NotTried));
         let cut = is_weaker && outcome == Outcome::NotTried;
-        let outcome = if is_weaker { tried.outcome } else { outcome };
-        *tried = Tried { outcome, build: context.build.clone(), search: context.search.clone(), tries, at, cut };
+        let (outcome, blocked) = match outcome {
+            Outcome::NotTried if is_weaker => (tried.outcome, tried.blocked),
+            _ if is_weaker => (tried.outcome, 0),
+            Outcome::Blocked if tried.build == context.build => (Outcome::NotMet, tried.blocked.saturating_add(1)),
+            Outcome::Blocked => (Outcome::NotMet, 1),
+            outcome => (outcome, 0),
+        };
+        let (build, search) = (context.build.clone(), context.search.clone());
+        *tried = Tried { outcome, build, search, tries, at, cut, blocked };
     }
 
     /// The outcome of an item under any workload, and whether that is from another build.
     pub fn outcome(&self, key: &str, build: &str) -> (Outcome, bool) {
         let all =
             self.0.get(key).into_iter().flatten().map(|(_, tried)| tried).filter(|of| of.outcome != Outcome::NotTried);
-        all.map(|tried| (tried.build == build, tried.outcome))
+        all.map(|tried| (tried.build == build, tried.outcome()))
             .max()
             .map_or_else(Default::default, |(is_new, outcome)| (outcome, !is_new))
     }

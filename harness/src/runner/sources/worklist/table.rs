@@ -12,6 +12,8 @@ use crate::report::html::safe_text;
 
 /// The width of a row's name in the terminal.
 const NAME_WIDTH: usize = 44;
+/// So many outcomes have a column even if no item has them.
+const USUAL_COLUMNS: usize = 4;
 
 /// One item with its outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,6 +35,7 @@ pub(crate) struct Counts {
     pub failed: u64,
     pub not_met: u64,
     pub not_tried: u64,
+    pub blocked: u64,
     pub old: u64,
 }
 
@@ -54,16 +57,18 @@ impl Counts {
             Outcome::Held => &mut self.held,
             Outcome::Failed => &mut self.failed,
             Outcome::NotMet => &mut self.not_met,
+            Outcome::Blocked => &mut self.blocked,
             Outcome::NotTried => &mut self.not_tried,
         } += 1;
     }
 
-    fn named(self) -> [(&'static str, u64); 5] {
+    fn named(self) -> [(&'static str, u64); 6] {
         [
             ("held", self.held),
             ("failed", self.failed),
             ("not met", self.not_met),
             ("not tried", self.not_tried),
+            ("blocked", self.blocked),
             ("old", self.old),
         ]
     }
@@ -118,11 +123,11 @@ impl Table {
     }
 
     fn block(&self, title: &str, rows: &BTreeMap<&str, Vec<Counts>>) -> String {
-        let columns = &self.total.named()[..4 + usize::from(self.total.old > 0)];
-        let width = NAME_WIDTH - 8 * usize::from(self.total.old > 0);
+        let all = self.total.named().into_iter().enumerate();
+        let columns = Vec::from_iter(all.filter(|(at, (_, count))| *at < USUAL_COLUMNS || *count > 0));
+        let width = NAME_WIDTH - 9 * (columns.len() - USUAL_COLUMNS);
         let line = |name: &str, cell: &dyn Fn(usize) -> String| {
-            let cells =
-                columns.iter().enumerate().map(|(at, (title, _))| format!(" {:>1$}", cell(at), title.len().max(4) + 1));
+            let cells = columns.iter().map(|(at, (title, _))| format!(" {:>1$}", cell(*at), title.len().max(4) + 1));
             let (name, cells) = (harmless(name), String::from_iter(cells));
             if name.chars().count() > width {
                 format!("    {}\n  {:width$}{cells}\n", wrap(name.trim_start(), 6), "")
@@ -133,7 +138,7 @@ impl Table {
         let sum = |all: &[Counts], at: usize| {
             all.iter().map(|counts| counts.named()[at].1).fold(0, u64::saturating_add).to_string()
         };
-        line(title, &|at| columns[at].0.to_owned())
+        line(title, &|at| self.total.named()[at].0.to_owned())
             + &String::from_iter(rows.iter().map(|(name, all)| line(&format!("  {name}"), &|at| sum(all, at))))
     }
 

@@ -49,3 +49,16 @@ fn no_shard_hides_the_failure_of_another() {
         assert_eq!(results.outcome("a", "v1").0, Outcome::Failed);
     }
 }
+
+#[test]
+fn a_blocked_item_gets_a_second_try_and_is_stored_as_not_met() {
+    let after = |outcomes: &[Outcome]| {
+        let results = with(outcomes);
+        (results.outcome("a", "v1").0, urgency(&results, Expiry::Never, &context("v1", "monday")))
+    };
+    assert_eq!(after(&[Outcome::NotMet, Outcome::Blocked]), (Outcome::Blocked, Some(Urgency::Untried)));
+    assert_eq!(after(&[Outcome::Blocked; 2]), (Outcome::Blocked, None));
+    assert_eq!(after(&[Outcome::Blocked, Outcome::Held]), (Outcome::Held, Some(Urgency::Repeated)));
+    assert_eq!(after(&[Outcome::Blocked, Outcome::Failed]), (Outcome::Failed, None));
+    assert!(serde_json::to_string(&with(&[Outcome::Blocked])).unwrap().contains(r#""outcome":"not-met""#));
+}

@@ -1,0 +1,124 @@
+//! What a run says about the items that it tried.
+
+use temblor_workloads::draw::items::{Item, ItemPlan, Step};
+
+use super::{Worklist, key_for, now};
+use crate::campaign::records::record::RunLine;
+use crate::campaign::records::status::RunMark;
+use crate::campaign::search::learned::Recording;
+use crate::campaign::search::source::{Chosen, Knowledge};
+use crate::campaign::search::suspects::Goal;
+use crate::campaign::settings::cells::Cell;
+use crate::run::coverage::behaviours::Observed;
+use crate::runner::sources::worklist::Outcome;
+
+impl Worklist {
+    /// Records what became of each item of a run, and keeps its recording.
+    pub(super) fn record_run(
+        &self,
+        known: &mut Knowledge,
+        cell: &Cell,
+        chosen: &Chosen,
+        line: &RunLine,
+        observed: &Observed,
+    ) {
+        let (items, drawn) = chosen.items.as_ref().expect("the run has items");
+        let goal = chosen.goal.as_ref();
+        for (at, item) in items.iter().enumerate() {
+            let mut outcome = Self::outcome(chosen, at, line.mark, observed);
+            let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
+            if item.is_recording() && shows_steps {
+                let is_met = self.keep_steps(known, item, drawn, observed);
+                if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {
+                    self.screener.add(recording, &self.planner);
+                }
+                if item.is_of_calls() {
+                    outcome = outcome.max(Outcome::Held);
+                }
+                if outcome == Outcome::Held && !is_met {
+                    outcome = Outcome::NotMet;
+                }
+            }
+            if let Some(step) = item.step() {
+                known.memory(cell).count_aim(&step.event, outcome >= Outcome::Held);
+            }
+            let is_blocked = line.item().is_some_and(|item| item.is_blocked);
+            self.record(known, item, goal, if is_blocked { Outcome::Blocked } else { outcome });
+        }
+    }
+
+    /// What became of the item at this position in a run.
+    fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Outcome {
+        let (items, drawn) = chosen.items.as_ref().expect("the run has items");
+        let has_effect = |id: &u32| {
+            observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
+        };
+        let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
+        match mark {
+            _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
+            RunMark::Violation => Outcome::Failed,
+            _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
+            RunMark::Held if has_ending && !drawn.is_approximate && !observed.has_unread_writes => Outcome::Held,
+            _ => Outcome::NotMet,
+        }
+    }
+
+    /// Records what became of an item.
+    pub(super) fn record(&self, known: &mut Knowledge, item: &Item, goal: Option<&Goal>, outcome: Outcome) {
+        self.progress(known).results.record(&key_for(item, goal), &self.context, outcome, now());
+        if let Some(goal) = goal.filter(|_| outcome != Outcome::NotTried) {
+            self.screener.with_findings(|findings| {
+                let own = findings.kinds.all.iter_mut().filter(|kind| kind.id == goal.id);
+                own.for_each(|kind| kind.count_try(outcome >= Outcome::Held));
+            });
+        }
+    }
+
+    /// Keeps the steps of a recording. Returns whether its situation has come about.
+    fn keep_steps(&self, known: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
+        let seen = observed.steps.iter().filter(|step| step.node == drawn.victim && drawn.scenes.contains(&step.scene));
+        let steps = match item.is_of_calls() {
+            true => observed.calls.steps(&drawn.scenes),
+            false => Step::of_events(seen.map(|step| (step.at_us, &*step.event, step.times))),
+        };
+        let is_met = observed.scenes >= drawn.scenes.end
+            && drawn.proof.is_none_or(|proof| steps.iter().any(|step| step.event == proof));
+        if is_met {
+            let recording = Recording { build: self.context.build.clone(), at: now(), steps };
+            self.progress(known).recordings.entry(item.situation.clone()).or_default().unite(recording);
+            known.recorded += 1;
+        }
+        is_met
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use temblor_workloads::draw::Wishes;
+    use temblor_workloads::draw::items::ItemPlanner;
+
+    use super::{Chosen, Observed, Outcome, RunMark, Worklist};
+    use crate::config::options::SystemArgs;
+    use crate::runner::sources::feedback::Choice;
+    use crate::systems::System;
+
+    #[test]
+    fn an_item_is_held_only_if_the_writes_before_its_fault_were_read() {
+        let args = SystemArgs { algorithm: "toy".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["kill".to_owned()], ..Wishes::default() };
+        let planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        let items = Vec::from_iter(planner.list(&Default::default()).into_iter().find(|item| item.is_sweep()));
+        let drawn = planner.draw(&items, 0, 1).unwrap();
+        assert!(drawn.plan.surroundings.keeps_evidence);
+        let mut observed =
+            Observed { effective: drawn.faults[0].clone(), scenes: drawn.plan.scenes.len(), ..Observed::default() };
+        let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
+        let chosen = Chosen { items: Some((items, drawn)), ..chosen };
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::Held);
+        observed.has_unread_writes = true;
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::NotMet);
+    }
+}

@@ -1,0 +1,123 @@
+//! What a long campaign or search leaves to read, even if it is killed, and where its time goes.
+
+use std::fmt::Write as _;
+use std::fs;
+
+use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGTERM};
+use serde_json::{Value, json};
+
+use super::{assert_says, describe, registers, trial};
+use crate::command::{Temblor, count_in_history, until};
+use crate::runner::Trial;
+
+pub fn trials() -> Vec<Trial> {
+    vec![
+        trial("mornings: a killed search has a shrunk failure to explain", killed),
+        trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
+        trial("mornings: the summary and the page name the version", version),
+        trial("mornings: a single run ends after SIGTERM without waiting for its system", terminated),
+        trial("mornings: repeats of a frequent failure are counted, not shrunk", frequent),
+        trial("mornings: beyond 100,000 runs, those that held become counts", counted),
+        trial("mornings: the shim of a version manager runs only once", shim),
+    ]
+}
+
+/// Waits until the journal of the running campaign has this text.
+fn until_journal_has(temblor: &Temblor, text: &str) {
+    let journal = temblor.file("results/latest/runs.jsonl");
+    until(text, || fs::read_to_string(&journal).is_ok_and(|lines| lines.contains(text)));
+}
+
+fn summary(temblor: &Temblor, folder: &str) -> Value {
+    serde_json::from_str(&temblor.read(&format!("{folder}/campaign.json"))).unwrap()
+}
+
+fn killed() {
+    let temblor = registers("invents");
+    let running = temblor.start("run store.toml --nemesis kill --time-limit 500ms --for 8h --jobs 4 --seed 1");
+    until_journal_has(&temblor, r#""shrinking_note":"shrunk to"#);
+    running.signal(SIGKILL);
+    running.end();
+    let ended = temblor.run("explain").expect(0);
+    ["--resume", "temblor merge", "/shrunk", "linearizable"].iter().for_each(|words| assert_says(&ended, words));
+    assert_says(&temblor.run("check results/latest").expect(2), "was killed, or is still running");
+}
+
+fn blocked() {
+    let temblor = registers("invents");
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['kill']\ntime-limit = '1s'";
+    let settings = "seed = 1\njobs = 1\nruns = 5\ncanary = false\nsearch = {}";
+    temblor.write("night.toml", format!("{settings}\n{scenario}"));
+    assert_says(&temblor.run("campaign night.toml").expect(1), " blocked");
+    let items = temblor.json_lines("results/latest/worklist.jsonl");
+    let with = |outcome: &str| Vec::from_iter(items.iter().filter(|item| item["outcome"] == outcome));
+    assert!(!with("blocked").is_empty(), "{items:?}");
+    assert_eq!(with("failed"), [&Value::Null; 0]);
+}
+
+fn version() {
+    let temblor = registers("none");
+    describe(&temblor, "version = ['echo', 'store <1.2>']");
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '300ms'";
+    temblor.write("night.toml", format!("runs = 1\ncanary = false\n{scenario}"));
+    assert_says(&temblor.in_time(|| temblor.run("campaign night.toml"), 0), "tested store.toml: store <1.2>");
+    assert!(temblor.read("results/latest/index.html").contains("store &lt;1.2&gt;"));
+}
+
+fn terminated() {
+    let temblor = registers("stays-away");
+    let faults = json!([{ "id": 1, "when": { "at_us": 300_000 }, "fault": { "restart": { "node": "n1" } } }]);
+    temblor.write_plan("store.toml --time-limit 60s --rate 5 --settle 1h", &json!({ "faults": faults }));
+    let running = temblor.start("run store.toml --plan plan.json");
+    until("the restart", || count_in_history(&temblor.file("results"), r#""incarnation":2"#) > 0);
+    running.signal(SIGTERM);
+    assert_says(&running.end().expect(3), "interrupted by SIGTERM");
+    temblor.run("check results/latest").expect(3);
+}
+
+fn frequent() {
+    let temblor = Temblor::new();
+    let running = temblor.start("run fifo --bug skips-gap -x sim --jobs 1 --for 8h --seed 1");
+    until_journal_has(&temblor, r#""unexamined_repeats":1"#);
+    running.signal(SIGINT);
+    assert_says(&running.end().expect(1), "neither kept nor shrunk");
+    let summary = summary(&temblor, "results/latest");
+    let failures = summary["failures"].as_array().unwrap();
+    assert!(failures.iter().all(|failure| failure["folder"].is_string()), "{failures:?}");
+    let runs: u64 = failures.iter().map(|failure| failure["count"].as_u64().unwrap()).sum();
+    assert_eq!(summary["runs"]["violation"], runs);
+}
+
+fn counted() {
+    let temblor = Temblor::new();
+    let scenario = "[[scenario]]\nsystems = ['fifo']\nfaults = ['none']\nexecutors = ['sim']\ntime-limit = '200ms'";
+    temblor.write("night.toml", format!("runs = 1\ncanary = false\n{scenario}"));
+    temblor.run("campaign night.toml").expect(0);
+    // A campaign of 100,020 runs that was killed after 99,990.
+    let mut invocation: Value = serde_json::from_str(&temblor.read("results/latest/invocation.json")).unwrap();
+    invocation["runs"] = json!(100_020);
+    temblor.write("results/latest/invocation.json", invocation.to_string());
+    let lines = temblor.read("results/latest/runs.jsonl");
+    let [began, run, ..] = Vec::from_iter(lines.lines())[..] else { panic!("{lines}") };
+    let (before, after) = run.split_once(r#""k":0"#).unwrap();
+    let mut journal = format!("{began}\n");
+    (0..99_990).for_each(|k| writeln!(journal, r#"{before}"k":{k}{after}"#).unwrap());
+    temblor.write("results/latest/runs.jsonl", journal);
+
+    assert_says(&temblor.run("campaign --resume results/latest").expect(0), "20 runs have no line in runs.jsonl");
+    assert_eq!(temblor.read("results/latest/runs.jsonl").matches(r#""line":"run""#).count(), 100_000);
+    assert_says(&temblor.run("merge results/latest --out whole").expect(0), "100020 of 100020 runs");
+    let [own, merged] = ["results/latest", "whole/latest"].map(|folder| summary(&temblor, folder));
+    assert_eq!((&own["matrix"], &own["plans"]), (&merged["matrix"], &merged["plans"]));
+}
+
+fn shim() {
+    let temblor = registers("none");
+    temblor.shell(r#"mkdir shims real && ln -s "$(command -v python3)" real/python3"#).expect(0);
+    let (calls, real) = (temblor.file("calls"), temblor.file("real/python3"));
+    temblor.write("shims/python3", format!("#!/bin/sh\necho >>{}\nexec {} \"$@\"\n", calls.display(), real.display()));
+    describe(&temblor, "adapter.command = ['python3', '{here}/store.py', 'lin-kv', 'none']");
+    let run = "temblor run store.toml --nemesis none --time-limit 300ms --runs 3";
+    temblor.in_time(|| temblor.shell(&format!("chmod +x shims/python3 && PATH=$PWD/shims:$PATH {run}")), 0);
+    assert_eq!(temblor.read("calls"), "\n");
+}
