@@ -385,8 +385,8 @@ pub(crate) fn unfinished_campaign(path: &Path) -> Option<String> {
     is_unfinished.then(|| {
         format!(
             "{path} is a campaign or search that was killed, or is still running.\n\
-             To continue it:        temblor campaign --resume {path}\n\
-             To write its reports:  temblor merge {path}"
+             To continue it:  temblor campaign --resume {path}\n\
+             To get a copy with reports:  temblor merge {path}"
         )
     })
 }

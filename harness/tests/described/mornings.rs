@@ -13,6 +13,8 @@ use crate::runner::Trial;
 pub fn trials() -> Vec<Trial> {
     vec![
         trial("mornings: a killed search has a shrunk failure to explain", killed),
+        trial("mornings: a resumed search shrinks what it had only replayed", resumed),
+        trial("mornings: regressions may be read through results/latest", through_latest),
         trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
         trial("mornings: the summary and the page name the version", version),
         trial("mornings: a single run ends after SIGTERM without waiting for its system", terminated),
@@ -41,6 +43,27 @@ fn killed() {
     let ended = temblor.run("explain").expect(0);
     ["--resume", "temblor merge", "/shrunk", "linearizable"].iter().for_each(|words| assert_says(&ended, words));
     assert_says(&temblor.run("check results/latest").expect(2), "was killed, or is still running");
+}
+
+fn resumed() {
+    let temblor = registers("invents");
+    let running = temblor.start("run store.toml --nemesis kill --time-limit 500ms --for 8h --jobs 4 --seed 1");
+    until_journal_has(&temblor, r#""is_replayed":true"#);
+    running.signal(SIGKILL);
+    running.end();
+    let running = temblor.start("run --resume results/latest");
+    until_journal_has(&temblor, r#""shrinking_note":"shrunk to"#);
+    running.signal(SIGINT);
+    running.end().expect(1);
+}
+
+fn through_latest() {
+    let temblor = Temblor::new();
+    let scenario = "[[scenario]]\nsystems = ['fifo']\nbug = 'skips-gap'\nfaults = ['link']\nexecutors = ['sim']\nnodes = [3]\ntime-limit = '1s'";
+    temblor.write("night.toml", format!("seed = 1\nruns = 6\nshrink = 5\ncanary = false\n{scenario}"));
+    temblor.run("campaign night.toml").expect(1);
+    temblor.shell("mv regressions results/latest/saved").expect(0);
+    assert_says(&temblor.run("campaign night.toml --regressions results/latest/saved").expect(1), "still there");
 }
 
 fn blocked() {

@@ -108,5 +108,5 @@ fn order() {
 fn counted_once() {
     let temblor = registers("none");
     super::plan_with(&temblor, "restart");
-    assert_says(&temblor.run_in_time(RUN, 0), "faults that took effect: kill 1 ");
+    assert_says(&temblor.run_in_time(RUN, 0), "faults that took effect: restart 1 ");
 }

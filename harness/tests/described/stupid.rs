@@ -60,7 +60,8 @@ pub fn trials() -> Vec<Trial> {
         ("echo", "wears-out", quiet, 1, "the system served none of"),
         ("kafka", "lists-text", quiet, 1, "`offsets` is not a map from keys to whole numbers"),
         ("lin-kv", "stops-cas", kills, 3, "`cas` requests after the first fault"),
-        ("lin-kv", "refuses-cas", "--nemesis none --time-limit 2s --rate 20", 3, "`cas` requests"),
+        // How many requests become a `cas` depends on their timing, and the verdict needs four.
+        ("lin-kv", "refuses-cas", "--nemesis none --time-limit 2s --rate 45", 3, "`cas` requests"),
     ] {
         trials.push(trial(format!("a drawn plan of {workload} meets the flaw {flaw}"), move || {
             let temblor = store(workload, row(workload).0, flaw);

@@ -8,12 +8,13 @@ use super::WorkerPool;
 use crate::campaign::records::entry::Entry;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
+use crate::campaign::records::line_state::Replays;
 use crate::campaign::records::reached::occasion;
 use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
 use crate::campaign::regression::situations;
 use crate::campaign::regression::state::RegressionState;
 use crate::campaign::settings::cells::Cell;
-use crate::campaign::triage::{Triaged, of_cause};
+use crate::campaign::triage::{Triaged, UNREPLAYED, of_cause};
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
@@ -33,7 +34,7 @@ impl WorkerPool<'_> {
         let is_open =
             |cause: &&Cause| !lines.iter().any(|line| matches!(line, Line::Triage(of) if of.is_about(run.k, cause)));
         // Several causes of an exploration can share a regression, and each needs its plan.
-        let situation = run.item().map(|item| &*item.situation).or(run.cause());
+        let situation = run.item().filter(|item| !item.is_blocked).map(|item| &*item.situation).or(run.cause());
         run.causes().iter().filter(is_open).try_for_each(|cause| self.examine(run.k, cell, cause, situation))
     }
 
@@ -62,6 +63,14 @@ impl WorkerPool<'_> {
             progress.learn_idle_faults(&PastRun::open(&run)?.plan, &run);
             progress.learn_signature(cause);
             progress.save(folder, &name)?;
+        }
+        // The causes of an exploration can share a regression, but each has a plan of its own to replay.
+        if let Some(cause) = situation.filter(|_| is_first && cell.system.explore.is_some())
+            && board.follow_ups.was_requested(&name)
+        {
+            state.replays = Replays::Pending;
+            line.unshrunk = format!("{UNREPLAYED}{}", state.shrinking_note);
+            board.follow_ups.request(format!("{name}: {cause}"));
         }
         state.is_first_in_situation = is_first;
         line.unshrunk += state.situation_note();

@@ -198,8 +198,10 @@ impl<'a> WorkerPool<'a> {
             counted: 0,
             uncounted: BTreeMap::new(),
             last_progress: begun,
-            longest: Duration::ZERO,
-            follow_ups: FollowUps::default(),
+            longest: Duration::from_millis(
+                runs.iter().map(|runs| runs.line.took_ms / runs.count.max(1)).max().unwrap_or(0),
+            ),
+            follow_ups: FollowUps::after(entries),
             repeats: Repeats::default(),
             has_tried_start: false,
         };
@@ -311,7 +313,8 @@ impl<'a> WorkerPool<'a> {
     /// Gives the next run a place, if it may begin now.
     fn begin_run(&self) -> Option<u64> {
         let mut board = self.board();
-        if self.is_over() || board.slots.is_reserved() || board.slots.busy() >= board.slots.limit(self.pace.now()) {
+        let is_full = board.slots.busy() >= board.slots.limit(self.pace.now());
+        if self.is_over() || is_full || board.slots.is_reserved() || board.awaits_follow_up() {
             return None;
         }
         let k = self.upcoming(&board)?;

@@ -14,8 +14,8 @@ const PART: u32 = 5;
 
 #[derive(Default)]
 pub(super) struct Repeats {
-    /// The failures of which a run is kept, by system.
-    known: BTreeSet<(String, Symptom)>,
+    /// The symptoms of the kept runs, each with its system, and whether it was a cause.
+    known: BTreeSet<(String, Symptom, bool)>,
     /// The time that all threads have spent on failures.
     spent: Duration,
 }
@@ -28,7 +28,11 @@ impl Repeats {
     /// Whether a failing run is kept and shrunk, after all threads together have worked so long.
     fn admit(&mut self, run: &RunLine, worked: Duration) -> bool {
         let known = self.known.len();
-        self.known.extend(run.causes().iter().map(|cause| (run.system.clone(), Symptom::of_cause(cause))));
+        let causes = Vec::from_iter(run.causes().iter().map(Symptom::of_cause));
+        let beside = run.failure.iter().flat_map(|failure| failure.symptoms.iter().cloned());
+        // A symptom that has only followed others so far is new as the first one too.
+        let all = causes.into_iter().map(|symptom| (symptom, true)).chain(beside.map(|symptom| (symptom, false)));
+        self.known.extend(all.map(|(symptom, is_cause)| (run.system.clone(), symptom, is_cause)));
         self.known.len() > known || self.spent * PART < worked
     }
 }
@@ -47,5 +51,33 @@ impl WorkerPool<'_> {
         }
         run.reached.get_or_insert_default().unexamined_repeats = 1;
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+
+    use super::{Repeats, RunLine};
+
+    /// A run that violated these properties, the first one first.
+    fn run(properties: &[&str]) -> RunLine {
+        let symptoms =
+            Vec::from_iter(properties.iter().map(|property| json!({ "property": property, "shape": "gap" })));
+        let failure = json!({ "property": properties[0], "shape": "gap", "sentence": "", "symptoms": symptoms });
+        let run = json!({ "k": 0, "system": "fifo", "under": "none", "nodes": 3, "executor": "sim", "workload": "", "seed": 0,
+            "plan": "", "mark": "violation", "why": "", "failure": failure, "ops": 0, "exercised": {}, "bites": {}, "took_ms": 0, "at_ms": 0 });
+        serde_json::from_value(run).unwrap()
+    }
+
+    #[test]
+    fn without_time_only_a_run_with_a_new_symptom_is_kept() {
+        let mut repeats = Repeats::default();
+        repeats.count_time(Duration::from_secs(1));
+        let runs = [&["a"][..], &["a"], &["a", "b"], &["a", "b"], &["b"]];
+        assert_eq!(runs.map(|of| repeats.admit(&run(of), Duration::from_secs(5))), [true, false, true, false, true]);
+        assert!(repeats.admit(&run(&["a"]), Duration::from_secs(6)));
     }
 }

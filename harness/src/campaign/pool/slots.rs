@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::follow_ups;
 use crate::executor::processes::Interrupts;
 
 /// A run hangs if it takes twice as long as expected, and this much more.
@@ -41,9 +42,9 @@ pub(super) enum Company {
 }
 
 impl Slots {
-    /// Whether a run wants the host for itself, so that no other may begin.
+    /// Whether a run wants the host for itself, so that no other may begin. A follow-up may take long, so others go on beside that.
     pub fn is_reserved(&self) -> bool {
-        self.runs.values().any(|slot| slot.company != Company::Any)
+        !self.runs.contains_key(&follow_ups::JOB) && self.runs.values().any(|slot| slot.company != Company::Any)
     }
 
     /// Whether nothing is under way but runs that wait, of which `k` is the first.

@@ -11,11 +11,11 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use nix::fcntl::{Flock, FlockArg, OFlag};
 
 use super::counts::{Counts, LINES_MAX};
@@ -162,10 +162,17 @@ impl Journal {
         Ok(())
     }
 
+    /// Fails if somebody has deleted the file, since all that is added would be lost.
+    fn length(&self) -> Result<u64> {
+        let facts = self.file.metadata().with_context(|| format!("failed to read {}", self.path.display()))?;
+        ensure!(facts.nlink() > 0, "{} is gone; something has deleted it while the campaign ran", self.path.display());
+        Ok(facts.len())
+    }
+
     fn write(&mut self, text: &[u8], is_synced: bool) -> Result<()> {
-        let before = self.file.metadata().map(|facts| facts.len());
+        let before = self.length()?;
         let written = self.file.write_all(text).and_then(|()| if is_synced { self.file.sync_data() } else { Ok(()) });
-        if let (Err(_), Ok(before)) = (&written, before) {
+        if written.is_err() {
             // Removes an incomplete line after the disk was full, so that the next session need not.
             let _ = self.file.set_len(before);
         }

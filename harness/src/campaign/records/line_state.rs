@@ -75,6 +75,9 @@ pub(crate) struct TriageState {
     /// Whether the plan of this run was replayed on real processes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replayed: bool,
+    /// What a longer wait has shown, in words.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub longer_wait: String,
 }
 
 /// What replays on real processes have shown.

@@ -103,7 +103,7 @@ impl RunGroups {
     /// Takes back a run of the same combination as this one, if there is any. Its share of the sums is unknown, and stays.
     pub fn remove_one_like(&mut self, run: &RunLine) {
         let alike = self.0.values_mut().filter(|group| group.shard.has(run.k) && group.sum.place() == run.place());
-        if let Some(group) = alike.max_by_key(|group| group.runs) {
+        if let Some(group) = alike.max_by_key(|group| (group.sum.mark != RunMark::Violation, group.runs)) {
             group.runs = group.runs.saturating_sub(1);
         }
         self.0.retain(|_, group| group.runs > 0);

@@ -38,15 +38,13 @@ use crate::store::shrunk::Shrunk;
 /// The time to stop the last runs and to write the reports.
 const CLOSING: Duration = Duration::from_millis(700);
 
-/// A failure that was never tried again.
+/// A failure that has yet to be replayed or shrunk.
 struct Open<'a> {
     context: &'a CampaignContext<'a>,
     run: &'a RunLine,
     cause: Cause,
     line: TriageLine,
     state: TriageState,
-    /// What a longer wait has shown, in words.
-    longer_wait: String,
     regression: Regression,
 }
 
@@ -83,14 +81,14 @@ pub(crate) fn follow_up(
     let mut all = Vec::new();
     for Example { run, cause, line, state } in examples(entries) {
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()));
-        if let (Replays::Pending, Some(regression)) = (state.replays, regression) {
+        let is_open = state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending;
+        if let Some(regression) = regression.filter(|_| is_open) {
             all.push(Open {
                 context,
                 run,
                 cause,
                 line: line.clone(),
                 state: state.clone(),
-                longer_wait: String::new(),
                 regression: regression.clone(),
             });
         }
@@ -100,8 +98,10 @@ pub(crate) fn follow_up(
         open.state.is_replayed = true;
         open.line.learn(&open.regression);
         open.state.replays = replays(&open.regression);
-        open.line.unshrunk =
-            often(&open.regression) + &open.longer_wait + &open.state.shrinking_note + open.state.situation_note();
+        open.line.unshrunk = often(&open.regression)
+            + &open.state.longer_wait
+            + &open.state.shrinking_note
+            + open.state.situation_note();
         save(&open.regression, &Entry::triage(open.line.clone(), open.state.clone()))
     };
     // Each failure is tried before any is shrunk.
@@ -142,7 +142,7 @@ impl Open<'_> {
         let cell = cell_of(self.context.definition, self.run.k);
         let time = TimeLeft::new(until, Duration::from_millis(self.run.took_ms))
             .bounded(until.filter(|_| cell.system.search.is_some()), width);
-        if self.context.is_interrupted() || !time.is_enough() {
+        if self.state.is_replayed || self.context.is_interrupted() || !time.is_enough() {
             return Ok(false);
         }
         progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
@@ -170,7 +170,7 @@ impl Open<'_> {
         let is_wanted = cell.system.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
         // Data that no replica has is not late, but gone.
         let is_loss = self.regression.symptoms.iter().any(|symptom| symptom.property == "acknowledged-survives");
-        if !is_wanted || is_loss || self.context.is_interrupted() {
+        if !is_wanted || is_loss || !self.state.longer_wait.is_empty() || self.context.is_interrupted() {
             return Ok(false);
         }
         progress(&format!("run {}: rerunning its plan with a longer wait", self.run.k));
@@ -184,7 +184,7 @@ impl Open<'_> {
             goes_on: &|| !self.context.is_interrupted(),
         };
         let said = self.past().and_then(|past| wait.run(&past));
-        self.longer_wait = said.unwrap_or_else(|error| format!("not tried with a longer wait: {error:#}")) + "; ";
+        self.state.longer_wait = said.unwrap_or_else(|error| format!("not tried with a longer wait: {error:#}")) + "; ";
         Ok(true)
     }
 

@@ -44,6 +44,8 @@ const SHRUNK: &str = "shrunk";
 /// The notes on shrinking that has not started or not finished. They name no cause, which may be the budget or an interrupt.
 const UNSHRUNK: &str = "not shrunk yet";
 const UNFINISHED: &str = "shrinking stopped early";
+/// Begins the note on a failure whose plan has not run again.
+pub(crate) const UNREPLAYED: &str = "not replayed yet; ";
 
 /// The result of examining a failure.
 pub struct Triaged {
@@ -210,7 +212,7 @@ impl TriageLine {
 
 /// How often a plan fails on real processes, for the beginning of a sentence.
 pub(crate) fn often(Regression { found, plan, .. }: &Regression) -> String {
-    let Some(Tries { failed, of }) = found else { return "not replayed yet; ".to_owned() };
+    let Some(Tries { failed, of }) = found else { return UNREPLAYED.to_owned() };
     let (runs, calm) =
         (counted(of, "replay", "replays"), if plan.faults.is_empty() { " without any fault" } else { "" });
     match failed {

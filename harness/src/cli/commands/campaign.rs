@@ -109,10 +109,7 @@ pub fn conduct(
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
     let (entries, failed) = session::run(&context, || {
         announce(&context);
-        // A campaign that is killed has to be found too. An error here shows again in the end.
-        if args.resume.is_none() {
-            let _ = point_latest(&args.out, folder.path());
-        }
+        mark_as_running(&context, args);
     })?;
     failed.iter().for_each(complain);
     let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
@@ -131,6 +128,17 @@ pub fn conduct(
     unpublished.iter().for_each(complain);
     let whole = failed.is_none() && unpublished.is_none();
     Ok(if whole { exit } else { exit.worst(Exit::Failed) })
+}
+
+/// Lets `explain` find the campaign, and see that it has not ended, even if it is killed. An error here shows again in the end.
+fn mark_as_running(CampaignContext { definition, folder, .. }: &CampaignContext<'_>, args: &CampaignArgs) {
+    let _ = std::fs::remove_file(folder.below("campaign.json"));
+    // Moving the link would take away what the campaign reads through it.
+    let programs = definition.cells.iter().map(|cell| &cell.launch.program);
+    let mut inputs = [&definition.regressions, &definition.base].into_iter().chain(programs);
+    if args.resume.is_none() && !inputs.any(|path| path.iter().any(|name| name == "latest")) {
+        let _ = point_latest(&args.out, folder.path());
+    }
 }
 
 /// A new campaign, with its folder.

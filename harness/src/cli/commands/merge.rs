@@ -137,18 +137,23 @@ impl Part {
     }
 
     /// The runs and regressions that broke a promise.
-    fn violations(&self) -> BTreeSet<Subject> {
-        let violates = |line: &&Line| match line {
+    fn violations(&self) -> Result<BTreeSet<Subject>> {
+        let violates = |line: &Line| match line {
             Line::Run(run) => run.mark == RunMark::Violation,
             Line::Regression(regression) => matches!(regression.today, Today::Fails | Today::FailsOtherwise),
             _ => false,
         };
-        self.lines().filter(violates).filter_map(Subject::of).chain(self.adopted.keys().cloned()).collect()
+        let mut all = BTreeSet::from_iter(self.adopted.keys().cloned());
+        journal::for_each(&self.folder.journal(), &mut |Entry { line, .. }| {
+            all.extend(Subject::of(&line).filter(|_| violates(&line)));
+            Ok(())
+        })?;
+        Ok(all)
     }
 
     /// Takes over the violations that only another attempt at this shard found.
     fn adopt(&mut self, other: &Part) -> Result<()> {
-        let missed = &other.violations() - &self.violations();
+        let missed = &other.violations()? - &self.violations()?;
         let (shard, used, repeated) =
             (self.invocation.shard, self.folder.path().display(), other.folder.path().display());
         let more = counted(missed.len(), "more violation", "more violations");

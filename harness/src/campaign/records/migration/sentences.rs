@@ -91,7 +91,7 @@ pub(crate) fn triage_state(note: &str, is_virtual: bool) -> TriageState {
         Shrinking::Skipped
     };
     let shrinking_note = note.strip_prefix(UNTRIED).unwrap_or_default().to_owned();
-    TriageState { replays, shrinking, shrinking_note, is_first_in_situation, is_replayed: false }
+    TriageState { replays, shrinking, shrinking_note, is_first_in_situation, ..TriageState::default() }
 }
 
 /// Reads the note on a failure, and replaces the phrases of the first releases.
