@@ -99,7 +99,14 @@ impl Default for Waits {
 
 /// By which names /proc knows these processes and all that descends from them.
 fn processes(nodes: &[Pid]) -> impl Iterator<Item = i32> {
-    nodes.iter().flat_map(|pid| Family::of(*pid).map_or_else(|| vec![pid.as_raw()], Family::folders))
+    let (mut families, mut alone) = (Vec::new(), Vec::new());
+    for pid in nodes {
+        match Family::of(*pid) {
+            Some(family) => families.push(family),
+            None => alone.push(pid.as_raw()),
+        }
+    }
+    Family::folders_of(&families).into_iter().chain(alone)
 }
 
 /// For how long somebody on this machine has waited for a processor, ns; 0 where the kernel does not count it.

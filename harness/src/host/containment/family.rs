@@ -97,7 +97,7 @@ impl Family {
 
     /// The names of all members in /proc.
     pub fn folders(self) -> Vec<i32> {
-        self.members().iter().map(|member| member.folder).collect()
+        Self::folders_of(&[self])
     }
 
     /// The names of the programs that living members run.
@@ -109,7 +109,22 @@ impl Family {
 
     /// All members by rising pid, including zombies.
     fn members(self) -> Vec<ProcEntry> {
-        let is_marked = |shown: &ProcEntry| process::soft_limit(shown.pid, RLIMIT_RTTIME) == Some(self.mark);
+        Self::members_of(&[self])
+    }
+
+    /// Like [`Family::folders`] for several families, with one pass over /proc.
+    pub(crate) fn folders_of(families: &[Self]) -> Vec<i32> {
+        if families.is_empty() {
+            return Vec::new();
+        }
+        Self::members_of(families).iter().map(|member| member.folder).collect()
+    }
+
+    fn members_of(families: &[Self]) -> Vec<ProcEntry> {
+        let is_marked = |shown: &ProcEntry| {
+            let mark = process::soft_limit(shown.pid, RLIMIT_RTTIME);
+            families.iter().any(|family| mark == Some(family.mark))
+        };
         let (mut members, others): (Vec<ProcEntry>, Vec<ProcEntry>) = pids::shown().into_iter().partition(is_marked);
         let spaces: BTreeSet<u64> = members.iter().filter_map(ProcEntry::space_of_children).collect();
         if !spaces.is_empty() {

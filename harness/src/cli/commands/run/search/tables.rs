@@ -148,7 +148,8 @@ impl Tables {
         set(search, "requests", requests.filter(|_| is_fixed("rate")).map(Value::try_from).transpose()?);
         // `test` has an interval even if the user has not asked for one.
         set(search, "storms", (*may_miss && !flags.typed.contains("nemesis-interval")).then_some(true));
-        set(search, "short-first", (*may_miss && !flags.typed.contains("time-limit")).then_some(true));
+        // The default time limit of `test` is not the user's choice.
+        set(search, "short-first", (time_limit.is_some() && !flags.typed.contains("time-limit")).then_some(true));
         set(search, "maelstrom", may_miss.then_some(true));
         self.add_transactions(transactions);
         Ok(())
