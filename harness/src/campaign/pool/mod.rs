@@ -8,6 +8,7 @@ mod exploring;
 mod failures;
 mod follow_ups;
 mod invalid_draws;
+mod pacing;
 mod repeats;
 mod searching;
 mod slots;
@@ -38,11 +39,10 @@ use crate::campaign::settings::schedule;
 use crate::campaign::triage::Earlier;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
-use crate::host::info::available_memory;
 use crate::host::terminal::{is_followed, progress};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::starts::Starts;
-use crate::runner::pace::{IDLE, Pace};
+use crate::runner::pace::Pace;
 use crate::runner::sources::explore::{Explored, Explorer};
 use searching::CellProgress;
 use slots::Slots;
@@ -51,8 +51,6 @@ use slots::Slots;
 const SEEDS: u64 = 3;
 /// The interval at which a search shows its status and looks at the processors.
 const LOOK: Duration = Duration::from_secs(1);
-/// A search adds no run if less memory than this is available, in bytes.
-const MEMORY_MIN: u64 = 1_500_000_000;
 /// So many runs of a search may hang without taking a place.
 const SPARES: usize = 4;
 /// The number of consecutive runs that may fail to start before the campaign ends.
@@ -68,6 +66,8 @@ const TELLING_FILES: Duration = Duration::from_secs(60);
 pub struct WorkerPool<'a> {
     context: &'a CampaignContext<'a>,
     pace: Pace,
+    /// Whether the pace began low, because nobody knows how much a start needs.
+    is_cautious: bool,
     begun: Instant,
     /// The time for the runs, and its end.
     time: Option<(Duration, Instant)>,
@@ -209,6 +209,7 @@ impl<'a> WorkerPool<'a> {
         Self {
             context,
             pace: Pace::new(width),
+            is_cautious: false,
             begun,
             time,
             earlier,
@@ -233,7 +234,7 @@ impl<'a> WorkerPool<'a> {
     /// The same, beginning with the `first` number of runs at once. It goes beyond the `usual` one only while processors are idle.
     pub(crate) fn paced(self, first: usize, usual: usize) -> Self {
         let (_, most) = self.pace.range();
-        Self { pace: Pace::growing(first.min(most), usual.min(most), most), ..self }
+        Self { pace: Pace::growing(first.min(most), usual.min(most), most), is_cautious: first < usual, ..self }
     }
 
     /// Makes the runs.
@@ -263,18 +264,6 @@ impl<'a> WorkerPool<'a> {
         } else {
             0
         }
-    }
-
-    /// Takes the share of the processors that was busy lately, in percent.
-    fn adapt(&self, busy: u64) {
-        let (has_memory, mut board) = (available_memory().is_none_or(|bytes| bytes >= MEMORY_MIN), self.board());
-        board.slots.is_idle = busy < IDLE && has_memory;
-        // A repetition has fewer runs beside it, so idle processors say nothing then.
-        let is_limited = board.slots.has_repetition();
-        if !is_limited {
-            self.pace.follow(board.slots.busy());
-        }
-        self.pace.adapt(if is_limited { busy.max(IDLE) } else { busy }, has_memory);
     }
 
     pub(crate) fn end_if(&self, is_over: bool) {

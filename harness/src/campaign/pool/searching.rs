@@ -1,12 +1,9 @@
 //! The runs of a search: which workload has its turn, and what happens when the time is up.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use serde_json::Value;
 
 use super::attempts::Attempt;
 use super::{Board, LOOK, PATIENCE, SCRATCH, SEEDS, WorkerPool, is_replaceable};
@@ -28,9 +25,6 @@ const CLOSING: Duration = Duration::from_millis(800);
 
 /// The first full run of a suspect may begin until this part of a search's time after its deadline.
 const OVERRUN_PART: u32 = 4;
-
-/// The first request is among so many lines of a history.
-const START_LINES: usize = 300;
 
 /// The runs of one combination in this session.
 #[derive(Clone, Default)]
@@ -88,17 +82,6 @@ impl WorkerPool<'_> {
 
     pub(super) fn may_overrun(&self) -> bool {
         self.time.is_some_and(|(time, until)| Instant::now() < until + time / OVERRUN_PART)
-    }
-
-    /// How long the nodes of a run that is under way took to start, if they have: the time of its first request.
-    fn start_of(&self, k: u64) -> Option<Duration> {
-        let history = File::open(self.context.folder.below(&CampaignFolder::run(k)).join("history.jsonl")).ok()?;
-        let mut ops = BufReader::new(history)
-            .lines()
-            .take(START_LINES)
-            .map_while(|line| serde_json::from_str::<Value>(&line.ok()?).ok());
-        let first = ops.find(|op| op["process"].is_number()).filter(|op| op["f"] != "test")?;
-        first["time"].as_u64().map(Duration::from_nanos)
     }
 
     /// Makes run `k` of a search. A random plan that has tested nothing is replaced by another one.
