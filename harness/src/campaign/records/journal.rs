@@ -6,7 +6,7 @@
 //! before a crash counts, and none counts twice. To join shards, temblor only has to join their lines, because the summary is a
 //! function of the lines.
 //!
-//! A night in virtual time has millions of runs. Beyond [`LINES_MAX`], those that no report needs are added to the counts beside
+//! A night in virtual time has millions of runs. Beyond 100,000, those that no report needs are added to the counts beside
 //! the journal. These are saved every few seconds, so a killed controller repeats the last of those runs.
 
 use std::fs::{File, OpenOptions};
