@@ -20,6 +20,7 @@ pub fn trials() -> Vec<Trial> {
         trial("mornings: a single run ends after SIGTERM without waiting for its system", terminated),
         trial("mornings: repeats of a frequent failure are counted, not shrunk", frequent),
         trial("mornings: beyond 100,000 runs, those that held become counts", counted),
+        trial("mornings: a short search begins with a short plan", short_first),
         trial("mornings: the shim of a version manager runs only once", shim),
     ]
 }
@@ -132,6 +133,19 @@ fn counted() {
     assert_says(&temblor.run("merge results/latest --out whole").expect(0), "100020 of 100020 runs");
     let [own, merged] = ["results/latest", "whole/latest"].map(|folder| summary(&temblor, folder));
     assert_eq!((&own["matrix"], &own["plans"]), (&merged["matrix"], &merged["plans"]));
+}
+
+fn short_first() {
+    let temblor = Temblor::new();
+    let scenario = "[[scenario]]\nsystems = ['fifo']\nfaults = ['none']\nnodes = [2]\ntime-limit = '1m'";
+    let settings = "seed = 1\njobs = 1\ntime = '20s'\ncanary = false\nsearch.short-first = true";
+    temblor.write("night.toml", format!("{settings}\n{scenario}"));
+    let running = temblor.start("campaign night.toml --keep all");
+    until_journal_has(&temblor, r#""line":"run""#);
+    running.signal(SIGINT);
+    running.end();
+    let plan: Value = serde_json::from_str(&temblor.read("results/latest/runs/000000/plan.json")).unwrap();
+    assert!(plan["length_us"].as_u64().unwrap() < 30_000_000, "{}", plan["length_us"]);
 }
 
 fn shim() {
