@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures every figure in docs/figures.md and docs/findings.md, one at a time, with a release build:
+# Measures the figures in docs/figures.md and docs/findings.md, one at a time, with a release build (whole nights: night.py):
 #   figures.sh [NAME]...      only the measurements whose names contain a NAME
 #   figures.sh --list
 # Each result goes to target/figures/COMMIT/NAME.txt, or into $FIGURES. Run the command again to resume: finished results are kept.

@@ -6,7 +6,6 @@ A client writes while another program syncs a file of its own, which commits the
 the file system as a power failure would. After the next mount, the server has to start.
 """
 
-import fcntl
 import os
 import random
 import socket
@@ -21,7 +20,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+from ext4_image import Ext4Image
+
 PORT = 17_391
 VALUE = b"v" * 50_000
 ERRORS = ("Exception:", "Error:", "Bad file")
@@ -88,37 +88,34 @@ def sync_another_file() -> None:
             os.fsync(file.fileno())
 
 
-def crash() -> str:
+def crash(disk: Ext4Image) -> str:
     """The error with which the server refuses to start afterwards, if it does."""
-    subprocess.run(["mkfs.ext4", "-qF", "-b", "4096", "image", "256M"], check=True, stdout=subprocess.DEVNULL)
-    subprocess.run(["mount", "-o", "loop", "image", "disk"], check=True)
     server = start()
     threads = [threading.Thread(target=write, args=[1_000_000]), threading.Thread(target=sync_another_file)]
     for thread in threads:
         thread.start()
     time.sleep(random.uniform(0.05, 0.15))
-    folder = os.open("disk", os.O_RDONLY)
-    fcntl.ioctl(folder, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-    os.close(folder)
+    disk.cut_power()
     server.kill()
     server.wait()
     for thread in threads:
         thread.join()
-    subprocess.run(["umount", "disk"], check=True)
-    subprocess.run(["mount", "-o", "loop", "image", "disk"], check=True)
+    disk.restore_power()
     server = start()
     has_started = server.poll() is None
     server.kill()
     server.wait()
-    subprocess.run(["umount", "disk"], check=True)
     errors = [line for line in Path("log").read_text().splitlines() if any(sign in line for sign in ERRORS)]
     return "started" if has_started else f"refused to start: {errors[-1].split(' # ')[-1][:100] if errors else 'no error'}"
 
 
 with tempfile.TemporaryDirectory() as scratch:
     os.chdir(scratch)
-    os.mkdir("disk")
+    image = Ext4Image(Path("disk"))
     Path("zoo.cfg").write_text(f"dataDir={scratch}/disk\nclientPort={PORT}\nclientPortAddress=127.0.0.1\n")
-    results = Counter(crash() for _ in range(int(sys.argv[2]) if len(sys.argv) > 2 else 50))
+    results: Counter[str] = Counter()
+    for _ in range(int(sys.argv[2]) if len(sys.argv) > 2 else 50):
+        with image:
+            results[crash(image)] += 1
     for result, count in results.most_common():
         print(f"{count:4} {result}")
