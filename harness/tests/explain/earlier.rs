@@ -70,6 +70,21 @@ fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
 }
 
 #[apply(trial!)]
+fn a_power_failure_of_one_node_names_it_once() {
+    let fault = json!({ "id": 1, "class": "disk", "nodes": ["n3"], "node": "n3", "kills": 1 });
+    let mut ops = crash(1, 3_000, "n3");
+    ops[0] = (3_000, "nemesis", "invoke", "power-failure", fault.clone());
+    ops[2] = (3_001, "nemesis", "ok", "power-failure", fault);
+    let temblor = stale_read(&ops);
+    let mut plan: Value = serde_json::from_str(&temblor.run("plan kv --nemesis none --seed 1").expect(0).out).unwrap();
+    let fault = json!({ "power-failure": { "nodes": ["n3"], "keep_ppm": 0 } });
+    plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1 }, "fault": fault }]);
+    temblor.write("shrunk.json", plan.to_string());
+    let text = explained(&temblor);
+    assert!(text.contains("has only power-failure #1 at n3."), "{text}");
+}
+
+#[apply(trial!)]
 fn a_kill_of_a_server_during_a_failed_test_is_named_beside_another_fault() {
     let header = json!({ "format": 1, "system": "store", "nodes": ["n1", "n2"], "crashes": "recover", "faulty_max": 1,
         "ok": "taken", "promises": { "tests-pass": "always" } });

@@ -207,7 +207,9 @@ impl FaultSpan {
 
     /// The nodes that it hit.
     pub(crate) fn victims(&self) -> Vec<usize> {
-        self.node.into_iter().chain(self.nodes.iter().copied()).collect()
+        // A power failure of one node names it in both fields.
+        let others = self.nodes.iter().copied().filter(|node| Some(*node) != self.node);
+        self.node.into_iter().chain(others).collect()
     }
 
     /// Whether it is an operator's command.

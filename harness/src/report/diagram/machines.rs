@@ -189,7 +189,8 @@ impl Loss<'_> {
         match self.file["name"].as_str() {
             Some("lost") => format!("the file {name}"),
             Some("back") => format!("the removal of {name}"),
-            Some(_) => format!("the latest version of {name}"),
+            // The new file's data may well have been synced. Its directory was not.
+            Some(_) => format!("the directory entry that replaced {name}"),
             None if after < before => format!("the last {amount} of {name}"),
             None if after > before => format!("the truncation of {name}"),
             None => format!("changes to {amount} of {name}"),
@@ -238,7 +239,7 @@ mod tests {
         );
         assert_eq!(
             said(json!([tail("n-a", 411), { "node": "n2", "file": "state", "name": "older" }, tail("n3", 5_000)])),
-            ". n-a and n3 lost the last 15 to 4,604 bytes of 1.blk, and n2 lost the latest version of state, which they had not synced"
+            ". n-a and n3 lost the last 15 to 4,604 bytes of 1.blk, and n2 lost the directory entry that replaced state, which they had not synced"
         );
     }
 }

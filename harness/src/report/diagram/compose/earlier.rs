@@ -35,7 +35,7 @@ pub(super) fn verdict_of_shrinking(faults: &[usize], is_minimal: bool, evidence:
 
 /// `kill #3 at n2`, `partition #1 (n1 | n2, n3)`
 fn named(fault: &FaultSpan, nodes: &[String]) -> String {
-    let hit = Vec::from_iter(fault.node.iter().chain(&fault.nodes).map(|node| nodes[*node].as_str()));
+    let hit = Vec::from_iter(fault.victims().into_iter().map(|node| nodes[node].as_str()));
     match (hit.is_empty(), fault.links.is_empty()) {
         (false, _) => format!("{} at {}", fault.name(), and_listed(hit.into_iter())),
         (true, false) => format!("{} ({})", fault.name(), fault.place(nodes, &[])),
