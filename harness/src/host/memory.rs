@@ -1,9 +1,9 @@
-//! Memory that costs nothing when this process starts another.
+//! Memory that costs nothing when this process starts another, and the settings of the allocator.
 //!
 //! A fork copies the page tables, and makes each page fault again at its next write. With a gigabyte of served disks, that takes far
 //! longer than the start of a machine.
 
-// madvise and mallopt have no safe form; each call explains why it is sound.
+// madvise and the allocator's controls have no safe form; each call explains why it is sound.
 #![allow(unsafe_code)]
 
 use std::ops::{Deref, DerefMut};
@@ -84,4 +84,38 @@ pub(crate) fn map_large_buffers() {
         // The first call ends its adaptation, and the default of this one is tiny.
         libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * CHUNK as i32);
     });
+}
+
+/// Returns the free pages of the heap to the kernel. By itself, glibc only trims the end of an arena, and it has up to eight arenas
+/// per core. In a long search, each would stay as large as the largest run that its threads have ever made.
+pub(crate) fn release_free_pages() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call takes an integer, is thread-safe, and touches no memory that is in use.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
+#[cfg(all(test, target_env = "gnu", target_arch = "x86_64"))]
+mod tests {
+    use super::{SIZE, libc, release_free_pages};
+
+    fn is_resident(address: usize) -> bool {
+        let mut flags = 0;
+        // SAFETY: the kernel writes one byte for this one page, and does not touch the page.
+        let result = unsafe { libc::mincore((address / SIZE * SIZE) as *mut _, 1, &raw mut flags) };
+        result == 0 && flags & 1 == 1
+    }
+
+    #[test]
+    fn free_pages_between_live_blocks_go_back_to_the_kernel() {
+        let block = || std::hint::black_box(vec![1u8; 16 * SIZE]);
+        let (freed, _live): (Vec<_>, Vec<_>) = (0..1_000).map(|_| (block(), block())).unzip();
+        let middles = Vec::from_iter(freed.iter().map(|block| block.as_ptr().addr() + 8 * SIZE));
+        drop(freed);
+        release_free_pages();
+        // Other tests may have taken some of the blocks meanwhile.
+        let released = middles.into_iter().filter(|address| !is_resident(*address)).count();
+        assert!(released > 100, "{released} of 1,000");
+    }
 }

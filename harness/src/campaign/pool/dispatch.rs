@@ -1,25 +1,30 @@
 //! A campaign as the source of a pool's jobs.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
 use super::{LOOK, WorkerPool, follow_ups};
 use crate::campaign::search::status::Status;
 use crate::host::load::Load;
+use crate::host::memory::release_free_pages;
 use crate::runner::engine::pool::{self, Job, Source};
+
+/// How often the memory of finished runs goes back to the kernel. That briefly blocks the allocations of other runs.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(20);
 
 struct Dispatch<'a> {
     pool: &'a WorkerPool<'a>,
     width: usize,
     /// The load of the host, and when it was measured last, if the campaign adapts its pace to it.
     load: Option<(Load, Instant)>,
+    last_release: Instant,
     error: Option<anyhow::Error>,
 }
 
 /// Makes the runs of a pool, at most so many at once.
 pub(super) fn run(pool: &WorkerPool<'_>, width: usize) -> Result<()> {
-    let mut dispatch = Dispatch { pool, width, load: None, error: None };
+    let mut dispatch = Dispatch { pool, width, load: None, last_release: Instant::now(), error: None };
     if pool.has_status() || pool.pace.is_starting() {
         dispatch.load = Some((Load::begin(), Instant::now()));
         pool.show_status();
@@ -61,5 +66,9 @@ impl<'a> Source<'a> for Dispatch<'a> {
         self.pool.end_if(result.is_err());
         self.pool.board().slots.runs.remove(&k);
         self.error = self.error.take().or(result.err());
+        if self.last_release.elapsed() >= RELEASE_INTERVAL {
+            release_free_pages();
+            self.last_release = Instant::now();
+        }
     }
 }
