@@ -38,9 +38,9 @@ pub(crate) struct Goal {
 }
 
 impl Goal {
-    /// Whether it is a suspect that has had no full run.
+    /// Whether it is a suspect that has had no full run. One that is not urgent gets it when the time is up, at the latest.
     pub fn is_owed(&self) -> bool {
-        self.is_urgent && self.is_open && self.is_untried
+        self.is_suspect && self.is_open && self.is_untried
     }
 }
 
@@ -160,5 +160,36 @@ impl Screening {
             lines.push(format!("search.json lists all {} unconfirmed suspects", self.suspects.len()));
         }
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use temblor_workloads::draw::Wishes;
+
+    use super::{Findings, ItemPlanner, Results, items};
+    use crate::config::options::SystemArgs;
+    use crate::systems::System;
+
+    #[test]
+    fn a_suspect_of_the_first_start_is_not_urgent_but_is_owed_a_run() {
+        let args = SystemArgs { algorithm: "toy".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
+        let mut planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        planner.has_disks = true;
+        planner.has_first_start = true;
+        let all = planner.list(&Default::default());
+        let recording = all.iter().find(|item| item.is_recording() && item.is_of_first_start()).unwrap();
+
+        for (failure, tries, is_owed) in [(Some("panics"), 0, true), (Some("panics"), 1, false), (None, 0, false)] {
+            let state = json!({ "at-call": { "at": { "call": "sync", "nth": 1 }, "crash": "kill" } });
+            let kind = json!({ "id": 1, "role": 0, "difference": { "failure": failure }, "states": 1, "tries": tries,
+                "examples": [{ "situation": recording.situation, "state": state, "rank": 0 }] });
+            let findings: Findings = serde_json::from_value(json!({ "kinds": { "all": [kind] } })).unwrap();
+            let (_, goal) = items(&findings, &Results::default(), &planner, &[recording]).remove(0);
+            assert_eq!((goal.is_urgent, goal.is_owed()), (false, is_owed), "{failure:?} after {tries} tries");
+        }
     }
 }

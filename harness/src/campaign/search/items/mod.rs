@@ -278,7 +278,7 @@ impl Source for Worklist {
         self.refresh(known, turn.cell);
         known.taken.entry(self.name.clone()).or_default();
         let queue = self.queue(known);
-        // Cut items come before a suspect, and may not fit any more.
+        // The items before a suspect may not fit any more.
         let suspects = queue.iter().skip(BATCH).filter(|queued| self.goal(queued.at).is_some_and(Goal::is_owed));
         for queued in Vec::from_iter(queue.iter().take(BATCH).chain(suspects)) {
             if self.yields(queued, turn) {
@@ -304,8 +304,9 @@ impl Source for Worklist {
             plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
             let chosen = Chosen::new(Choice::new(finished(cell, plan), Vec::new()), self.shortest(cell));
             // A suspect fails early if it does. Its first run may also end after the deadline.
-            let is_urgent = goal.as_ref().is_some_and(|goal| goal.is_urgent);
-            if chosen.expected * 5 / 4 <= turn.left || turn.is_first || is_urgent {
+            let may_overrun =
+                goal.as_ref().is_some_and(|goal| goal.is_owed() || goal.is_urgent && !turn.left.is_zero());
+            if chosen.expected * 5 / 4 <= turn.left || turn.is_first || may_overrun {
                 let taken =
                     items.iter().map(|item| (key_for(item, goal.as_ref()), item.is_recording().then_some(entry.rank)));
                 known.taken.entry(self.name.clone()).or_default().extend(taken);
