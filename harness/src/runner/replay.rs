@@ -28,8 +28,10 @@ use crate::runner::trace_plan::concrete;
 use crate::store::history::{History, refuse_campaign, unpacked, unzipped};
 use crate::store::manifest::Manifest;
 use crate::store::record::facts::{RUN_FILE, RunFile};
+use crate::store::shrunk::SHRUNK;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
+use crate::systems::selection::selection_of;
 use crate::systems::trust::{Consent, admit, admit_checker};
 use crate::systems::{Subject, System, upgrade};
 
@@ -323,6 +325,16 @@ impl PastRun {
     pub(crate) fn is_of_another_temblor(&self, launch: &Launch) -> Result<bool> {
         let is_other_version = self.version.as_ref().is_some_and(|version| version != env!("CARGO_PKG_VERSION"));
         Ok(is_other_version || self.foreign.is_none() && !self.is_same_program(launch)?)
+    }
+
+    /// The plan that earlier shrinking has left, if it is another plan for this system. It counts only once it has failed again.
+    pub(crate) fn shrunk_plan(&self, system: &System) -> Option<Plan> {
+        let plan = Plan::parse(&read_text(&self.folder.join(SHRUNK), PLAN_MAX).ok()?).ok()?;
+        let is_alike = (&plan.algorithm, &plan.workload) == (&self.plan.algorithm, &self.plan.workload)
+            && selection_of(&plan).base == selection_of(&self.plan).base
+            && system.with_choices(selection_of(&plan).choices).is_ok();
+        (is_alike && plan != self.plan && check_against(&plan, &system.setting(plan.nodes.clone())).is_ok())
+            .then_some(plan)
     }
 
     /// The plan of a past run on real processes, said frame by frame.

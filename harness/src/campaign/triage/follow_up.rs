@@ -5,8 +5,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use temblor_workloads::plan::Plan;
 
 use super::causes::{Example, examples};
+use super::checkpoint::Checkpoint;
 use super::longer_wait::{LongerWait, depends_on_wait};
 use super::{UNFINISHED, UNSHRUNK, is_shrunk_later, often, replays, shrunk_folder};
 use crate::campaign::records::context::CampaignContext;
@@ -33,7 +35,7 @@ use crate::runner::replay::PastRun;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 use crate::store::record::RunRecord;
-use crate::store::shrunk::Shrunk;
+use crate::store::shrunk::{SHRUNK, Shrunk};
 
 /// The time to stop the last runs and to write the reports.
 const CLOSING: Duration = Duration::from_millis(700);
@@ -197,11 +199,26 @@ impl Open<'_> {
         let (cell, past, scratch) =
             (cell_of(self.context.definition, self.run.k), self.past()?, self.context.scratch()?);
         let runner = cell.settings().on(Executor::Processes).runner()?;
-        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, |_| {})?;
+        let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
+        let keep = |plan: &Plan| checkpoint.save(plan);
+        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
         let mut search = search.beside_others(width);
         let has_returned = self.regression.percent() > 0;
-        let Some(first) = (if has_returned { Some(past.plan.clone()) } else { search.failing_neighbour(&past) }) else {
-            let note = match search.tried {
+        let saved = checkpoint.load(&runner.settings.system).filter(|plan| search.still_fails(plan));
+        let tries_of_saved = search.tried;
+        let first = match saved {
+            Some(plan) => {
+                progress(&format!("run {}: resuming from {SHRUNK}", self.run.k));
+                Some(plan)
+            }
+            None if search.lacked_time || self.context.is_interrupted() => {
+                return Ok((Shrinking::Pending, UNSHRUNK.to_owned()));
+            }
+            None if has_returned => Some(past.plan.clone()),
+            None => search.failing_neighbour(&past).inspect(keep),
+        };
+        let Some(first) = first else {
+            let note = match search.tried - tries_of_saved {
                 0 => "so it was not shrunk".to_owned(),
                 runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
             };
@@ -217,6 +234,9 @@ impl Open<'_> {
             };
         };
         Shrunk::write(&evidence, &plan, &self.cause.property, is_done).context("failed to write the smallest plan")?;
+        if is_done {
+            checkpoint.save_as_minimal(&plan);
+        }
         self.show(&evidence)?;
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
         let said = format!(

@@ -5,6 +5,7 @@
 //! plans, not a time, so the result is the same on every machine.
 
 pub mod causes;
+mod checkpoint;
 pub(crate) mod follow_up;
 mod longer_wait;
 pub(crate) mod virtual_plan;

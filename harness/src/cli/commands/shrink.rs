@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::{Kind, Plan};
-use temblor_workloads::validity::check_against;
 
 use super::replay::again;
 use super::run::repeat;
@@ -17,7 +16,7 @@ use crate::config::options::{Executor, JudgeArgs};
 use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
 use crate::host::exit::{Exit, usage};
-use crate::host::files::{PLAN_MAX, read_text, replace};
+use crate::host::files::replace;
 use crate::host::text::{counted, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{html, summary};
@@ -29,9 +28,8 @@ use crate::runner::trial::Trials;
 use crate::store::history::{History, as_then, options};
 use crate::store::record::RunRecord;
 use crate::store::shrunk::{SHRUNK, Shrunk};
-use crate::systems::selection::selection_of;
 use crate::systems::trust::Consent;
-use crate::systems::{Subject, System, upgrade};
+use crate::systems::{Subject, upgrade};
 
 const GOING_ON: &str = "resuming from shrunk.json; delete it to start over";
 /// How long to search by default.
@@ -113,18 +111,9 @@ fn interrupted(past: &PastRun, executor: Executor) -> Exit {
     Exit::Inconclusive
 }
 
-/// The result of an earlier call, if it is another plan for this system. It counts only once it has failed again.
-fn earlier(past: &PastRun, system: &System) -> Option<Plan> {
-    let plan = Plan::parse(&read_text(&past.folder.join(SHRUNK), PLAN_MAX).ok()?).ok()?;
-    let is_alike = (&plan.algorithm, &plan.workload) == (&past.plan.algorithm, &past.plan.workload)
-        && selection_of(&plan).base == selection_of(&past.plan).base
-        && system.with_choices(selection_of(&plan).choices).is_ok();
-    (is_alike && plan != past.plan && check_against(&plan, &system.setting(plan.nodes.clone())).is_ok()).then_some(plan)
-}
-
 /// A plan that fails in the same way in virtual time: that of an earlier call, the run's own, or its frame-by-frame version.
 fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Cause) -> Result<Option<Plan>> {
-    if let Some(plan) = earlier(past, trials.system)
+    if let Some(plan) = past.shrunk_plan(trials.system)
         && trials.shows(&plan, failure)?
     {
         note(GOING_ON);

@@ -110,6 +110,13 @@ fn each_wording_of_a_failure_has_a_witness() {
         distinct_failures(&each_once(&runs), &Entries::default(), &[]);
     assert_eq!(Vec::from_iter(all.iter().map(|failure| &failure.sentence)), [sentences[0]]);
     assert_eq!(wordings, [Wording { failure: 0, sentence: sentences[1].to_owned(), run: 1, count: 2 }]);
+
+    // The run from which the example was shrunk is not another bug.
+    let sentence = "a watch on n1 skipped revision 2, a put".to_owned();
+    let shrunk = TriageLine { k: 0, shape: "gap".to_owned(), sentence: sentence.clone(), ..TriageLine::default() };
+    let found = distinct_failures(&each_once(&runs[..1]), &migration::entries(&[Line::Triage(shrunk)]), &[]);
+    assert_eq!(found.failures[0].sentence, sentence);
+    assert!(found.wordings.is_empty(), "{:?}", found.wordings);
 }
 
 #[test]

@@ -5,10 +5,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::{Candidate, Oracle as _};
 
 use super::super::{answer, complain, note};
-use super::{End, GOING_ON, Outcome, SHRUNK, conclude, earlier, interrupted, keep, show, size};
+use super::{End, GOING_ON, Outcome, SHRUNK, conclude, interrupted, keep, show, size};
 use crate::cli::ShrinkArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
@@ -43,9 +42,8 @@ pub(super) fn shrink(
     })?;
     let at_once = counted(search.width(), "run", "runs");
     note(&wrap(&format!("{}: {}; up to {at_once} in parallel", failure.property, size(&past.plan)), 0));
-    let first = match earlier(past, system) {
-        // In real time, a failure is a matter of chance.
-        Some(plan) if search.first_failing(&vec![Candidate::new("shrunk.json", plan.clone()); 2]).is_some() => {
+    let first = match past.shrunk_plan(system) {
+        Some(plan) if search.still_fails(&plan) => {
             note(GOING_ON);
             plan
         }

@@ -31,6 +31,7 @@ use crate::store::history::History;
 use crate::store::ranking::violations;
 use crate::store::record::RunRecord;
 use crate::store::record::facts::RunFile;
+use crate::store::shrunk::SHRUNK;
 
 /// How often the smallest plan runs again, to see how sure its failure is.
 const CONFIRMATIONS: usize = 4;
@@ -139,6 +140,11 @@ impl<'a> RealSearch<'a> {
         let wait_us = self.runner.settings.system.bound_ms(&past.plan).saturating_mul(1_000);
         let mut runs = self.clues.suspects.neighbours(&past.plan, &leaders, wait_us);
         self.first_failing(&runs).map(|at| runs.swap_remove(at).plan)
+    }
+
+    /// Whether the plan that earlier shrinking has left fails again. It gets several tries, because its failure may be intermittent.
+    pub(crate) fn still_fails(&mut self, plan: &Plan) -> bool {
+        self.first_failing(&vec![Candidate::new(SHRUNK, plan.clone()); CONFIRMATIONS]).is_some()
     }
 
     /// Whether a plan has drawn variants or background requests.
