@@ -14,8 +14,10 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("mornings: a killed search has a shrunk failure to explain", killed),
         trial("mornings: a resumed search shrinks what it had only replayed", resumed),
+        trial("mornings: a search that is killed while it shrinks keeps its smallest plan", killed_while_shrinking),
         trial("mornings: regressions may be read through results/latest", through_latest),
         trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
+        trial("mornings: each cause that one expected entry matches is listed with a run", expected_causes),
         trial("mornings: the summary and the page name the version", version),
         trial("mornings: a single run ends after SIGTERM without waiting for its system", terminated),
         trial("mornings: repeats of a frequent failure are counted, not shrunk", frequent),
@@ -58,6 +60,22 @@ fn resumed() {
     running.end().expect(1);
 }
 
+fn killed_while_shrinking() {
+    let temblor = registers("invents");
+    let running = temblor.start("run store.toml --nemesis kill --time-limit 500ms --for 8h --jobs 1 --seed 1");
+    let run = "results/latest/runs/000000";
+    until("a smaller plan", || temblor.file(&format!("{run}/shrunk.json")).exists());
+    running.signal(SIGKILL);
+    running.end();
+    assert!(!temblor.read("results/latest/runs.jsonl").contains("shrunk to"));
+    assert_ne!(temblor.read(&format!("{run}/shrunk.json")), temblor.read(&format!("{run}/plan.json")));
+
+    let running = temblor.start("run --resume results/latest");
+    until_journal_has(&temblor, r#""shrinking_note":"shrunk to"#);
+    running.signal(SIGINT);
+    assert_says(&running.end().expect(1), "run 0: resuming from shrunk.json");
+}
+
 fn through_latest() {
     let temblor = Temblor::new();
     let scenario = "[[scenario]]\nsystems = ['fifo']\nbug = 'skips-gap'\nfaults = ['link']\nexecutors = ['sim']\nnodes = [3]\ntime-limit = '1s'";
@@ -77,6 +95,29 @@ fn blocked() {
     let with = |outcome: &str| Vec::from_iter(items.iter().filter(|item| item["outcome"] == outcome));
     assert!(!with("blocked").is_empty(), "{items:?}");
     assert_eq!(with("failed"), [&Value::Null; 0]);
+}
+
+fn expected_causes() {
+    let temblor = registers("none");
+    let script = "echo >>{here}/starts; n=$(wc -l <{here}/starts); \
+                  case $n in 3) echo panic: nil map;; *) echo panic: page $n is torn;; esac; exec sleep 600";
+    describe(
+        &temblor,
+        &format!("process = [{{ name = 'd', forbidden = ['panic'], command = ['sh', '-c', '{script}'] }}]"),
+    );
+    describe(&temblor, "expected = [{ witness = 'panic' }]");
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '300ms'";
+    temblor.write("night.toml", format!("runs = 4\njobs = 1\ndisk = '1kB'\ncanary = false\n{scenario}"));
+    let ended = temblor.run("campaign night.toml").expect(0);
+    for words in ["3 runs: n1", "page 1 is torn", "runs/000000", "1 run: n1", "nil map", "runs/000002"] {
+        assert_says(&ended, words);
+        for report in ["FAILURES.md", "index.html"] {
+            let text = temblor.read(&format!("results/latest/{report}"));
+            assert!(Vec::from_iter(text.split_whitespace()).join(" ").contains(words), "{report} lacks {words:?}");
+        }
+    }
+    assert_eq!(fs::read_dir(temblor.file("results/latest/runs")).unwrap().count(), 2);
+    assert_says(&temblor.run("explain results/latest/runs/000002").expect(0), "nil map");
 }
 
 fn version() {

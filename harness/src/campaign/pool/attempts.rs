@@ -9,6 +9,7 @@ use temblor_workloads::plan::Plan;
 
 use super::slots::Company;
 use super::{PATIENCE, WorkerPool, is_kept};
+use crate::campaign::records::expected_causes::CAUSES_MAX;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
@@ -216,11 +217,21 @@ impl WorkerPool<'_> {
         })
     }
 
-    /// Whether a run has only expected failures, of which an example is kept already.
+    /// Whether a run has only expected failures, and a run is kept already for each of their entries and causes.
     fn repeats_expected(&self, line: &RunLine) -> bool {
+        if !line.is_expected() {
+            return false;
+        }
         let met = line.reached.iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
         let mut board = self.board();
-        line.is_expected() && met.filter(|(label, _)| board.examples.insert((*label).clone())).count() == 0
+        let mut is_new = false;
+        for (label, _) in met {
+            is_new |= board.examples.insert(label.clone());
+        }
+        for key in line.expected_causes() {
+            is_new |= board.kept_causes.len() < CAUSES_MAX && board.kept_causes.insert(key.clone());
+        }
+        !is_new
     }
 
     /// Whether a run has an excused exit of which no run is kept yet.

@@ -129,7 +129,10 @@ impl Quota {
         let with_exits = Vec::from_iter(runs.iter().filter(has_new_exit).map(|run| run.k));
         let has_new_reason = |run: &&&RunLine| run.undecided().is_some_and(|why| exits.insert(why.key()));
         let with_reasons = Vec::from_iter(runs.iter().filter(has_new_reason).map(|run| run.k).take(KEPT_EXITS_MAX));
-        first.into_iter().chain(shown).chain(with_exits).chain(with_reasons).collect()
+        let has_new_cause =
+            |run: &&&RunLine| run.expected_causes().filter(|key| exits.insert((*key).clone())).count() > 0;
+        let with_causes = Vec::from_iter(runs.iter().filter(has_new_cause).map(|run| run.k).take(KEPT_EXITS_MAX));
+        first.into_iter().chain(shown).chain(with_exits).chain(with_reasons).chain(with_causes).collect()
     }
 
     fn remove(&mut self, dropped: &DroppedLine) -> Result<()> {

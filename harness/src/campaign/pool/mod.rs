@@ -106,8 +106,9 @@ struct Board {
     slots: Slots,
     /// By the positions of the combinations.
     tallies: Vec<CellProgress>,
-    /// The expected failures of which a run is kept.
+    /// The labels of the expected failures of which a run is kept, and the keys of their causes.
     examples: BTreeSet<String>,
+    kept_causes: BTreeSet<String>,
     /// The same for the excused exits, by their keys.
     kept_exits: BTreeSet<String>,
 }
@@ -185,6 +186,7 @@ impl<'a> WorkerPool<'a> {
             tallies,
             status,
             examples: BTreeSet::new(),
+            kept_causes: BTreeSet::new(),
             kept_exits: BTreeSet::new(),
             journal,
             quota: None,
@@ -395,6 +397,7 @@ impl<'a> WorkerPool<'a> {
         if let (Some(folder), Some(reached)) = (&line.folder, line.reached.as_mut().filter(|of| of.explored.is_none()))
         {
             reached.excused_exits.set_run(folder);
+            reached.expected_causes.set_run(folder);
             board.kept_exits.extend(reached.excused_exits.keys());
         }
         board.append(&Entry::plain(Line::Run(Box::new(line.clone()))))?;

@@ -3,6 +3,7 @@
 pub(crate) mod context;
 pub(crate) mod counts;
 pub(crate) mod entry;
+pub(crate) mod expected_causes;
 pub(crate) mod failure_summary;
 pub mod folder;
 pub mod identity;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::RemoteCall;
 
+use super::expected_causes::ExpectedCauses;
 use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
@@ -65,6 +66,9 @@ pub struct Reached {
     /// In how many runs each expected failure occurred.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub expected: BTreeMap<String, u64>,
+    /// The causes in runs that had only expected failures.
+    #[serde(skip_serializing_if = "ExpectedCauses::is_empty")]
+    pub(crate) expected_causes: ExpectedCauses,
     /// What an exploration of crash states has done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) explored: Option<Explored>,
@@ -226,6 +230,7 @@ impl Reached {
         });
         self.load_failures.add_all(&other.load_failures);
         self.excused_exits.add_all(&other.excused_exits);
+        self.expected_causes.add_all(&other.expected_causes);
         self.versions.extend(other.versions.iter().cloned());
         self.undecided.add_all(&other.undecided);
         let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];

@@ -8,6 +8,7 @@ use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
+use super::expected_causes::ExpectedCauses;
 use super::identity::{Identity, Symptom, Trouble, split_error};
 use super::late_faults::came_too_late;
 use super::line_state::MarkReason;
@@ -359,9 +360,20 @@ impl RunLine {
 
     /// Records its distinct failures, unless its nodes are temblor's own.
     pub(crate) fn find_causes(&mut self, cell: &Cell, run: &RunRecord) {
-        if self.failure.is_some() && has_causes(cell) {
-            self.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
+        if !has_causes(cell) {
+            return;
         }
+        if self.failure.is_some() {
+            self.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
+        } else if self.is_expected() {
+            let reached = self.reached.get_or_insert_default();
+            reached.expected_causes = ExpectedCauses::of_run(run, &reached.expected);
+        }
+    }
+
+    /// A key for each distinct failure, if all of them are expected.
+    pub(crate) fn expected_causes(&self) -> impl Iterator<Item = &String> {
+        self.reached.iter().flat_map(|reached| reached.expected_causes.keys())
     }
 
     /// The distinct failures that [`RunLine::find_causes`] has recorded.

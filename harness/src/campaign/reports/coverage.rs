@@ -5,12 +5,13 @@ use std::path::Path;
 
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::counts;
+use crate::campaign::records::expected_causes::{self, ExpectedCauses};
 use crate::campaign::records::identity::{is_same_system, without_workload};
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
 use crate::host::text::counted;
 use crate::runner::engine::undecided::UndecidedRuns;
-use crate::store::excused_exits::ExcusedExits;
+use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 
 /// Of more cells, the terminal lists only those with actions or events, and sums up the others.
 const LISTED: usize = 24;
@@ -35,9 +36,15 @@ pub(super) fn undecided(summary: &Summary) -> UndecidedRuns {
     Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().undecided
 }
 
-/// Both lists for a terminal, with the folders of their runs below `folder`.
+/// The causes of the expected failures in a campaign.
+pub(super) fn causes_of_expected(summary: &Summary) -> ExpectedCauses {
+    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().expected_causes
+}
+
+/// These three lists for a terminal, with the folders of their runs below `folder`.
 pub(super) fn kept_runs(summary: &Summary, folder: &Path) -> String {
-    undecided(summary).text(folder) + &excused_exits(summary).text(folder)
+    let expected = list_with_runs(expected_causes::HEADING, causes_of_expected(summary).listed(folder));
+    undecided(summary).text(folder) + &expected + &excused_exits(summary).text(folder)
 }
 
 /// A line for each version of a real system that was tested.
@@ -130,4 +137,23 @@ pub(super) fn never(summary: &Summary) -> Vec<String> {
         );
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{RunLine, unreached};
+
+    #[test]
+    fn an_event_is_unreached_only_if_no_workload_of_its_system_reached_it() {
+        let runs = [("a", "lock", 0), ("a", "bank", 2), ("b", "lock", 0), ("b", "bank", 0)].map(|(system, workload, count)| {
+            let run = json!({ "k": 0, "system": format!("{system} ({workload})"), "under": "all", "nodes": 3,
+                "executor": "processes", "workload": workload, "seed": 0, "plan": "", "mark": "held", "why": "", "ops": 1,
+                "exercised": {}, "bites": {}, "took_ms": 1, "at_ms": 1, "reached": { "events": { "snapshot": count } } });
+            serde_json::from_value::<RunLine>(run).unwrap()
+        });
+        let found = unreached(&Vec::from_iter(&runs));
+        assert_eq!(Vec::from_iter(found.iter().map(|one| (&*one.system, &*one.name))), [("b", "snapshot")]);
+    }
 }

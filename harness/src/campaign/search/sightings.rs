@@ -16,7 +16,7 @@ pub(super) struct Sightings(BTreeMap<(String, Failure), BTreeSet<Faults>>);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Failure {
     Found(Symptom),
-    /// The label of an `expected` entry.
+    /// The key of its cause. One `expected` entry may match several bugs, which don't explain each other.
     Expected(String),
 }
 
@@ -43,8 +43,7 @@ fn failures(run: &RunLine) -> Vec<Failure> {
     if run.failure.is_some() {
         return run.causes().iter().map(|cause| Failure::Found(Symptom::of_cause(cause))).collect();
     }
-    let met = run.reached.iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
-    met.filter(|_| run.is_expected()).map(|(label, _)| Failure::Expected(label.clone())).collect()
+    run.expected_causes().cloned().map(Failure::Expected).collect()
 }
 
 impl Sightings {
@@ -62,5 +61,30 @@ impl Sightings {
         };
         let failures = failures(run);
         !failures.is_empty() && failures.iter().all(is_unrelated)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{Faults, RunLine, Sightings};
+
+    fn expected_crash(error: &str) -> RunLine {
+        let reached =
+            json!({ "expected": { "first-start": 1 }, "expected_causes": { error: { "sentence": "", "count": 1 } } });
+        let run = json!({ "k": 0, "system": "store", "under": "all", "nodes": 3, "executor": "processes", "workload": "",
+            "seed": 0, "plan": "", "mark": "violation", "why": "", "ops": 1, "exercised": {}, "bites": {}, "took_ms": 1,
+            "at_ms": 1, "reached": reached });
+        serde_json::from_value(run).unwrap()
+    }
+
+    #[test]
+    fn an_expected_failure_blocks_only_items_that_fail_with_the_same_error() {
+        let under = |name: &'static str| Faults { names: [name].into(), step: None };
+        let mut sightings = Sightings::default();
+        sightings.add("store", &expected_crash("torn page"), &under("crash-at-io"));
+        assert!(sightings.explain("store", &expected_crash("torn page"), &under("fsync-error")));
+        assert!(!sightings.explain("store", &expected_crash("nil pointer"), &under("fsync-error")));
     }
 }

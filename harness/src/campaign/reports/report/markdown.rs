@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::{closing_in, commands_in, details, headline_at, items, kept_as, regressions_option, shown_with};
+use crate::campaign::records::expected_causes;
 use crate::campaign::regression::earlier;
 use crate::campaign::reports::summary::Summary;
 use crate::campaign::reports::{coverage, explored, wordings};
@@ -103,6 +104,7 @@ pub fn earlier(summary: &Summary) -> String {
     let here = Path::new("");
     items
         + &list_with_runs(undecided::HEADING, coverage::undecided(summary).listed(here))
+        + &list_with_runs(expected_causes::HEADING, coverage::causes_of_expected(summary).listed(here))
         + &list_with_runs(excused_exits::HEADING, coverage::excused_exits(summary).listed(here))
 }
 
