@@ -68,7 +68,8 @@ def print_figures(folder: Path, search: Path) -> None:
     if listed := sum(items.values()):
         done = items["held"] + items["failed"]
         print(f"items that held or failed: {done} of {listed}, {done / listed:.1%} {items}")
-    print(f"peak memory: {peak_mb('controller_peak_kb')} MB, and {peak_mb('all_kb')} MB with the nodes")
+    print(f"peak resident memory of temblor: {peak_mb('controller_peak_kb')} MB")
+    print(f"peak memory of temblor and its nodes, without mapped files: {peak_mb('all_kb')} MB")
     print(f"peak disk: {peak_mb('disk_kb')} MB, and {disk_kb(folder) * 1024 / 1e6:.0f} MB at the end")
 
 
