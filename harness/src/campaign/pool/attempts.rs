@@ -23,7 +23,7 @@ use crate::host::load::Load;
 use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
 use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::engine::undecided::Undecided;
+use crate::runner::engine::undecided::{BUSY_HOST, Undecided};
 use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
 use crate::runner::pace::{FULL, was_late};
@@ -90,10 +90,10 @@ impl WorkerPool<'_> {
             }
             let may_lack_cpu = line.reason() == Some(MarkReason::NeverStarted) && !is_hopeless;
             if may_lack_cpu && load.since_last_look() >= FULL {
-                line.why += "; the host was busy during this start";
+                line.reached.get_or_insert_default().was_host_busy = true;
                 let was_crowded = !was_alone && (had_company || self.board().next > next);
                 if was_crowded && self.wait_to_start_alone(k) {
-                    repeats.push(line.why);
+                    repeats.push(format!("{}; {BUSY_HOST}", line.why));
                     continue;
                 }
             }

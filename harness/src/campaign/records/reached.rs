@@ -96,6 +96,9 @@ pub struct Reached {
     /// Of one run: why each earlier attempt at it was discarded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) repeated_because: Vec<String>,
+    /// Of one run: whether the host was busy while it failed to start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_host_busy: bool,
     /// Of a cell of the summary, or of a series: the runs without a verdict.
     #[serde(skip_serializing_if = "UndecidedRuns::is_empty")]
     pub(crate) undecided: UndecidedRuns,

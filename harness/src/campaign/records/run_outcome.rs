@@ -15,15 +15,18 @@ impl RunLine {
     }
 
     /// Marks the run as undecided for this reason.
-    pub(crate) fn set_undecided(&mut self, Undecided { doubt, why, expected }: Undecided) {
+    pub(crate) fn set_undecided(&mut self, Undecided { doubt, why, expected, .. }: Undecided) {
         self.set_unproven(RunMark::Undecided, MarkReason::of(doubt), why);
         self.reached.get_or_insert_default().expected.extend(expected.map(|label| (label, 1)));
     }
 
     /// Why the run is undecided, if it is.
     pub(crate) fn undecided(&self) -> Option<Undecided> {
+        let was_host_busy = self.reached.as_ref().is_some_and(|reached| reached.was_host_busy);
         match self.outcome() {
-            RunOutcome::Undecided(doubt) if self.mark == RunMark::Undecided => Some(Undecided::new(doubt, &self.why)),
+            RunOutcome::Undecided(doubt) if self.mark == RunMark::Undecided => {
+                Some(Undecided { was_host_busy, ..Undecided::new(doubt, &self.why) })
+            }
             _ => None,
         }
     }

@@ -19,6 +19,8 @@ use crate::systems::System;
 
 /// The line above the list.
 pub(crate) const HEADING: &str = "Runs without a verdict:";
+/// The note on one failed start that may have lacked CPU time.
+pub(crate) const BUSY_HOST: &str = "the host was busy during this start";
 /// How many different reasons of each kind are listed.
 const LISTED: usize = 20;
 /// How much of a reason or an error is kept, in columns.
@@ -33,6 +35,9 @@ pub(crate) struct Undecided {
     /// The label of the entry in `[[expected]]` that matches it.
     #[serde(skip)]
     pub expected: Option<String>,
+    /// Whether the host was busy during its failed start. That varies from run to run, so it is not a part of the reason.
+    #[serde(skip)]
+    pub was_host_busy: bool,
 }
 
 /// The counts of such runs by their reasons, the gravest first.
@@ -45,6 +50,9 @@ struct Group {
     #[serde(flatten)]
     reason: Undecided,
     count: u64,
+    /// How many of them failed to start while the host was busy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    on_busy_host: Option<u64>,
     /// The folder of a kept run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     run: Option<String>,
@@ -52,7 +60,7 @@ struct Group {
 
 impl Undecided {
     pub fn new(doubt: Doubt, why: &str) -> Self {
-        Self { doubt, why: why.to_owned(), expected: None }
+        Self { doubt, why: why.to_owned(), expected: None, was_host_busy: false }
     }
 
     /// Looks into a run of this system; `None` if it has a verdict, or only tested too little.
@@ -138,7 +146,12 @@ impl Group {
         let why = if self.reason.why.is_empty() { "other reasons" } else { &self.reason.why };
         // In a list of many runs, "never started" would be untrue of the system.
         let why = why.strip_prefix(NEVER_STARTED).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(why);
-        harmless(&format!("{}: {}", counted(self.count, one, many), clipped(why, 2 * WHY_MAX))).to_string()
+        let busy = match self.on_busy_host {
+            None => String::new(),
+            Some(_) if self.count == 1 => format!("; {BUSY_HOST}"),
+            Some(count) => format!("; the host was busy during {count} of them"),
+        };
+        harmless(&format!("{}: {}{busy}", counted(self.count, one, many), clipped(why, 2 * WHY_MAX))).to_string()
     }
 }
 
@@ -149,7 +162,8 @@ impl UndecidedRuns {
 
     /// Counts a run, whose files may be in a folder.
     pub fn add(&mut self, reason: Undecided, run: Option<String>) {
-        self.add_group(Group { reason, count: 1, run });
+        let on_busy_host = reason.was_host_busy.then_some(1);
+        self.add_group(Group { reason, count: 1, on_busy_host, run });
     }
 
     pub fn add_all(&mut self, others: &Self) {
@@ -162,6 +176,7 @@ impl UndecidedRuns {
         match self.0.iter_mut().find(|group| group.reason.key() == key) {
             Some(same) => {
                 same.count = same.count.saturating_add(new.count);
+                same.on_busy_host = same.on_busy_host.into_iter().chain(new.on_busy_host).reduce(u64::saturating_add);
                 same.run = same.run.take().or(new.run);
             }
             None if alike < LISTED || new.reason.why.is_empty() => {
@@ -206,6 +221,21 @@ mod tests {
               1 run on a late host: n1 waited 300 ms
         "#]]
         .assert_eq(&all.text(Path::new("results")));
+    }
+
+    #[test]
+    fn a_busy_host_does_not_split_the_starts_with_one_error() {
+        let mut all = UndecidedRuns::default();
+        for (why, was_host_busy) in [("in use", false), ("in use", true), ("in use", true), ("not ready", true)] {
+            all.add(Undecided { was_host_busy, ..Undecided::new(Doubt::NeverStarted, why) }, None);
+        }
+        let stored: UndecidedRuns = serde_json::from_str(&serde_json::to_string(&all).unwrap()).unwrap();
+        expect_test::expect![[r#"
+            Runs without a verdict:
+              3 failed starts: in use; the host was busy during 2 of them
+              1 failed start: not ready; the host was busy during this start
+        "#]]
+        .assert_eq(&stored.text(Path::new("")));
     }
 
     #[test]
