@@ -20,6 +20,18 @@ pub struct TypedVerdict {
     pub outages: Option<Vec<Outage>>,
     /// Whether an op changes the members, or names a node's version. Otherwise the first line says all about the nodes.
     pub has_changing_nodes: bool,
+    /// The nodes that stayed down although they had to be up.
+    pub down: DownNodes,
+}
+
+/// Nodes that are down or not ready at the end of a run, and that no fault excuses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DownNodes {
+    /// For the name of each, the index of the op that began its last life.
+    pub last_starts: BTreeMap<String, u64>,
+    /// The broken promises about deliveries, final reads and leaders that would have no violation if a fault had killed them.
+    pub properties: Vec<String>,
 }
 
 /// The steps of one witness, in its order.

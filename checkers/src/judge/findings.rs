@@ -2,6 +2,7 @@
 
 use super::classification::classification;
 use super::coverage::shortfall;
+use super::down_nodes::down_nodes;
 use super::evidence::Evidence;
 use super::outcome::{Conclusion, Judged, conclude, judged};
 use super::own::Own;
@@ -20,7 +21,7 @@ use crate::proof::{PointSearch, Proof};
 use crate::properties::recovers;
 use crate::property::{Ending, Property};
 use crate::reason::Reason;
-use crate::steps::TypedVerdict;
+use crate::steps::{DownNodes, TypedVerdict};
 use crate::table::{CHECKERS, Checker, PropertyKind};
 use crate::verdict::{Counts, FORMAT, OTHER_WORKLOAD, Standing, Verdict, with_disk};
 
@@ -42,6 +43,7 @@ pub struct Findings {
     /// The shape of the violation that the history's own checker found. Its proof is the first.
     own_shape: Option<String>,
     outages: Option<Vec<Outage>>,
+    down: DownNodes,
 }
 
 impl Findings {
@@ -74,7 +76,14 @@ impl Findings {
             verdict.properties[owner].witnesses.push(witness);
             steps.push(typed);
         }
-        TypedVerdict { verdict, steps, reasons: self.reasons, outages: self.outages, has_changing_nodes: true }
+        TypedVerdict {
+            verdict,
+            steps,
+            reasons: self.reasons,
+            outages: self.outages,
+            has_changing_nodes: true,
+            down: self.down,
+        }
     }
 }
 
@@ -91,80 +100,78 @@ fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
     }
 }
 
+impl Judge {
+    /// Calls `decide` with all that is known at the end of the file.
+    pub(super) fn with_evidence<T>(
+        &self,
+        processes: &[Node],
+        names: &Names,
+        decide: impl FnOnce(&Evidence<'_>) -> T,
+    ) -> T {
+        let end = Ending {
+            ledger: &self.ledger,
+            orders: &self.orders,
+            isolation: &Default::default(),
+            names,
+            processes,
+            group: &replicas(&self.ledger.members, processes),
+            censuses: &Census::of_roles(&self.ledger, processes),
+            last: self.last,
+            close: self.close.as_ref().unwrap_or(&Close::CutShort),
+            deliveries: self.counts.deliveries,
+            open_requests: self.counts.invoked.saturating_sub(self.completed),
+            requests: self.requests,
+            availability_ppm: self.availability_ppm,
+            promises: &self.promises,
+            fifo_gaps: self.fifo_gaps,
+            settle_us: self.header.as_ref().and_then(|header| header.settle_us),
+        };
+        decide(&Evidence { end: &end, header: self.header.as_ref(), limits: &self.limits })
+    }
+}
+
 /// Asks every checker for its finding, and weighs it.
-pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings {
-    let group = &replicas(&judge.ledger.members, processes);
+pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Findings {
     let mut reasons = reasons(&judge, processes);
-    let Judge {
-        header,
-        promises,
-        fifo_gaps,
-        availability_ppm,
-        requests,
-        ledger,
-        orders,
-        checkers,
-        counts,
-        completed,
-        close,
-        last,
-        own,
-        limits,
-        held,
-        starved,
-        conducted,
-        ..
-    } = judge;
-    let end = Ending {
-        ledger: &ledger,
-        orders: &orders,
-        isolation: &Default::default(),
-        names,
-        processes,
-        group,
-        censuses: &Census::of_roles(&ledger, processes),
-        last,
-        close: &close.unwrap_or(Close::CutShort),
-        deliveries: counts.deliveries,
-        open_requests: counts.invoked.saturating_sub(completed),
-        requests,
-        availability_ppm,
-        promises: &promises,
-        fifo_gaps,
-        settle_us: header.as_ref().and_then(|header| header.settle_us),
-    };
-    let evidence = Evidence { end: &end, header: header.as_ref(), limits: &limits };
-    let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| weighed(checker, state, &evidence));
+    let (checkers, own) = (std::mem::take(&mut judge.checkers), judge.own.take());
     let own_shape = own.as_ref().and_then(Own::shape);
-    let of_own =
-        |own: Own| judged(&own.checker.property.clone(), PropertyKind::Safety, own.finish(&end), header.as_ref(), &end);
-    let mut judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
+    let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
+        let (end, header) = (evidence.end, evidence.header);
+        let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| weighed(checker, state, evidence));
+        let of_own =
+            |own: Own| judged(&own.checker.property.clone(), PropertyKind::Safety, own.finish(end), header, end);
+        let judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
+        reasons.extend(judged.iter().find_map(unrecovered).filter(|_| end.settle_us.is_some()));
+        let conclusion = match conclude(&judged, &judge.counts, reasons.clone(), judge.conducted, evidence) {
+            Conclusion::Nothing(_) if judge.starved => Conclusion::Inconclusive(reasons),
+            conclusion => with_set_up(conclusion, &judge.ledger),
+        };
+        (judged, conclusion)
+    });
+    let (outcome, reasons) = conclusion.into_parts();
     // Without deliveries there is nothing to classify.
-    let classification = if counts.deliveries == 0 { Vec::new() } else { classification(&judged) };
-    reasons.extend(judged.iter().find_map(unrecovered).filter(|_| end.settle_us.is_some()));
+    let classification = if judge.counts.deliveries == 0 { Vec::new() } else { classification(&judged) };
     let proofs: Vec<Vec<Proof>> = judged.iter_mut().map(|j| std::mem::take(&mut j.proofs)).collect();
     let owners = proofs.iter().enumerate().flat_map(|(at, of)| of.iter().map(move |_| at)).collect();
     let proofs: Vec<Proof> = proofs.into_iter().flatten().collect();
-    let (outcome, reasons) = match conclude(&judged, &counts, reasons.clone(), conducted, &evidence) {
-        Conclusion::Nothing(_) if starved => Conclusion::Inconclusive(reasons),
-        conclusion => with_set_up(conclusion, &ledger),
-    }
-    .into_parts();
     let properties: Vec<_> = judged.into_iter().map(|j| j.verdict).collect();
     // The deliveries below a transactional store matter less than its transactions.
     let levels = isolation::classification(&properties);
     let classification = if levels.is_empty() { classification } else { levels };
+    let statistics = statistics(&judge.ledger, names);
+    // This changes which nodes are faulty, so it comes after all that depends on them.
+    let down = down_nodes(&mut judge, &properties, processes, names);
+    let Judge { header, ledger, counts, held, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
-    let statistics = statistics(&ledger, names);
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let (search, faults, members) = (PointSearch::of(&proofs, held.longest), ledger.faults.into_all(), ledger.members);
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
-    Findings { verdict, reasons, proofs, owners, faults, search, members, members_so_far, own_shape, outages }
+    Findings { verdict, reasons, proofs, owners, faults, search, members, members_so_far, own_shape, outages, down }
 }
 
-fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
+pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
     let mut finding = state.finish(evidence.end);
     if let Some(comparison) = &evidence.end.ledger.comparison {
         finding = comparison.finding(checker.name, finding, evidence.end);

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
-use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict, Witness};
+use temblor_checkers::steps::TypedVerdict;
+use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Witness};
 use temblor_workloads::plan::{Plan, Selection};
 
 use super::engine::cause::{Cause, without_suite};
@@ -45,7 +46,8 @@ impl Sorted<'_> {
 }
 
 /// Sorts the violations of the run in this folder.
-pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run: &Path) -> Sorted<'v> {
+pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, run: &Path) -> Sorted<'v> {
+    let verdict = &judged.verdict;
     // An assertion that fails also keeps its test from passing.
     let is_open = |of: &&PropertyVerdict| match &*of.property {
         TESTS_PASS => is_broken(of),
@@ -59,6 +61,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run:
         return sorted;
     }
     let mut down_ns = u64::MAX;
+    let mut unexplained = judged.down.last_starts.clone();
     // A crash state that is being explored has no plan in its folder, and its system has left out the entries of other variants.
     let selection = expected.iter().any(|entry| entry.variant.is_some()).then(|| selection_in(run)).flatten();
     for failure in expected.iter().filter(|entry| selection.as_ref().is_none_or(|selection| entry.fits(selection))) {
@@ -76,14 +79,22 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run:
             sorted.met.insert(failure.label(), 1);
             if ["survives", "recovers"].contains(&&*property.property) {
                 down_ns = down_ns.min(witness.steps.iter().map(|step| step.time).min().unwrap_or(u64::MAX));
+                unexplained.retain(|node, start| !is_of_life(witness, node, *start));
             }
         }
         sorted.others.retain(|violation| !is_it(violation));
     }
-    let follows =
-        |(property, witness): &Violation<'_>| OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns;
+    let follows = |(property, witness): &Violation<'_>| {
+        OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns
+            || unexplained.is_empty() && judged.down.properties.contains(&property.property)
+    };
     sorted.others.retain(|violation| !follows(violation));
     sorted
+}
+
+/// Whether a witness is about this node, in the life that began with the op at this index.
+fn is_of_life(witness: &Witness, node: &str, start: u64) -> bool {
+    witness.node.as_deref() == Some(node) && witness.steps.iter().any(|step| step.index >= start)
 }
 
 /// The selection of the plan in this run folder, if it has one.
@@ -156,3 +167,6 @@ fn first_line(log: &Path, text: &str) -> Option<u64> {
     }
     None
 }
+
+#[cfg(test)]
+mod tests;

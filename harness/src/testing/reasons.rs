@@ -85,7 +85,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
     let (mut journal, _) = Journal::open(&path).unwrap();
     for (k, Example { record, history, .. }) in (0..).zip(runs) {
         let mut line = RunLine::of_run(k, cell, &Plan::default(), &record.judged, record.facts(), history.as_bytes());
-        line.expect(sort(&[], record.verdict(), record.path()));
+        line.expect(sort(&[], &record.judged, record.path()));
         line.reached.get_or_insert_default().causes = causes_in(record, &cell.system);
         journal.append(&Line::Run(Box::new(line))).unwrap();
     }

@@ -169,7 +169,7 @@ impl WorkerPool<'_> {
                     .judged_by(options(cell))
                     .run_observed(plan, RunIo::default(), &mut sequences)?;
             let mut line = RunLine::of_run(k, cell, plan, &judged, &facts, report.history.as_slice());
-            line.expect(sort(&expected, &judged.verdict, scratch));
+            line.expect(sort(&expected, &judged, scratch));
             if !is_kept(line.mark) || self.skip_repeat(cell, &mut line) {
                 return Ok(Attempt {
                     line,
@@ -187,7 +187,7 @@ impl WorkerPool<'_> {
         if !run.failures.is_empty() && line.mark != RunMark::Violation {
             return Err(run.failures.remove(0));
         }
-        line.expect(sort(&expected, record.verdict(), record.path()));
+        line.expect(sort(&expected, &record.judged, record.path()));
         line.find_causes(cell, record);
         if line.mark == RunMark::Undecided {
             let undecided = Undecided::of(record, &cell.system);

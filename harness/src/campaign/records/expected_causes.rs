@@ -45,7 +45,9 @@ impl ExpectedCauses {
         let mut found = causes(&violations, run);
         // Nobody will fix the first failure and then see the next one, so those behind it count too.
         for (judged, witness) in violations {
-            let is_consequence = witness.consequence_of.is_some() || OF_SERVICE.contains(&&*judged.property);
+            let is_consequence = witness.consequence_of.is_some()
+                || OF_SERVICE.contains(&&*judged.property)
+                || run.judged.down.properties.contains(&judged.property);
             if !is_consequence && !is_crash(&judged.property, &witness.shape) {
                 found.push(Cause::of((judged, witness), run));
             }

@@ -77,10 +77,10 @@ impl Probe<'_> {
     pub fn evidence(&self, run: &ExecutedRun) -> TryResult {
         let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
-        let unexpected = sort(&expected, record.verdict(), record.path()).others;
+        let unexpected = sort(&expected, &record.judged, record.path()).others;
         // A violation that the user expects is this failure only if the entry is about this failure.
         expected.retain(|entry| !describes(entry, self.saved));
-        let candidates = [(&unexpected, false), (&sort(&expected, record.verdict(), record.path()).others, true)];
+        let candidates = [(&unexpected, false), (&sort(&expected, &record.judged, record.path()).others, true)];
         for (candidates, is_expected) in candidates {
             if let Some((cause, _)) = self.saved.find_in(candidates, record) {
                 let symptoms = violations(record.verdict()).into_iter().map(Symptom::of).collect();
@@ -141,6 +141,9 @@ impl Probe<'_> {
             _ if !has_served && outcome == RunOutcome::Failed => TryResult::Untested("no request succeeded".to_owned()),
             _ if !has_served => TryResult::Untested(reason(verdict)),
             Some(fault) => TryResult::Untested(miss_in_words(fault)),
+            None if run.record.judged.down.properties.contains(property) => {
+                TryResult::Untested("a node stayed down after another failure".to_owned())
+            }
             None => self.unexercised(judged, run).map_or_else(|| self.clean(run), TryResult::Untested),
         })
     }

@@ -223,12 +223,12 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
 
 /// The failures of a whole run, without those that the user expects.
 pub(crate) fn causes_in(run: &RunRecord, system: &System) -> Vec<Cause> {
-    causes(&sort(&system.expected_failures(), run.verdict(), run.path()).others, run)
+    causes(&sort(&system.expected_failures(), &run.judged, run.path()).others, run)
 }
 
 /// The failure that commands take from a run: the first one that the user does not expect, or else the first.
 pub(crate) fn main_cause(run: &RunRecord, system: &System) -> Option<Cause> {
-    let unexpected = sort(&system.expected_failures(), run.verdict(), run.path()).others;
+    let unexpected = sort(&system.expected_failures(), &run.judged, run.path()).others;
     Some(Cause::of(unexpected.into_iter().chain(violations(run.verdict())).next()?, run))
 }
 

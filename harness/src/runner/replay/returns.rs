@@ -44,7 +44,7 @@ impl<'a> Returns<'a> {
     pub fn new(past: &'a PastRun, record: &RunRecord, system: &'a System) -> Self {
         let mut expected = system.expected_failures();
         // Whoever replays an expected failure wants to see that one.
-        if sort(&expected, record.verdict(), record.path()).are_all_expected() {
+        if sort(&expected, &record.judged, record.path()).are_all_expected() {
             expected.clear();
         }
         Self {
@@ -62,7 +62,7 @@ impl<'a> Returns<'a> {
     /// Counts a replay.
     pub fn add(&mut self, replay: &RunRecord) {
         self.runs += 1;
-        let unexpected = sort(&self.expected, replay.verdict(), replay.path()).others;
+        let unexpected = sort(&self.expected, &replay.judged, replay.path()).others;
         let closest = self.failure.as_ref().and_then(|then| then.find_in(&unexpected, replay));
         match (first_failure(replay.verdict()), &self.failure) {
             _ if matches!(closest, Some((_, Likeness::Same))) => self.same.add(replay.path()),

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::RunRecord;
 
 /// An op without its index and time: process, type, `f` and value.
-type Op = (Value, &'static str, &'static str, Value);
+pub(crate) type Op = (Value, &'static str, &'static str, Value);
 
 /// A judged run in a folder of its own.
 pub(crate) struct Example {
@@ -75,13 +75,23 @@ impl Example {
         Self::new(&["ids-unique"], &[], [pause(), generate("ok", 1..3), vec![exit], end(1)])
     }
 
+    /// A drained run of three nodes, of which one may be faulty. `ok` is what their acknowledgements mean.
+    pub fn of_three_nodes(promises: &[&str], ok: &str, ops: Vec<Op>) -> Self {
+        Self::of_nodes(&["n1", "n2", "n3"], ok, promises, &[], [ops, drained(json!({}))].concat())
+    }
+
     fn new<const N: usize>(promises: &[&str], requested: &[&str], parts: [Vec<Op>; N]) -> Self {
+        Self::of_nodes(&["n1"], "taken", promises, requested, parts.concat())
+    }
+
+    fn of_nodes(nodes: &[&str], ok: &str, promises: &[&str], requested: &[&str], ops: Vec<Op>) -> Self {
         let promises = Value::from_iter(promises.iter().map(|name| (*name, "always")));
-        let header = json!({ "format": 1, "system": "fifo", "nodes": ["n1"], "crashes": "recover", "faulty_max": 1,
-            "ok": "taken", "promises": promises, "requested": requested });
-        let start = [nemesis("info", "run", header), (json!("n1"), "info", "start", json!({ "incarnation": 1 }))];
+        let header = json!({ "format": 1, "system": "fifo", "nodes": nodes, "crashes": "recover", "faulty_max": 1,
+            "ok": ok, "promises": promises, "requested": requested });
+        let mut start = vec![nemesis("info", "run", header)];
+        start.extend(nodes.iter().map(|node| (json!(node), "info", "start", json!({ "incarnation": 1 }))));
         let mut history = String::new();
-        for (index, (process, kind, f, value)) in start.into_iter().chain(parts.concat()).enumerate() {
+        for (index, (process, kind, f, value)) in start.into_iter().chain(ops).enumerate() {
             let op = json!({ "index": index, "time": index * 1_000_000, "process": process, "type": kind, "f": f, "value": value });
             history += &format!("{op}\n");
         }
@@ -96,7 +106,7 @@ fn nemesis(kind: &'static str, f: &'static str, value: Value) -> Op {
     (json!("nemesis"), kind, f, value)
 }
 
-fn request(client: u64, f: &'static str, asked: Value, kind: &'static str, reply: Value) -> Vec<Op> {
+pub(crate) fn request(client: u64, f: &'static str, asked: Value, kind: &'static str, reply: Value) -> Vec<Op> {
     vec![(json!(client), "invoke", f, asked), (json!(client), kind, f, reply)]
 }
 

@@ -131,7 +131,7 @@ impl<'a> Runs<'a> {
             run.exit = Exit::from(run.record.verdict());
         }
         let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
-        let sorted = sort(&expected, run.record.verdict(), run.record.path());
+        let sorted = sort(&expected, &run.record.judged, run.record.path());
         let system = &self.runner.settings.system;
         let undecided =
             sorted.undecided.filter(|_| sorted.are_all_expected()).map(|why| Undecided::beside_violations(why, system));

@@ -93,7 +93,7 @@ impl<'a> RealSearch<'a> {
         keep: impl FnMut(&Plan) + 'a,
     ) -> Result<Self> {
         let run = RunRecord::open(&past.folder, &runner.settings.options)?;
-        let unexpected = sort(&runner.settings.system.expected_failures(), run.verdict(), run.path()).others;
+        let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
         let clues = Clues::read(&past.plan, &run, &cause, None)?;
         let fits = |width: &usize| provide_descriptors(past.plan.nodes.len(), *width).is_ok();
         let pace = Pace::new((2..=pace::on_processes()).rev().find(fits).unwrap_or(1));

@@ -115,7 +115,7 @@ impl<'a> Round<'a> {
         let RealSearch { cause, runner, is_expected, .. } = self.search;
         let run = &execution.record;
         let expected = if *is_expected { Vec::new() } else { runner.settings.system.expected_failures() };
-        let mut violations = sort(&expected, run.verdict(), run.path()).others;
+        let mut violations = sort(&expected, &run.judged, run.path()).others;
         if cause.error.is_some() {
             // Many correct systems don't survive a fault in their first start, so that would prove less.
             violations.retain(|(_, witness)| witness.shape != FIRST_START || cause.shape == FIRST_START);

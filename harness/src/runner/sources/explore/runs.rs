@@ -14,7 +14,7 @@ use serde_json::Value;
 use temblor_checkers::options::Options;
 use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::table::{CHECKERS, PropertyKind};
-use temblor_checkers::verdict::{Outcome, Verdict};
+use temblor_checkers::verdict::Outcome;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads;
@@ -259,7 +259,7 @@ impl<'a> Runs<'a> {
     /// Describes the failure of a run by its first unexpected violation.
     fn failure_group(&self, plan: &Plan, injected_error: Option<&str>, run: &RunRecord) -> FailureGroup {
         let verdict = run.verdict();
-        let sorted = self.sort_violations(verdict, run.path());
+        let sorted = self.sort_violations(run);
         let mut violation = None;
         let name = if sorted.are_all_expected() {
             GroupName::of_expected(&sorted.met)
@@ -275,11 +275,11 @@ impl<'a> Runs<'a> {
         FailureGroup { name: name.to_string(), name_parts: Box::new(name), violation, expected: sorted.met, is_proven }
     }
 
-    /// Separates the expected violations of the run in this folder from the others.
-    fn sort_violations<'v>(&self, verdict: &'v Verdict, folder: &Path) -> Sorted<'v> {
-        let mut sorted = sort(&self.store.system.expected_failures(), verdict, folder);
+    /// Separates the expected violations of a run from the others.
+    fn sort_violations<'v>(&self, run: &'v RunRecord) -> Sorted<'v> {
+        let mut sorted = sort(&self.store.system.expected_failures(), &run.judged, run.path());
         // A store that exits instead of opening breaks both `recovers` and `survives`. The former quotes its error.
-        if violations(verdict).iter().any(|(judged, _)| judged.property == "recovers") {
+        if violations(run.verdict()).iter().any(|(judged, _)| judged.property == "recovers") {
             sorted.others.retain(|(judged, witness)| {
                 judged.property != "survives" || !["exit", FIRST_START].contains(&&*witness.shape)
             });

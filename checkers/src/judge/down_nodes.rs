@@ -1,0 +1,80 @@
+//! Nodes that stayed down although they had to be up, and the violations that follow from that alone.
+//!
+//! Such a node counts as correct, so each message that it misses is a violation too. A user who expects its crash needs to tell
+//! those from a loss at a healthy node. The properties are therefore judged again, as if a fault had killed it for good.
+
+use super::Judge;
+use super::evidence::Evidence;
+use super::findings::weighed;
+use crate::budgets::Census;
+use crate::header::Condition;
+use crate::ledger::Ledger;
+use crate::op::{Names, Node};
+use crate::steps::DownNodes;
+use crate::table::find;
+use crate::verdict::{Judgement, PropertyVerdict, Standing};
+
+/// The liveness properties that oblige each correct node. Their checkers need only the ledger, so they can run again.
+const OF_EACH_NODE: [&str; 8] = [
+    "validity",
+    "agreement",
+    "uniform-agreement",
+    "termination",
+    "reads-complete",
+    "counter-sums",
+    "log-complete",
+    "no-lost-message",
+];
+/// A node that is down excuses this one only if no majority is left.
+const OF_ANY_NODE: &str = "eventual-leadership";
+
+/// Finds these nodes, and leaves them faulty in the ledger.
+pub(super) fn down_nodes(
+    judge: &mut Judge,
+    judged: &[PropertyVerdict],
+    processes: &[Node],
+    names: &Names,
+) -> DownNodes {
+    let nodes = Vec::from_iter(processes.iter().copied().filter(|node| stays_down(*node, &judge.ledger)));
+    if nodes.is_empty() {
+        return DownNodes::default();
+    }
+    for node in &nodes {
+        let state = judge.ledger.nodes.get_mut(*node);
+        state.unhealed = true;
+        state.crashes += 1;
+    }
+    let properties = judge.with_evidence(processes, names, |evidence| {
+        let excused = judged.iter().filter(|verdict| is_broken(verdict) && is_excused(verdict, evidence));
+        excused.map(|verdict| verdict.property.clone()).collect()
+    });
+    let last_start = |node: &Node| {
+        let restart = judge.ledger.service.unready.get(node).map_or(0, |at| at.index);
+        (names.name(*node).to_owned(), judge.ledger.nodes.get(*node).started.max(restart))
+    };
+    DownNodes { last_starts: nodes.iter().map(last_start).collect(), properties }
+}
+
+fn stays_down(node: Node, ledger: &Ledger) -> bool {
+    !ledger.faulty(node) && (ledger.nodes.get(node).down.is_some() || ledger.service.unready.contains_key(&node))
+}
+
+fn is_broken(verdict: &PropertyVerdict) -> bool {
+    verdict.judgement == Judgement::Invalid && verdict.standing == Standing::Promised
+}
+
+/// Whether a broken promise has no violation left with this evidence.
+fn is_excused(verdict: &PropertyVerdict, evidence: &Evidence<'_>) -> bool {
+    let Some(checker) = find(&verdict.property) else { return false };
+    let end = evidence.end;
+    let has_majority = end.censuses.iter().all(Census::has_majority);
+    if !OF_EACH_NODE.contains(&checker.name) {
+        return checker.name == OF_ANY_NODE && !has_majority;
+    }
+    let again = weighed(checker, (checker.start)(end.fifo_gaps), evidence).verdict;
+    if has_majority && verdict.promised == Some(Condition::Always) {
+        // One more faulty node may exceed the model. That must not hide a loss among the healthy majority.
+        return again.judgement != Judgement::Invalid;
+    }
+    !is_broken(&again)
+}

@@ -1,0 +1,99 @@
+//! What an expected crash excuses if its node stays down.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::sort;
+use crate::config::search::ExpectedFailure;
+use crate::store::record::examples::{Example, Op, request};
+
+const BROADCAST: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
+const NONE: [&str; 0] = [];
+
+fn exit(node: &str, status: &str) -> Vec<Op> {
+    vec![(json!(node), "info", "exit", json!({ "status": status }))]
+}
+
+fn crash(node: &str) -> Vec<Op> {
+    exit(node, "code 2")
+}
+
+/// A message that its sender acknowledges, and these nodes deliver.
+fn message(number: u64, sender: &str, nodes: &[&str]) -> Vec<Op> {
+    let value = json!({ "node": sender, "message": number });
+    let mut ops = request(1, "broadcast", value.clone(), "ok", value);
+    ops.extend(nodes.iter().map(|node| (json!(node), "info", "deliver", json!({ "message": number, "pos": number }))));
+    ops
+}
+
+/// The properties with a new violation, if `crash` is expected.
+fn unexpected(promises: &[&str], ok: &str, parts: &[Vec<Op>]) -> Vec<String> {
+    let example = Example::of_three_nodes(promises, ok, parts.concat());
+    let run = &example.record;
+    assert!(sort(&[], &run.judged, run.path()).others.iter().any(|(judged, _)| judged.property != "survives"));
+    let entry = ExpectedFailure { witness: Some("(code 2)".to_owned()), ..ExpectedFailure::default() };
+    let others = sort(&[&entry], &run.judged, run.path()).others;
+    Vec::from_iter(BTreeSet::from_iter(others.iter().map(|(judged, _)| judged.property.clone())))
+}
+
+#[test]
+fn the_messages_that_it_misses_are_no_new_failure() {
+    let parts = [message(1, "n1", &["n2", "n3"]), crash("n1"), message(2, "n2", &["n2", "n3"])];
+    assert_eq!(unexpected(&BROADCAST, "delivered", &parts), NONE);
+}
+
+#[test]
+fn a_loss_at_a_healthy_node_is_new_among_many_missed_messages() {
+    let missed = Vec::from_iter((1..30).flat_map(|number| message(number, "n2", &["n2", "n3"])));
+    let parts = [crash("n1"), missed, message(30, "n2", &["n2"])];
+    assert_eq!(unexpected(&BROADCAST, "delivered", &parts), ["agreement", "uniform-agreement"]);
+}
+
+#[test]
+fn its_own_message_may_be_lost_unless_it_was_acknowledged_as_delivered() {
+    let parts = [message(1, "n1", &[]), crash("n1")];
+    assert_eq!(unexpected(&BROADCAST, "taken", &parts), NONE);
+    assert_eq!(unexpected(&BROADCAST, "delivered", &parts), ["uniform-agreement", "validity"]);
+}
+
+#[test]
+fn the_same_holds_for_final_reads() {
+    let element = json!({ "node": "n1", "element": 1 });
+    let read = |node| request(1, "read", json!({ "node": node }), "ok", json!({ "node": node, "value": [] }));
+    let heal = vec![(json!("nemesis"), "ok", "heal", json!({}))];
+    let parts = [request(1, "add", element.clone(), "ok", element), crash("n1"), heal, read("n2"), read("n3")];
+    assert_eq!(unexpected(&["reads-complete"], "taken", &parts), NONE);
+    assert_eq!(unexpected(&["reads-complete"], "delivered", &parts), ["reads-complete"]);
+}
+
+#[test]
+fn a_node_that_came_back_still_owes_every_message() {
+    let restart = vec![(json!("n1"), "info", "start", json!({ "incarnation": 2 }))];
+    let parts = [crash("n1"), restart, message(1, "n2", &["n2", "n3"])];
+    assert_eq!(unexpected(&BROADCAST, "delivered", &parts), ["agreement", "uniform-agreement"]);
+}
+
+#[test]
+fn another_crash_is_new() {
+    let parts = [crash("n1"), exit("n3", "code 7"), message(1, "n2", &["n2"])];
+    assert_eq!(unexpected(&BROADCAST, "delivered", &parts), ["agreement", "survives", "uniform-agreement"]);
+}
+
+#[test]
+fn a_restart_that_hangs_is_not_explained_by_an_earlier_crash() {
+    for node in ["n1", "n3"] {
+        let restart = vec![(json!("nemesis"), "invoke", "restart", json!({ "of": 1, "node": node }))];
+        let others = Vec::from_iter(["n2", "n3"].into_iter().filter(|other| *other != node));
+        let parts = [crash("n1"), restart, message(1, "n2", &others)];
+        assert_eq!(unexpected(&BROADCAST, "delivered", &parts), ["agreement", "uniform-agreement"], "{node}");
+    }
+}
+
+#[test]
+fn the_other_nodes_have_to_elect_a_leader_if_there_are_enough_of_them() {
+    let promises = ["eventual-leadership"];
+    let parts = [vec![(json!("n1"), "info", "leader", json!({ "term": 1 }))], crash("n1"), crash("n2")];
+    assert_eq!(unexpected(&promises, "taken", &parts[..2]), promises);
+    assert_eq!(unexpected(&promises, "taken", &parts), NONE);
+}
