@@ -82,8 +82,9 @@ impl LongerWait<'_> {
             Course::Slow(time) => {
                 format!("slow: with a longer wait, it recovered within {:.1} s of the {since}", time.as_secs_f64())
             }
+            // These runs needed no extra time, so they don't show that the failure would have ended.
             Course::InTime => {
-                format!("in {} with a longer wait, it recovered in time", counted(courses.len(), "run", "runs"))
+                format!("it did not occur in {} with a longer wait", counted(courses.len(), "run", "runs"))
             }
         })
     }
