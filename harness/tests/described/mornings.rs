@@ -15,6 +15,7 @@ pub fn trials() -> Vec<Trial> {
         trial("mornings: a killed search has a shrunk failure to explain", killed),
         trial("mornings: a resumed search shrinks what it had only replayed", resumed),
         trial("mornings: a search that is killed while it shrinks keeps its smallest plan", killed_while_shrinking),
+        trial("mornings: a new failure is replayed while another one is being shrunk", replayed_while_shrinking),
         trial("mornings: regressions may be read through results/latest", through_latest),
         trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
         trial("mornings: each cause that one expected entry matches is listed with a run", expected_causes),
@@ -74,6 +75,39 @@ fn killed_while_shrinking() {
     until_journal_has(&temblor, r#""shrinking_note":"shrunk to"#);
     running.signal(SIGINT);
     assert_says(&running.end().expect(1), "run 0: resuming from shrunk.json");
+}
+
+/// Starts a flawed store, but hangs in the first run of shrinking. It recognizes that run by the folder of its log.
+const HOLD_SHRINKING: &str = r#"
+if ! test -e "$1/held" && grep -q '"is_replayed":true' "$1/results/latest/runs.jsonl"; then
+    id=$(cat /proc/sys/kernel/random/uuid)
+    echo "$id" >&2
+    until log=$(grep -rls --include=n1.stderr "$id" "$1/results/latest/"); test -n "$log"; do sleep 0.1; done
+    case $log in */.scratch/*) touch "$1/held"; exec sleep 600;; esac
+fi
+exec "$1/store.py" lin-kv invents
+"#;
+
+fn replayed_while_shrinking() {
+    let temblor = registers("none");
+    temblor.write("start.sh", HOLD_SHRINKING);
+    describe(&temblor, "adapter.ready = '10m'\nadapter.command = ['sh', '{here}/start.sh', '{here}']");
+    let script = "test -e {here}/held && echo panic: torn; exec sleep 600";
+    describe(
+        &temblor,
+        &format!("process = [{{ name = 'd', forbidden = ['panic'], command = ['sh', '-c', '{script}'] }}]"),
+    );
+    let running = temblor.start("run store.toml --nemesis pause --time-limit 500ms --for 8h --jobs 2 --seed 1");
+    let replayed = || {
+        let journal = fs::read_to_string(temblor.file("results/latest/runs.jsonl")).unwrap_or_default();
+        Vec::from_iter(journal.lines().filter(|line| line.contains(r#""is_replayed":true"#)).map(str::to_owned))
+    };
+    until("the replays of the panic", || replayed().iter().any(|line| line.contains("panic: torn")));
+    // The end of shrinking would have added another line for the first failure.
+    let lines = replayed();
+    running.signal(SIGKILL);
+    running.end();
+    assert!(lines[0].contains("987654321") && lines[1].contains("panic: torn"), "{lines:#?}");
 }
 
 fn through_latest() {

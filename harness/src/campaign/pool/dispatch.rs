@@ -52,7 +52,7 @@ impl<'a> Source<'a> for Dispatch<'a> {
             return None;
         }
         if let Some(allowance) = pool.begin_follow_up() {
-            return Some(Job::new(follow_ups::JOB, move |_| pool.follow_up(allowance)));
+            return Some(Job::new(follow_ups::job(allowance.stage), move |_| pool.follow_up(allowance)));
         }
         let k = pool.begin_run()?;
         Some(Job::new(k, move |stop| pool.make(k, stop)))

@@ -9,28 +9,41 @@ use super::{Board, WorkerPool};
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::regression::regressions::Regression;
 use crate::campaign::regression::rerun::TRIES_MAX;
-use crate::campaign::triage::follow_up::follow_up;
+use crate::campaign::triage::follow_up::{Stage, follow_up};
 
-/// Takes the place of a run's number.
-pub(super) const JOB: u64 = u64::MAX;
-/// Follow-ups get at most this part of a campaign.
+/// Each stage gets at most this part of a campaign. Replays also count against the part for shrinking.
 const PART: u32 = 4;
 /// Shrinking on real processes usually takes as long as so many runs in a row. The next failure waits for at most the second number.
 const SHRINKING: u32 = 12;
 const RUNS_MAX: u32 = 60;
 
+/// Takes the place of a run's number. Each stage has its own job, so a new failure is replayed while another is being shrunk.
+pub(super) fn job(stage: Stage) -> u64 {
+    match stage {
+        Stage::Replay => u64::MAX,
+        Stage::Shrink => u64::MAX - 1,
+    }
+}
+
+pub(super) fn is_job(k: u64) -> bool {
+    Stage::ALL.map(job).contains(&k)
+}
+
 #[derive(Default)]
 pub(super) struct FollowUps {
-    /// The failures that have asked for one, and whether any of them is still waiting.
+    /// The failures that have asked for one.
     requested: BTreeSet<String>,
-    is_due: bool,
+    /// The stages that some failure is waiting for.
+    due: BTreeSet<Stage>,
     /// Their time so far, as if each had had the whole machine.
-    spent: Duration,
+    replaying: Duration,
+    shrinking: Duration,
 }
 
 /// What one follow-up may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Allowance {
+    pub stage: Stage,
     width: usize,
     /// The number of all runs at once.
     pace: usize,
@@ -40,11 +53,13 @@ pub(super) struct Allowance {
 impl FollowUps {
     /// Those of a session. An earlier one may have left some unfinished.
     pub fn after(entries: &Entries) -> Self {
-        Self { is_due: entries.triages().next().is_some(), ..Self::default() }
+        Self { due: BTreeSet::from_iter(entries.triages().next().map(|_| Stage::Replay)), ..Self::default() }
     }
 
     pub fn request(&mut self, failure: String) {
-        self.is_due |= self.requested.insert(failure);
+        if self.requested.insert(failure) {
+            self.due.insert(Stage::Replay);
+        }
     }
 
     pub fn was_requested(&self, failure: &str) -> bool {
@@ -52,23 +67,40 @@ impl FollowUps {
     }
 
     /// The allowance in a campaign with this much time in all and left, whose longest run took so long, if so many places are free.
-    fn allowance(&self, time: Option<(Duration, Duration)>, longest: Duration, pace: usize, free: usize) -> Allowance {
+    fn allowance(
+        &self,
+        stage: Stage,
+        time: Option<(Duration, Duration)>,
+        longest: Duration,
+        pace: usize,
+        free: usize,
+    ) -> Allowance {
         let half = pace.div_ceil(2);
-        let Some((time, left)) = time else { return Allowance { width: half, pace, time: None } };
-        let share = (time / PART).saturating_sub(self.spent);
+        let Some((time, left)) = time else { return Allowance { stage, width: half, pace, time: None } };
+        let (spent, usual_runs) = match stage {
+            // A longer wait can take as long as shrinking.
+            Stage::Replay => (self.replaying, TRIES_MAX + SHRINKING),
+            Stage::Shrink => (self.replaying + self.shrinking, SHRINKING),
+        };
+        let share = (time / PART).saturating_sub(spent);
         let at_half = share.saturating_mul(pace as u32) / half as u32;
         let (width, share) = if left < at_half { (free.max(half), left) } else { (half, at_half) };
-        let usual = longest.saturating_mul(TRIES_MAX + SHRINKING);
         // Later failures need a share too.
-        let wanted = (share / 2).clamp(usual, longest.saturating_mul(RUNS_MAX));
-        Allowance { width, pace, time: Some(wanted.min(share)) }
+        let wanted = (share / 2).clamp(longest.saturating_mul(usual_runs), longest.saturating_mul(RUNS_MAX));
+        Allowance { stage, width, pace, time: Some(wanted.min(share)) }
     }
 }
 
 impl Board {
     /// Whether the places of runs that end go to a follow-up.
     pub(super) fn awaits_follow_up(&self) -> bool {
-        self.follow_ups.is_due && !self.slots.runs.contains_key(&JOB)
+        self.next_stage().is_some()
+    }
+
+    /// The stage that needs only places to begin. Each failure is replayed before any more are shrunk.
+    fn next_stage(&self) -> Option<Stage> {
+        let is_running = |stage: Stage| self.slots.runs.contains_key(&job(stage));
+        self.follow_ups.due.first().copied().filter(|stage| !is_running(*stage) && !is_running(Stage::Replay))
     }
 }
 
@@ -81,26 +113,41 @@ impl WorkerPool<'_> {
         }
         let time = self.time.map(|(time, _)| time).zip(self.left());
         let free = pace.saturating_sub(board.slots.busy());
-        let allowance = board.follow_ups.allowance(time, board.longest, pace, free);
-        let has_time = allowance.time != Some(Duration::ZERO);
-        board.follow_ups.is_due = has_time && free < allowance.width;
-        if !has_time || free < allowance.width {
-            return None;
+        let room = pace.saturating_sub(board.slots.held_by_shrinking());
+        while let Some(stage) = board.next_stage() {
+            let mut allowance = board.follow_ups.allowance(stage, time, board.longest, pace, free);
+            allowance.width = allowance.width.min(room).max(1);
+            let has_time = allowance.time != Some(Duration::ZERO);
+            if has_time && free < allowance.width {
+                return None;
+            }
+            board.follow_ups.due.remove(&stage);
+            if has_time {
+                board.slots.take(job(stage), false);
+                board.slots.of(job(stage)).places = allowance.width;
+                return Some(allowance);
+            }
         }
-        board.slots.take(JOB, false);
-        board.slots.of(JOB).places = allowance.width;
-        Some(allowance)
+        None
     }
 
-    pub(super) fn follow_up(&self, Allowance { width, pace, time }: Allowance) -> Result<()> {
+    pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance) -> Result<()> {
         let (begun, entries) = (Instant::now(), self.board().journal.entries().clone());
         let save = |regression: &Regression, entry: &Entry| {
             let mut board = self.board();
             regression.write(&self.context.definition.regressions)?;
             board.append(entry)
         };
-        let result = follow_up(self.context, &entries, &save, time.map(|time| begun + time), width);
-        self.board().follow_ups.spent += begun.elapsed() * width as u32 / pace as u32;
+        let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), width);
+        let spent = begun.elapsed() * width as u32 / pace as u32;
+        let mut board = self.board();
+        match stage {
+            Stage::Replay => {
+                board.follow_ups.replaying += spent;
+                board.follow_ups.due.insert(Stage::Shrink);
+            }
+            Stage::Shrink => board.follow_ups.shrinking += spent,
+        }
         result
     }
 }
@@ -109,14 +156,14 @@ impl WorkerPool<'_> {
 mod tests {
     use std::time::Duration;
 
-    use super::FollowUps;
+    use super::{FollowUps, Stage};
 
     #[test]
     fn follow_ups_share_a_quarter_of_the_machine_and_leave_some_for_later_failures() {
         let allowance = |time, left, spent| {
-            let follow_ups = FollowUps { spent: Duration::from_secs(spent), ..FollowUps::default() };
+            let follow_ups = FollowUps { shrinking: Duration::from_secs(spent), ..FollowUps::default() };
             let time = Some((Duration::from_secs(time), Duration::from_secs(left)));
-            let allowance = follow_ups.allowance(time, Duration::from_secs(2), 4, 3);
+            let allowance = follow_ups.allowance(Stage::Shrink, time, Duration::from_secs(2), 4, 3);
             (allowance.width, allowance.time.unwrap().as_secs())
         };
         assert_eq!(allowance(30_000, 29_000, 0), (2, 120));
@@ -124,5 +171,13 @@ mod tests {
         assert_eq!(allowance(40, 35, 0), (2, 20));
         assert_eq!(allowance(40, 8, 0), (3, 8));
         assert_eq!(allowance(200, 100, 50), (2, 0));
+    }
+
+    #[test]
+    fn shrinking_does_not_use_up_the_time_for_replays() {
+        let seconds = Duration::from_secs;
+        let follow_ups = FollowUps { replaying: seconds(10), shrinking: seconds(40), ..FollowUps::default() };
+        let time = |stage| follow_ups.allowance(stage, Some((seconds(200), seconds(100))), seconds(2), 4, 3).time;
+        assert_eq!(Stage::ALL.map(time), [Some(seconds(40)), Some(Duration::ZERO)]);
     }
 }

@@ -33,7 +33,7 @@ impl WorkerPool<'_> {
     /// Whether at least half of the runs are still starting. A cluster that waits for an election is idle, but won't stay so.
     fn awaits_starts(&self) -> bool {
         let mut runs = Vec::from_iter(self.board().slots.runs.keys().copied());
-        runs.retain(|k| *k != follow_ups::JOB);
+        runs.retain(|k| !follow_ups::is_job(*k));
         let has_started = |k: &&u64| {
             let mut ops = self.first_ops(**k).enumerate();
             ops.any(|(at, op)| op["process"].is_number() || at + 1 == START_LINES)

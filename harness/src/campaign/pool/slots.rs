@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::follow_ups;
+use crate::campaign::triage::follow_up::Stage;
 use crate::executor::processes::Interrupts;
 
 /// A run hangs if it takes twice as long as expected, and this much more.
@@ -44,7 +45,8 @@ pub(super) enum Company {
 impl Slots {
     /// Whether a run wants the host for itself, so that no other may begin. A follow-up may take long, so others go on beside that.
     pub fn is_reserved(&self) -> bool {
-        !self.runs.contains_key(&follow_ups::JOB) && self.runs.values().any(|slot| slot.company != Company::Any)
+        !self.runs.keys().copied().any(follow_ups::is_job)
+            && self.runs.values().any(|slot| slot.company != Company::Any)
     }
 
     /// Whether nothing is under way but runs that wait, of which `k` is the first.
@@ -80,6 +82,12 @@ impl Slots {
             self.is_idle && slot.expected.is_some_and(|expected| slot.begun.elapsed() > 2 * expected + SLACK)
         };
         self.runs.values().filter(|slot| !hangs(slot)).map(|slot| slot.places).sum()
+    }
+
+    /// The places that stay taken until shrinking ends: its own, and those of runs that wait to be alone.
+    pub fn held_by_shrinking(&self) -> usize {
+        let waiting = self.runs.values().filter(|slot| slot.company == Company::Waiting).count();
+        self.runs.get(&follow_ups::job(Stage::Shrink)).map_or(0, |slot| slot.places + waiting)
     }
 
     pub fn has_repetition(&self) -> bool {

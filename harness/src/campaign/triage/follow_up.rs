@@ -40,6 +40,18 @@ use crate::store::shrunk::{SHRUNK, Shrunk};
 /// The time to stop the last runs and to write the reports.
 const CLOSING: Duration = Duration::from_millis(700);
 
+/// The parts of a follow-up, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// Learns how often a failure returns, and whether a longer wait ends it.
+    Replay,
+    Shrink,
+}
+
+impl Stage {
+    pub const ALL: [Self; 2] = [Self::Replay, Self::Shrink];
+}
+
 /// A failure that has yet to be replayed or shrunk.
 struct Open<'a> {
     context: &'a CampaignContext<'a>,
@@ -60,19 +72,23 @@ pub(crate) fn follow_up_rest(
     until: Option<Instant>,
     width: usize,
 ) -> Result<()> {
-    let entries = journal.entries().clone();
     let journal = Mutex::new(journal);
     let save = |regression: &Regression, entry: &Entry| {
         let mut journal = journal.lock().expect("a panic ends the process");
         regression.write(&context.definition.regressions)?;
         journal.append_entry(entry)
     };
-    follow_up(context, &entries, &save, until, width)
+    for stage in Stage::ALL {
+        let entries = journal.lock().expect("a panic ends the process").entries().clone();
+        follow_up(context, stage, &entries, &save, until, width)?;
+    }
+    Ok(())
 }
 
-/// Replays and shrinks the new failures among these entries until this time, with `width` runs in parallel.
+/// Replays or shrinks the new failures among these entries until this time, with `width` runs in parallel.
 pub(crate) fn follow_up(
     context: &CampaignContext<'_>,
+    stage: Stage,
     entries: &Entries,
     save: &Save<'_>,
     until: Option<Instant>,
@@ -106,12 +122,19 @@ pub(crate) fn follow_up(
             + open.state.situation_note();
         save(&open.regression, &Entry::triage(open.line.clone(), open.state.clone()))
     };
-    // Each failure is tried before any is shrunk.
-    in_turns(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
-    in_turns(&mut all, width, &|open, width, _| if open.wait_longer(until, width)? { save(open) } else { Ok(()) })?;
+    if stage == Stage::Replay {
+        let (replayed, mut new): (Vec<_>, Vec<_>) = all.into_iter().partition(|open| open.state.is_replayed);
+        in_turns(&mut new, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
+        let mut slow = Vec::from_iter(replayed.into_iter().chain(new).filter(Open::needs_longer_wait));
+        return in_turns(&mut slow, width, &|open, width, _| {
+            if open.wait_longer(until, width)? { save(open) } else { Ok(()) }
+        });
+    }
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| {
-        open.regression.found.is_some() && is_shrunk_later(context, cell_of(context.definition, open.run.k))
+        open.state.is_replayed
+            && open.regression.found.is_some()
+            && is_shrunk_later(context, cell_of(context.definition, open.run.k))
     });
     in_turns(&mut all, width, &|open, width, turns| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / turns);
@@ -144,7 +167,7 @@ impl Open<'_> {
         let cell = cell_of(self.context.definition, self.run.k);
         let time = TimeLeft::new(until, Duration::from_millis(self.run.took_ms))
             .bounded(until.filter(|_| cell.system.search.is_some()), width);
-        if self.state.is_replayed || self.context.is_interrupted() || !time.is_enough() {
+        if self.context.is_interrupted() || !time.is_enough() {
             return Ok(false);
         }
         progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
@@ -166,15 +189,21 @@ impl Open<'_> {
         Ok(true)
     }
 
-    /// Finds out whether the system was slow or stuck, if a search has found that it did not recover. Returns whether that is so.
-    fn wait_longer(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
+    /// Whether a search has found that the system did not recover, and has yet to give it more time.
+    fn needs_longer_wait(&self) -> bool {
         let cell = cell_of(self.context.definition, self.run.k);
         let is_wanted = cell.system.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
         // Data that no replica has is not late, but gone.
         let is_loss = self.regression.symptoms.iter().any(|symptom| symptom.property == "acknowledged-survives");
-        if !is_wanted || is_loss || !self.state.longer_wait.is_empty() || self.context.is_interrupted() {
+        is_wanted && !is_loss && self.state.longer_wait.is_empty()
+    }
+
+    /// Finds out whether the system was slow or stuck. Returns whether it has tried.
+    fn wait_longer(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
+        if self.context.is_interrupted() {
             return Ok(false);
         }
+        let cell = cell_of(self.context.definition, self.run.k);
         progress(&format!("run {}: rerunning its plan with a longer wait", self.run.k));
         let scratch = self.context.scratch()?;
         let wait = LongerWait {
