@@ -1,6 +1,6 @@
 """Crashes a real ext4 below a server, without temblor: sudo unshare -m python3 real_ext4.py NAME [CRASHES]
 
-NAME is redis, zookeeper, duckdb, ladybug, plyvel (LevelDB) or turso.
+NAME is redis, zookeeper, duckdb, ladybug, plyvel (LevelDB) or turso. ZOOKEEPER_JAR selects another version of ZooKeeper.
 
 A client writes while another program syncs a file of its own, which commits the journal. The ioctl EXT4_IOC_SHUTDOWN then stops
 the file system as a power failure would. After the next mount, the server has to start.
@@ -9,7 +9,6 @@ the file system as a power failure would. After the next mount, the server has t
 import os
 import random
 import socket
-import struct
 import subprocess
 import sys
 import tempfile
@@ -20,6 +19,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+import zookeeper_cluster
 from ext4_image import Ext4Image
 
 PORT = 17_391
@@ -40,12 +40,7 @@ def redis(connection: socket.socket, count: int) -> None:
 
 
 def zookeeper(connection: socket.socket, count: int) -> None:
-    def sized(data: bytes) -> bytes:
-        return struct.pack(">i", len(data)) + data
-
-    exchange(connection, sized(struct.pack(">iqiq", 0, 0, 30_000, 0) + sized(bytes(16))))
-    for number in range(count):
-        exchange(connection, sized(struct.pack(">ii", number, 5) + sized(b"/") + sized(VALUE) + struct.pack(">i", -1)))
+    zookeeper_cluster.Session(connection).write(count, VALUE)
 
 
 def embedded(connection: socket.socket, count: int) -> None:
@@ -54,8 +49,7 @@ def embedded(connection: socket.socket, count: int) -> None:
 
 
 EMBEDDED = [sys.executable, str(Path(__file__).resolve().with_name("embedded.py"))]
-JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("zookeeper", "slf4j-simple"))
-JAVA = ["java", "-cp", JARS, "-Dzookeeper.admin.enableServer=false"]
+JAVA = zookeeper_cluster.java(os.environ.get("ZOOKEEPER_JAR", "/usr/share/java/zookeeper.jar"))
 SERVERS: dict[str, tuple[list[str], Callable[[socket.socket, int], None]]] = {
     "redis": (["redis-server", "--port", str(PORT), "--bind", "127.0.0.1", "--appendonly", "yes", "--appendfsync", "always"], redis),
     "zookeeper": ([*JAVA, "org.apache.zookeeper.server.ZooKeeperServerMain", "../zoo.cfg"], zookeeper),
@@ -112,7 +106,9 @@ def crash(disk: Ext4Image) -> str:
 with tempfile.TemporaryDirectory() as scratch:
     os.chdir(scratch)
     image = Ext4Image(Path("disk"))
-    Path("zoo.cfg").write_text(f"dataDir={scratch}/disk\nclientPort={PORT}\nclientPortAddress=127.0.0.1\n")
+    # With this snapCount, ZooKeeper starts a new log file every few writes.
+    settings = "clientPortAddress=127.0.0.1\nadmin.enableServer=false\nsnapCount=2\n"
+    Path("zoo.cfg").write_text(f"dataDir={scratch}/disk\nclientPort={PORT}\n{settings}")
     results: Counter[str] = Counter()
     for _ in range(int(sys.argv[2]) if len(sys.argv) > 2 else 50):
         with image:
