@@ -15,6 +15,10 @@ pub fn trials() -> Vec<Trial> {
         trial("mornings: a killed search has a shrunk failure to explain", killed),
         trial("mornings: a resumed search shrinks what it had only replayed", resumed),
         trial("mornings: a search that is killed while it shrinks keeps its smallest plan", killed_while_shrinking),
+        trial(
+            "mornings: a search that is interrupted while it shrinks goes on after --resume",
+            interrupted_while_shrinking,
+        ),
         trial("mornings: a new failure is replayed while another one is being shrunk", replayed_while_shrinking),
         trial("mornings: regressions may be read through results/latest", through_latest),
         trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
@@ -75,6 +79,24 @@ fn killed_while_shrinking() {
     until_journal_has(&temblor, r#""shrinking_note":"shrunk to"#);
     running.signal(SIGINT);
     assert_says(&running.end().expect(1), "run 0: resuming from shrunk.json");
+}
+
+fn interrupted_while_shrinking() {
+    let temblor = registers("invents");
+    let running = temblor.start("run store.toml --nemesis kill --time-limit 500ms --for 8h --jobs 1 --seed 1");
+    let run = "results/latest/runs/000000";
+    until("a smaller plan", || temblor.file(&format!("{run}/shrunk.json")).exists());
+    running.signal(SIGTERM);
+    assert_says(&running.end().expect(1), "shrinking stopped early");
+    let results = || temblor.read("results/latest/runs.jsonl").matches(r#""shrinking_note":"shrunk to"#).count();
+    let shown_plan = || temblor.read(&format!("{run}/shrunk/plan.json"));
+    let (earlier_results, earlier_plan) = (results(), shown_plan());
+
+    let running = temblor.start("run --resume results/latest");
+    until("another result of shrinking", || results() > earlier_results);
+    running.signal(SIGINT);
+    assert_says(&running.end().expect(1), "run 0: resuming from shrunk.json");
+    assert!(shown_plan().len() <= earlier_plan.len(), "{earlier_plan}");
 }
 
 /// Starts a flawed store, but hangs in the first run of shrinking. It recognizes that run by the folder of its log.

@@ -96,7 +96,7 @@ pub(crate) enum Replays {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Shrinking {
-    /// It has not begun. The cause may be the budget, `--fail-fast` or an interrupt.
+    /// It has not begun for lack of time or after `--fail-fast`, or it was interrupted. `--resume` continues it.
     #[default]
     Pending,
     Unfinished,

@@ -222,7 +222,7 @@ impl Open<'_> {
     /// Looks for a smaller plan, and returns the result with a note for the reports.
     fn shrink(&mut self, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
         if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
-            return Ok((Shrinking::Pending, UNSHRUNK.to_owned()));
+            return Ok(self.postponed());
         }
         progress(&format!("run {}: shrinking its plan", self.run.k));
         let (cell, past, scratch) =
@@ -235,13 +235,13 @@ impl Open<'_> {
         let has_returned = self.regression.percent() > 0;
         let saved = checkpoint.load(&runner.settings.system).filter(|plan| search.still_fails(plan));
         let tries_of_saved = search.tried;
-        let first = match saved {
+        let first = match saved.or_else(|| self.shown_plan()) {
             Some(plan) => {
                 progress(&format!("run {}: resuming from {SHRUNK}", self.run.k));
                 Some(plan)
             }
             None if search.lacked_time || self.context.is_interrupted() => {
-                return Ok((Shrinking::Pending, UNSHRUNK.to_owned()));
+                return Ok(self.postponed());
             }
             None if has_returned => Some(past.plan.clone()),
             None => search.failing_neighbour(&past).inspect(keep),
@@ -259,7 +259,7 @@ impl Open<'_> {
             return match search.error.take() {
                 Some(error) => Err(error),
                 None if is_done => Ok((Shrinking::Finished, "no smaller plan failed".to_owned())),
-                None => Ok((Shrinking::Pending, UNSHRUNK.to_owned())),
+                None => Ok(self.postponed()),
             };
         };
         Shrunk::write(&evidence, &plan, &self.cause.property, is_done).context("failed to write the smallest plan")?;
@@ -284,12 +284,33 @@ impl Open<'_> {
                 self.regression.found.filter(|_| !has_returned && again.failed == 0).map_or(0, |found| found.of);
             self.regression.found = Some(Tries { of: tries.of + passed, ..tries });
         }
-        Ok(if is_done { (Shrinking::Finished, said) } else { (Shrinking::Unfinished, format!("{said}; {UNFINISHED}")) })
+        if is_done {
+            return Ok((Shrinking::Finished, said));
+        }
+        let shrinking = if self.context.is_interrupted() { Shrinking::Pending } else { Shrinking::Unfinished };
+        Ok((shrinking, format!("{said}; {UNFINISHED}")))
+    }
+
+    /// The result of an interrupted session, which a larger plan must not replace.
+    fn shown_plan(&self) -> Option<Plan> {
+        let below = shrunk_folder(self.context, &self.line, &self.cause);
+        let own = self.line.folder.as_ref().filter(|folder| **folder == below)?;
+        Some(PastRun::open(&self.context.folder.below(own)).ok()?.plan)
+    }
+
+    /// The result of shrinking that made no progress. It keeps the note on an earlier result.
+    fn postponed(&self) -> (Shrinking, String) {
+        let note = if self.line.folder.is_some() { self.state.shrinking_note.as_str() } else { UNSHRUNK };
+        (Shrinking::Pending, note.to_owned())
     }
 
     /// Makes the run in this folder the one that the reports show.
     fn show(&mut self, run: &Path) -> Result<()> {
-        let below = shrunk_folder(self.context, self.run.k, &self.cause);
+        let below = shrunk_folder(self.context, &self.line, &self.cause);
+        // An interrupted session may have left a larger run of this failure.
+        if self.line.folder.as_ref() == Some(&below) {
+            self.context.folder.remove(&below)?;
+        }
         let path = self.context.folder.below(&below);
         std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
         self.line.folder = Some(below);

@@ -101,7 +101,7 @@ pub(crate) fn of_cause(
     let mut state = TriageState::default();
     let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
         VirtualPlan::Found(executor, plan) => {
-            let below = shrunk_folder(context, k, failed);
+            let below = shrunk_folder(context, &line, failed);
             context.folder.remove(&below)?;
             let path = context.folder.below(&below);
             let runner = cell.settings().on(executor).runner()?;
@@ -184,9 +184,10 @@ pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> boo
 }
 
 /// The folder for the smallest plan's run, relative to that of the campaign. A run with several crashes has one for each.
-pub(crate) fn shrunk_folder(context: &CampaignContext<'_>, k: u64, cause: &Cause) -> String {
-    let usual = format!("{}/{SHRUNK}", CampaignFolder::run(k));
-    match cause.crash().filter(|_| context.folder.below(&usual).exists()) {
+fn shrunk_folder(context: &CampaignContext<'_>, line: &TriageLine, cause: &Cause) -> String {
+    let usual = format!("{}/{SHRUNK}", CampaignFolder::run(line.k));
+    let is_taken = line.folder.as_ref() != Some(&usual) && context.folder.below(&usual).exists();
+    match cause.crash().filter(|_| is_taken) {
         Some(error) => format!("{usual}-{:08x}", of_bytes(error.as_bytes()) >> 32),
         None => usual,
     }
