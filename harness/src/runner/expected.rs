@@ -2,7 +2,7 @@
 //!
 //! The key `witness` of an entry is the user's pattern for the checker's sentence. That is why witnesses keep their wording.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
@@ -14,6 +14,7 @@ use super::engine::cause::{Cause, without_suite};
 use crate::config::search::ExpectedFailure;
 use crate::host::files::{PLAN_MAX, open_regular, read_text, read_within};
 use crate::host::pattern::contains;
+use crate::store::crashes::is_crash;
 use crate::store::logs::{TIMES, TIMES_MS, names};
 use crate::store::ranking::{Violation, broken, is_broken, violations};
 use crate::systems::daemons::ASSERTIONS_HOLD;
@@ -22,6 +23,8 @@ use crate::systems::selection::selection_of;
 
 /// A node that has crashed or never came back breaks these too.
 pub(crate) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
+/// The shape of `recovers` in which a node exits when it is restarted after an I/O error.
+const NEVER_OPENS: &str = "never-opens";
 /// The longest piece of a log's line that is searched at once, in bytes.
 const LINE_MAX: u64 = 1 << 16;
 /// How much a sentence quotes, in characters.
@@ -61,6 +64,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
         return sorted;
     }
     let mut down_ns = u64::MAX;
+    let mut crashed = BTreeSet::new();
     let mut unexplained = judged.down.last_starts.clone();
     // A crash state that is being explored has no plan in its folder, and its system has left out the entries of other variants.
     let selection = expected.iter().any(|entry| entry.variant.is_some()).then(|| selection_in(run)).flatten();
@@ -79,17 +83,23 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
             sorted.met.insert(failure.label(), 1);
             if ["survives", "recovers"].contains(&&*property.property) {
                 down_ns = down_ns.min(witness.steps.iter().map(|step| step.time).min().unwrap_or(u64::MAX));
+                crashed.extend(witness.node.as_deref().filter(|_| is_crash(&property.property, &witness.shape)));
                 unexplained.retain(|node, start| !is_of_life(witness, node, *start));
             }
         }
         sorted.others.retain(|violation| !is_it(violation));
     }
     let follows = |(property, witness): &Violation<'_>| {
-        OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns
+        OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns && !is_other_crash(witness, &crashed)
             || unexplained.is_empty() && judged.down.properties.contains(&property.property)
     };
     sorted.others.retain(|violation| !follows(violation));
     sorted
+}
+
+/// Whether a witness is the exit of a node other than these. A node that only hangs may be waiting for them.
+fn is_other_crash(witness: &Witness, crashed: &BTreeSet<&str>) -> bool {
+    witness.shape == NEVER_OPENS && witness.node.as_deref().is_some_and(|node| !crashed.contains(node))
 }
 
 /// Whether a witness is about this node, in the life that began with the op at this index.

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::sort;
 use crate::config::search::ExpectedFailure;
-use crate::store::record::examples::{Example, Op, request};
+use crate::store::record::examples::{Example, Op, nemesis, request};
 
 const BROADCAST: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
 const NONE: [&str; 0] = [];
@@ -19,6 +19,10 @@ fn crash(node: &str) -> Vec<Op> {
     exit(node, "code 2")
 }
 
+fn heal() -> Vec<Op> {
+    vec![nemesis("ok", "heal", json!({}))]
+}
+
 /// A message that its sender acknowledges, and these nodes deliver.
 fn message(number: u64, sender: &str, nodes: &[&str]) -> Vec<Op> {
     let value = json!({ "node": sender, "message": number });
@@ -29,7 +33,10 @@ fn message(number: u64, sender: &str, nodes: &[&str]) -> Vec<Op> {
 
 /// The properties with a new violation, if `crash` is expected.
 fn unexpected(promises: &[&str], ok: &str, parts: &[Vec<Op>]) -> Vec<String> {
-    let example = Example::of_three_nodes(promises, ok, parts.concat());
+    unexpected_in(&Example::of_three_nodes(promises, ok, parts.concat()))
+}
+
+fn unexpected_in(example: &Example) -> Vec<String> {
     let run = &example.record;
     assert!(sort(&[], &run.judged, run.path()).others.iter().any(|(judged, _)| judged.property != "survives"));
     let entry = ExpectedFailure { witness: Some("(code 2)".to_owned()), ..ExpectedFailure::default() };
@@ -61,10 +68,56 @@ fn its_own_message_may_be_lost_unless_it_was_acknowledged_as_delivered() {
 fn the_same_holds_for_final_reads() {
     let element = json!({ "node": "n1", "element": 1 });
     let read = |node| request(1, "read", json!({ "node": node }), "ok", json!({ "node": node, "value": [] }));
-    let heal = vec![(json!("nemesis"), "ok", "heal", json!({}))];
-    let parts = [request(1, "add", element.clone(), "ok", element), crash("n1"), heal, read("n2"), read("n3")];
+    let parts = [request(1, "add", element.clone(), "ok", element), crash("n1"), heal(), read("n2"), read("n3")];
     assert_eq!(unexpected(&["reads-complete"], "taken", &parts), NONE);
     assert_eq!(unexpected(&["reads-complete"], "delivered", &parts), ["reads-complete"]);
+}
+
+#[test]
+fn the_same_holds_for_counters() {
+    let add = json!({ "node": "n1", "delta": 1 });
+    let read = |node| request(1, "read", json!({ "node": node }), "ok", json!({ "node": node, "value": 0 }));
+    let parts = [request(1, "add", add.clone(), "ok", add), crash("n1"), heal(), read("n2"), read("n3")];
+    assert_eq!(unexpected(&["counter-sums"], "taken", &parts), NONE);
+    assert_eq!(unexpected(&["counter-sums"], "delivered", &parts), ["counter-sums"]);
+}
+
+#[test]
+fn the_same_holds_for_logs() {
+    let sent = json!({ "node": "n1", "key": "a", "msg": 30, "offset": 3 });
+    let send = request(1, "send", json!({ "node": "n1", "key": "a", "msg": 30 }), "ok", sent);
+    let poll = |node| {
+        let nothing = json!({ "node": node, "offsets": { "a": 0 }, "msgs": {} });
+        request(1, "poll", json!({ "node": node, "offsets": { "a": 0 } }), "ok", nothing)
+    };
+    let parts = [send, crash("n1"), heal(), poll("n2"), poll("n3")];
+    for property in ["log-complete", "no-lost-message"] {
+        assert_eq!(unexpected(&[property], "taken", &parts), NONE);
+        assert_eq!(unexpected(&[property], "delivered", &parts), [property]);
+    }
+}
+
+#[test]
+fn only_the_other_nodes_have_to_decide() {
+    let decided_at = |nodes: &[&str]| unexpected(&["termination"], "taken", &[crash("n1"), message(1, "n2", nodes)]);
+    assert_eq!(decided_at(&["n2", "n3"]), NONE);
+    assert_eq!(decided_at(&["n2"]), ["termination"]);
+}
+
+#[test]
+fn after_a_full_disk_another_node_may_wait_for_it_but_not_exit() {
+    let fault = json!({ "id": 1, "class": "io", "node": "n2" });
+    let effect = json!({ "of": 1, "node": "n2" });
+    let restarted = [
+        crash("n1"),
+        vec![nemesis("invoke", "disk-full", fault.clone()), nemesis("info", "impaired", effect.clone())],
+        exit("n2", "code 1"),
+        vec![nemesis("ok", "disk-full", fault), nemesis("invoke", "restart", effect)],
+        vec![(json!("n2"), "info", "start", json!({ "incarnation": 2 }))],
+    ]
+    .concat();
+    assert_eq!(unexpected_in(&Example::of_three_stores(restarted.clone())), NONE);
+    assert_eq!(unexpected_in(&Example::of_three_stores([restarted, exit("n2", "code 7")].concat())), ["recovers"]);
 }
 
 #[test]

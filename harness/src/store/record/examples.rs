@@ -77,17 +77,25 @@ impl Example {
 
     /// A drained run of three nodes, of which one may be faulty. `ok` is what their acknowledgements mean.
     pub fn of_three_nodes(promises: &[&str], ok: &str, ops: Vec<Op>) -> Self {
-        Self::of_nodes(&["n1", "n2", "n3"], ok, promises, &[], [ops, drained(json!({}))].concat())
+        Self::of_nodes(&["n1", "n2", "n3"], promises, json!({ "ok": ok }), [ops, drained(json!({}))].concat())
+    }
+
+    /// A healed run of three nodes that have to recover from a full disk.
+    pub fn of_three_stores(ops: Vec<Op>) -> Self {
+        let header = json!({ "faulty_max": 3, "settle_us": 4_000, "guarantees": { "recovers_from": ["disk-full"] } });
+        Self::of_nodes(&["n1", "n2", "n3"], &["recovers"], header, [generate("ok", 1..3), ops, end(1)].concat())
     }
 
     fn new<const N: usize>(promises: &[&str], requested: &[&str], parts: [Vec<Op>; N]) -> Self {
-        Self::of_nodes(&["n1"], "taken", promises, requested, parts.concat())
+        Self::of_nodes(&["n1"], promises, json!({ "requested": requested }), parts.concat())
     }
 
-    fn of_nodes(nodes: &[&str], ok: &str, promises: &[&str], requested: &[&str], ops: Vec<Op>) -> Self {
+    /// `fields` override those of the usual header.
+    fn of_nodes(nodes: &[&str], promises: &[&str], mut fields: Value, ops: Vec<Op>) -> Self {
         let promises = Value::from_iter(promises.iter().map(|name| (*name, "always")));
-        let header = json!({ "format": 1, "system": "fifo", "nodes": nodes, "crashes": "recover", "faulty_max": 1,
-            "ok": ok, "promises": promises, "requested": requested });
+        let mut header = json!({ "format": 1, "system": "fifo", "nodes": nodes, "crashes": "recover", "faulty_max": 1,
+            "ok": "taken", "promises": promises, "requested": [] });
+        header.as_object_mut().unwrap().append(fields.as_object_mut().unwrap());
         let mut start = vec![nemesis("info", "run", header)];
         start.extend(nodes.iter().map(|node| (json!(node), "info", "start", json!({ "incarnation": 1 }))));
         let mut history = String::new();
@@ -102,7 +110,7 @@ impl Example {
     }
 }
 
-fn nemesis(kind: &'static str, f: &'static str, value: Value) -> Op {
+pub(crate) fn nemesis(kind: &'static str, f: &'static str, value: Value) -> Op {
     (json!("nemesis"), kind, f, value)
 }
 
