@@ -4,8 +4,10 @@
 //! lease from its request: whatever the nodes' clocks say, the lease can't expire earlier. A client without a reply may hold the
 //! lock too, but that proves nothing, so it is ignored. A successful renewal proves that the client has held the lock ever since the
 //! grant, and extends the lease from its own request on.
+//!
+//! A client is retired after a renewal with an unknown outcome. From then on, whoever presents its token acts on its behalf.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -38,6 +40,8 @@ pub struct Hold {
     /// The line in which the client requested the release.
     released: u64,
     token: Option<i64>,
+    /// Whether another client has renewed it.
+    is_taken_over: bool,
 }
 
 /// Two clients hold a lock at the same time.
@@ -100,8 +104,12 @@ pub struct LockHistory {
     unreleased: BTreeMap<u32, Vec<usize>>,
     /// The current holders, with the ends of their leases in ns.
     holders: BTreeMap<u32, u64>,
-    /// The line that first granted each token.
-    tokens: BTreeMap<i64, u64>,
+    /// The line that first granted each token, and the client that got it.
+    tokens: BTreeMap<i64, (u64, u32)>,
+    /// The tokens that were granted again, and so identify no holder.
+    reused: BTreeSet<i64>,
+    /// By token: the clients that were retired while they renewed it.
+    retired: BTreeMap<i64, BTreeSet<u32>>,
     /// The highest granted token, and the line that granted it.
     highest: Option<(i64, u64)>,
     /// By client: its open request.
@@ -148,7 +156,8 @@ impl Locks {
         let (token, until_ns) = (value.get("token").and_then(whole), lease_end_ns(request, value));
         if let Some(token) = token {
             self.fenced += u64::from(lock.highest.is_some());
-            let first = *lock.tokens.entry(token).or_insert(line);
+            let (first, _) = *lock.tokens.entry(token).or_insert((line, client));
+            lock.reused.extend((first != line).then_some(token));
             let not_higher = open.highest.filter(|(highest, _)| *highest >= token).map(|of| (of, Misuse::NotHigher));
             let wrong = not_higher.or((first != line).then_some(((token, first), Misuse::Shared)));
             lock.unfenced.extend(wrong.map(|(newer, misuse)| StaleToken { line, node, token, newer, misuse }));
@@ -167,17 +176,22 @@ impl Locks {
             since_ns: at.time,
             released: NEVER,
             token,
+            is_taken_over: false,
         });
-        lock.hold(request, until_ns);
+        lock.hold(client, at, until_ns);
     }
 
     /// Takes a client's release of a lock, or its reply.
     pub fn release(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
         if request.kind == Kind::Invoke {
-            lock.holders.remove(&request.client);
-            for at in lock.unreleased.remove(&request.client).into_iter().flatten() {
-                lock.grants[at].released = request.at.index;
+            // If tokens repeat, it may be on behalf of any of these.
+            let retired = value.get("token").and_then(whole).and_then(|token| lock.retired.remove(&token));
+            for client in retired.into_iter().flatten().chain([request.client]) {
+                lock.holders.remove(&client);
+                for at in lock.unreleased.remove(&client).into_iter().flatten() {
+                    lock.grants[at].released = request.at.index;
+                }
             }
         }
         self.fenced += u64::from(lock.present_token(request, value));
@@ -188,16 +202,21 @@ impl Locks {
         self.present(request, value, &[NO_SUCH_KEY, MISMATCH]);
         let lock = lock(&mut self.locks, value);
         self.fenced += u64::from(lock.present_token(request, value));
-        let latest = lock.unreleased.get(&request.client).and_then(|grants| grants.last());
+        let (token, holder) = (value.get("token").and_then(whole), lock.holder(request, value));
+        if let (Kind::Info, Some(token)) = (request.kind, token) {
+            lock.retired.entry(token).or_default().insert(request.client);
+        }
+        let latest = lock.unreleased.get(&holder).and_then(|grants| grants.last());
         let Some(hold) = latest.map(|at| &mut lock.grants[*at]) else { return };
         let until_ns = lease_end_ns(request, value);
-        if request.kind != Kind::Ok || hold.token != value.get("token").and_then(whole) {
+        if request.kind != Kind::Ok || hold.token != token {
             return;
         }
+        hold.is_taken_over |= holder != request.client;
         hold.lease = (request.at.index, until_ns);
         if hold.until_ns < until_ns {
             (hold.until_ns, hold.renewed) = (until_ns, Some(request.at.index));
-            lock.hold(request, until_ns);
+            lock.hold(holder, request.at, until_ns);
         }
     }
 
@@ -212,7 +231,10 @@ impl Locks {
             request.kind == Kind::Fail && value[ERROR_CODE].as_u64().is_some_and(|it| refusals.contains(&it));
         let lock = self.locks.get_mut(&value["key"].to_string()).filter(|_| is_refused || request.kind == Kind::Ok);
         let Some(lock) = lock else { return };
-        let latest = lock.unreleased.get(&request.client).and_then(|grants| grants.last()).map(|at| lock.grants[*at]);
+        let holder = lock.holder(request, value);
+        let latest = lock.unreleased.get(&holder).and_then(|grants| grants.last()).map(|at| lock.grants[*at]);
+        // A system may accept a token only from the client that got it.
+        let latest = latest.filter(|hold| holder == request.client || hold.is_taken_over);
         let token = value.get("token").and_then(whole);
         if let Some(hold) = latest.filter(|hold| hold.token == token && request.at.time < hold.lease.1) {
             self.presented += 1;
@@ -248,6 +270,13 @@ impl LockHistory {
         clashes
     }
 
+    /// The client on whose behalf a request presents its token.
+    fn holder(&self, request: &RecordedRequest, value: &Value) -> u32 {
+        let token = value.get("token").and_then(whole).filter(|token| !self.reused.contains(token));
+        let retired_owner = token.and_then(|token| self.retired.get(&token)?.get(&self.tokens.get(&token)?.1));
+        retired_owner.copied().unwrap_or(request.client)
+    }
+
     /// Takes a request that needs the current token, or its reply. Returns whether it is the reply to an old token.
     fn present_token(&mut self, request: &RecordedRequest, value: &Value) -> bool {
         if request.kind == Kind::Invoke {
@@ -273,11 +302,11 @@ impl LockHistory {
         Open { is_contested, highest: self.highest }
     }
 
-    /// The client of this reply holds the lock, unless its lease has expired already.
-    fn hold(&mut self, reply: &RecordedRequest, until_ns: u64) {
-        if until_ns > reply.at.time {
-            self.holders.insert(reply.client, until_ns);
-            let others = self.open.iter_mut().filter(|(client, _)| **client != reply.client);
+    /// A reply shows that this client holds the lock, unless its lease has expired already.
+    fn hold(&mut self, holder: u32, reply: Moment, until_ns: u64) {
+        if until_ns > reply.time {
+            self.holders.insert(holder, until_ns);
+            let others = self.open.iter_mut().filter(|(client, _)| **client != holder);
             others.for_each(|(_, open)| open.is_contested = true);
         }
     }

@@ -33,6 +33,14 @@ pub struct ClientRun {
     drained: bool,
 }
 
+impl ClientRun {
+    /// The same run, after turns of one client with these picks.
+    pub fn after(mut self, picks: &[u8], numbers: [i64; 4]) -> Self {
+        self.turns.splice(..0, picks.iter().map(|&pick| Turn { client: 0, node: 1, pick, numbers }));
+        self
+    }
+}
+
 /// A request of this turn: its `f` and its value.
 pub type Ask = fn(&Turn) -> (&'static str, Value);
 /// The answer to a request: what is added to its value.

@@ -56,6 +56,16 @@ proptest! {
     }
 
     #[test]
+    fn after_a_lost_renewal_every_checker_agrees_with_its_twin(run in runs()) {
+        let (acquire, ok, renew, info) = (0, 0, 2, 6);
+        agree(&run.after(&[acquire, ok, renew, info], [0, 2, 0, 0]), present, |turn, f, value| match f {
+            "acquire" => value["token"] = json!(turn.numbers[0]),
+            "load" => value["value"] = Value::Null,
+            _ => {}
+        })?;
+    }
+
+    #[test]
     fn on_any_loads_and_stores_every_checker_agrees_with_its_twin(run in runs()) {
         agree(&run, update, loaded)?;
     }

@@ -55,6 +55,7 @@ pub fn trials() -> Vec<Trial> {
             assert_says(&temblor.run_in_time(RUN, code), words);
         }));
     }
+    trials.push(trial("a long holder goes on after a renewal with an unknown outcome", lost_renewal));
     trials.push(trial("a list passes as a set only while no element is added twice", repeated_elements));
     trials.push(trial("a plan may only use what the adapter supports", undeclared));
     trials.push(trial("the history says which node served a request", served_by));
@@ -74,6 +75,18 @@ fn write_plan(temblor: &Temblor, requests: &[(u64, &str, u64)], more: Value) {
         "clients_max": 1, "operations": requests.iter().map(operation).collect::<Value>() });
     plan.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     temblor.write("plan.json", serde_json::to_string_pretty(&plan).unwrap());
+}
+
+fn lost_renewal() {
+    for (flaw, code, words) in
+        [("loses-a-renewal", 0, "OK"), ("loses-later-renewals", 1, "held lock 0 at the same time")]
+    {
+        let temblor = store("lock", "mutual-exclusion", flaw);
+        // The rival comes when the lease from before the lost renewal is long over.
+        let requests = [(0, "renew", 1), (2_000, "acquire", 2)];
+        write_plan(&temblor, &requests, json!({ "length_us": 2_500_000, "bodies": { "1": { "renewals": 30 } } }));
+        assert_says(&temblor.run_in_time(RUN, code), words);
+    }
 }
 
 fn undeclared() {

@@ -67,7 +67,11 @@ def hold(kind: str, key: str, body: dict[str, Any]) -> dict[str, object] | int:
             state["held"].pop(key, None)
         if state["held"].get(key, [0])[0] != body["token"]:
             return 22
-        state["held"][key][1] = now() + body["lease_ms"] / 1000 * (flaw != "ignores-renewals")
+        if flaw in ("loses-a-renewal", "loses-later-renewals") and not state.get("lost"):
+            state["lost"] = True
+            return 13
+        if flaw != "loses-later-renewals":
+            state["held"][key][1] = now() + body["lease_ms"] / 1000 * (flaw != "ignores-renewals")
         return {}
     state["fences"][key] = max(state["fences"].get(key, 0), body["token"])
     if kind == "load":

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::clients::{Clients, Completion, Next, Outcome, Reaction, RunState, Turn};
+use super::clients::{Clients, Completion, Next, Outcome, Reaction, RunState, Step, Turn};
 use super::request::{Effect, RequestType, request};
 use super::{Asked, BASE, Pattern, Workload};
 use crate::chance::mix;
@@ -46,7 +46,11 @@ const STALL_US: std::ops::Range<u64> = 2_000_000..4_000_000;
 
 /// The clients that want a lock or hold one.
 #[derive(Debug, Default)]
-struct Holders(BTreeMap<u32, Holder>);
+struct Holders {
+    by_client: BTreeMap<u32, Holder>,
+    /// By task: those that wait for a new client, because theirs was retired after a request with an unknown outcome.
+    orphans: BTreeMap<u64, Holder>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Holder {
@@ -54,7 +58,7 @@ struct Holder {
     ask: Ask,
     number: u64,
     renewals: u64,
-    /// How often it renews, if the plan says so. Then it goes on after a refusal, as the keep-alive of a driver does.
+    /// How often it renews, if the plan says so. Then it goes on after any error, as the keep-alive of a driver does.
     planned: Option<u64>,
     /// Its next request, with the node.
     next: Option<(usize, Asked)>,
@@ -63,7 +67,8 @@ struct Holder {
 impl Clients for Holders {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let planned = plan.bodies.get(&turn.number).and_then(|body| body["renewals"].as_u64());
-        self.0.insert(turn.client, Holder { ask: turn.ask, number: turn.number, renewals: 0, planned, next: None });
+        self.by_client
+            .insert(turn.client, Holder { ask: turn.ask, number: turn.number, renewals: 0, planned, next: None });
         turn.plain()
     }
 
@@ -72,23 +77,43 @@ impl Clients for Holders {
         &Completion { client, node, asked, outcome }: &Completion<'_>,
         run: &RunState<'_>,
     ) -> Reaction {
-        let Some(mut holder) = self.0.remove(&client) else { return Reaction::default() };
+        let Some(mut holder) = self.by_client.remove(&client) else { return Reaction::default() };
         let Some((pause_us, next)) = holder.after(client, asked, outcome) else { return Reaction::default() };
-        self.0.insert(client, Holder { next: Some((node, next)), ..holder });
-        let pause_us = pause_us * run.plan.surroundings.lease_ms() / LEASE_MS;
-        Reaction { next: Next::Pause(pause_us * 1_000), ..Reaction::default() }
+        holder.next = Some((node, next));
+        let pause_ns = pause_us * run.plan.surroundings.lease_ms() / LEASE_MS * 1_000;
+        if !outcome.is_known() {
+            self.orphans.insert(holder.number, holder);
+            return Reaction { wake: Some((holder.number, pause_ns)), ..Reaction::default() };
+        }
+        self.by_client.insert(client, holder);
+        Reaction { next: Next::Pause(pause_ns), ..Reaction::default() }
     }
 
-    /// After the heal nobody renews, so that the run can end.
     fn resume(&mut self, client: u32, run: &RunState<'_>) -> Option<(usize, Asked)> {
-        match self.0.get(&client)?.next? {
-            (node, Asked::Renew { key, token }) if run.heals => Some((node, Asked::Release { key, token })),
-            next => Some(next),
+        self.by_client.get(&client)?.next_request(run)
+    }
+
+    fn wake(&mut self, task: u64, run: &RunState<'_>) -> Step {
+        let next = self.orphans.get(&task).and_then(|holder| holder.next_request(run));
+        next.map_or(Step::End, |(node, asked)| Step::Send(node, asked))
+    }
+
+    fn assign(&mut self, task: u64, client: u32) {
+        if let Some(holder) = self.orphans.remove(&task) {
+            self.by_client.insert(client, holder);
         }
     }
 }
 
 impl Holder {
+    /// After the heal nobody renews, so that the run can end.
+    fn next_request(&self, run: &RunState<'_>) -> Option<(usize, Asked)> {
+        match self.next? {
+            (node, Asked::Renew { key, token }) if run.heals => Some((node, Asked::Release { key, token })),
+            next => Some(next),
+        }
+    }
+
     fn after(&mut self, client: u32, asked: Asked, outcome: Outcome<'_>) -> Option<(u64, Asked)> {
         let chance = mix(self.number, &[]);
         Some(match (asked, outcome) {
@@ -100,9 +125,7 @@ impl Holder {
                     _ => (held_us(client, token), Asked::Release { key, token }),
                 }
             }
-            (Asked::Renew { key, token }, Outcome::Done(_) | Outcome::Refused | Outcome::Unsent)
-                if self.planned.is_some() || matches!(outcome, Outcome::Done(_)) =>
-            {
+            (Asked::Renew { key, token }, _) if self.planned.is_some() || matches!(outcome, Outcome::Done(_)) => {
                 self.renewals += 1;
                 let is_last = self.renewals >= self.planned.unwrap_or(1 + chance % RENEWALS_MAX);
                 (
@@ -142,7 +165,7 @@ mod tests {
         let (mut holders, mut requests, mut held_us) = (Holders::default(), vec![], 0);
         let mut asked = holders.request(&Plan::default(), Turn::probe(1, 0, ask, number, 4));
         while let Next::Pause(pause_ns) = complete(&mut holders, 1, asked, Outcome::Done(&json!(7))).next {
-            (asked, held_us) = (holders.0[&1].next.unwrap().1, held_us + pause_ns / 1_000);
+            (asked, held_us) = (holders.by_client[&1].next.unwrap().1, held_us + pause_ns / 1_000);
             requests.push(asked.f());
         }
         requests.dedup();

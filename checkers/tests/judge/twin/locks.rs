@@ -19,6 +19,8 @@ struct Hold {
     token: Value,
     /// Each acknowledged acquire or renewal: the line of its reply, and the end of its lease.
     leases: Vec<(usize, u64)>,
+    /// The line of the first renewal by another client.
+    taken_over: Option<usize>,
 }
 
 fn key(value: &Value) -> String {
@@ -31,35 +33,55 @@ fn given<'a>(past: &Past<'a>) -> Vec<(Request<'a>, usize, &'a Value)> {
     acquires.filter_map(|acquire| acquire.ok().map(|(at, value)| (acquire.clone(), at, value))).collect()
 }
 
+/// The clients whose requests of this type, with the lock and token of `request`, ended like this before a line.
+fn ended(all: &[Request], f: &str, kind: Kind, request: &Request, line: usize) -> Vec<u32> {
+    let is_same = |value: &Value| value["key"] == *request.part("key") && value["token"] == *request.part("token");
+    let fits = |of: &&Request| of.end.is_some_and(|(its, at, value)| its == kind && at < line && is_same(value));
+    all.iter().filter(|of| of.f == f).filter(fits).map(|of| of.client).collect()
+}
+
+/// The client for which a request acts at this line: its own, or the only one that got its token and then gave up on a renewal.
+fn holder(all: &[Request], request: &Request, line: usize) -> u32 {
+    match ended(all, "acquire", Kind::Ok, request, line)[..] {
+        [owner] if ended(all, "renew", Kind::Info, request, line).contains(&owner) => owner,
+        _ => request.client,
+    }
+}
+
+fn hold(past: &Past, acquire: &Request, from: usize, value: &Value) -> Hold {
+    let (client, all) = (acquire.client, requests(past));
+    let of_lock = |f: &str| Vec::from_iter(all.iter().filter(|of| of.f == f && *of.part("key") == value["key"]));
+    let is_own = |release: &&Request| {
+        release.client == client || ended(&all, "renew", Kind::Info, release, release.asked).contains(&client)
+    };
+    let releases = of_lock("release").into_iter().filter(|of| of.question.is_some()).filter(is_own);
+    let to = releases.map(|of| of.asked).filter(|at| *at > from).min().unwrap_or(usize::MAX);
+    let grants = of_lock("acquire").into_iter().filter(|of| of.client == client).filter_map(Request::ok);
+    let end = grants.map(|(at, _)| at).filter(|at| *at > from).fold(to, usize::min);
+    let mut renewals = of_lock("renew");
+    renewals.retain(|of| {
+        *of.part("token") == value["token"]
+            && of.ok().is_some_and(|(at, _)| from < at && at < end && holder(&all, of, at) == client)
+    });
+    let lease = |of: &Request| {
+        let lease_ns = of.part("lease_ms").as_u64().expect("tests have leases") * 1_000_000;
+        (of.ok().unwrap().0, past.ops[of.asked].time + lease_ns)
+    };
+    let mut leases = Vec::from_iter(renewals.iter().copied().map(lease).chain([lease(acquire)]));
+    leases.sort_unstable();
+    let taken_over = renewals.iter().filter(|of| of.client != client).map(|of| lease(of).0).min();
+    let until_ns = leases.iter().map(|lease| lease.1).max().unwrap();
+    Hold { client, key: key(value), from, to, until_ns, token: value["token"].clone(), leases, taken_over }
+}
+
 fn holds(past: &Past) -> Vec<Hold> {
-    let mut holds: Vec<Hold> = given(past)
-        .into_iter()
-        .map(|(acquire, at, value)| {
-            let end_ns = |request: &Request| {
-                past.ops[request.asked].time + request.part("lease_ms").as_u64().expect("tests have leases") * 1_000_000
-            };
-            let all = requests(past);
-            let later =
-                all.iter().filter(|of| of.client == acquire.client && of.asked > at && *of.part("key") == value["key"]);
-            let held = later.take_while(|of| of.f != "release" && (of.f != "acquire" || of.ok().is_none()));
-            let renewals =
-                held.filter(|of| of.f == "renew" && of.ok().is_some() && *of.part("token") == value["token"]);
-            let leases =
-                Vec::from_iter([&acquire].into_iter().chain(renewals).map(|of| (of.ok().unwrap().0, end_ns(of))));
-            let (until_ns, token) = (leases.iter().map(|lease| lease.1).max().unwrap(), value["token"].clone());
-            Hold { client: acquire.client, key: key(value), from: at, to: usize::MAX, until_ns, token, leases }
-        })
-        .filter(|hold| hold.until_ns > past.ops[hold.from].time)
-        .collect();
-    let releases = requests(past);
-    let releases = releases.iter().filter(|request| request.f == "release" && request.question.is_some());
-    let releases: Vec<(u32, String, usize)> =
-        releases.map(|release| (release.client, key(release.question.expect("it has one")), release.asked)).collect();
+    let mut holds = Vec::from_iter(given(past).iter().map(|(acquire, at, value)| hold(past, acquire, *at, value)));
+    holds.retain(|hold| hold.until_ns > past.ops[hold.from].time);
     let again: Vec<(u32, String, usize)> =
         holds.iter().map(|hold| (hold.client, hold.key.clone(), hold.from)).collect();
     for hold in &mut holds {
-        let ends = releases.iter().chain(&again).filter(|(client, key, _)| (*client, key) == (hold.client, &hold.key));
-        hold.to = ends.map(|(.., at)| *at).filter(|at| *at > hold.from).min().unwrap_or(usize::MAX);
+        let ends = again.iter().filter(|(client, key, _)| (*client, key) == (hold.client, &hold.key));
+        hold.to = ends.map(|(.., at)| *at).filter(|at| *at > hold.from).fold(hold.to, usize::min);
     }
     holds
 }
@@ -99,7 +121,8 @@ pub fn lease_kept(past: &Past) -> Vec<Option<u16>> {
             };
             is_definite
                 && !given(past).iter().any(is_newer)
-                && (of.client, key(value), &value["token"]) == (hold.client, hold.key.clone(), &hold.token)
+                && (of.client == hold.client || hold.taken_over.is_some_and(|line| line < at))
+                && (holder(&all, of, at), key(value), &value["token"]) == (hold.client, hold.key.clone(), &hold.token)
                 && is_held(at, at)
         };
         holds.iter().any(is_taken) || all.iter().any(is_refused)

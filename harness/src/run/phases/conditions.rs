@@ -28,7 +28,7 @@ impl Conductor<'_> {
                 .any(|name| self.phases.recovery.writes.get(&self.addressee(name)).is_some_and(|last| *last > since)),
             Condition::Answered(names) => names.iter().all(|name| {
                 let is_queued = self.requests.waiting().oldest().any(|(_, node)| self.name(node) == name);
-                !is_queued && !self.is_asked_since(self.addressee(name), self.phases.scenes.first_request)
+                !is_queued && !self.is_busy_since(self.addressee(name), self.phases.scenes.first_request)
             }),
             Condition::Fault(id) => {
                 self.phases.scenes.faults.lifted.contains(id)

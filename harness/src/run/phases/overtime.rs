@@ -142,7 +142,7 @@ impl<'a> Conductor<'a> {
             self.repeat(at, for_us);
         }
         for node in 0..self.nodes.len() {
-            if !self.is_asked_since(node, 0) && self.nodes[node].stage == Stage::Ready {
+            if !self.is_busy_since(node, 0) && self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
             }
         }

@@ -12,6 +12,7 @@ use temblor_workloads::workloads::clients::Turn;
 use temblor_workloads::workloads::request::Effect;
 
 use super::catch_up::Overdue;
+use crate::run::client_op::Asked;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::requests::clients::Pending;
@@ -211,6 +212,13 @@ impl Conductor<'_> {
     /// Whether a node has an open request that is newer than the one with this number.
     pub(in crate::run) fn is_asked_since(&self, node: usize, since: u64) -> bool {
         self.requests.clients().awaited().any(|pending| pending.node == node && pending.msg_id > since)
+    }
+
+    /// The same without renewals. Their holders keep retrying, so at a node that hangs, one is always open.
+    pub(super) fn is_busy_since(&self, node: usize, since: u64) -> bool {
+        let mut open =
+            self.requests.clients().awaited().filter(|pending| !matches!(pending.asked, Asked::Renew { .. }));
+        open.any(|pending| pending.node == node && pending.msg_id > since)
     }
 
     /// Whether the plan lets a node have a request right after the heal.

@@ -181,7 +181,7 @@ impl Conductor<'_> {
         if is_ready && self.now_ns >= wait.probe_ns {
             wait.probe_ns = self.now_ns + PROBE_NS;
             for node in 0..self.nodes.len() {
-                if !self.is_asked_since(node, wait.since) {
+                if !self.is_busy_since(node, wait.since) {
                     self.probe(node);
                 }
             }
