@@ -11,6 +11,9 @@ pub type Violation<'v> = (&'v PropertyVerdict, &'v Witness);
 
 /// If the same operations break one of these and another property, the other one says more.
 const SAYS_LESS: &[&str] = &["gap-free-order", "acknowledged-is-charged", "polls-in-order"];
+/// The properties that a crash or a lack of service breaks. Other liveness properties are about missing data.
+const OF_OUTAGES: &[&str] =
+    &["survives", "recovers", "majority-serves", "availability", "eventual-leadership", "termination"];
 
 /// The witnesses of all broken promises. Consequences come last. Of the others, the one that was complete first comes first.
 pub fn violations(verdict: &Verdict) -> Vec<Violation<'_>> {
@@ -67,4 +70,9 @@ pub fn names(verdict: &Verdict) -> String {
 /// Whether a promise was broken.
 pub fn is_broken(property: &PropertyVerdict) -> bool {
     property.judgement == Judgement::Invalid && property.standing == Standing::Promised
+}
+
+/// Whether a violation of this property is a crash or an outage. Anomalies, such as wrong or lost data, are worse.
+pub(crate) fn is_outage(property: &str) -> bool {
+    OF_OUTAGES.contains(&property)
 }

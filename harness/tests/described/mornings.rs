@@ -15,10 +15,12 @@ pub fn trials() -> Vec<Trial> {
         trial("mornings: a killed search has a shrunk failure to explain", killed),
         trial("mornings: a resumed search shrinks what it had only replayed", resumed),
         trial("mornings: a search that is killed while it shrinks keeps its smallest plan", killed_while_shrinking),
-        trial(
-            "mornings: a search that is interrupted while it shrinks goes on after --resume",
-            interrupted_while_shrinking,
-        ),
+        trial("mornings: a search that is interrupted while it shrinks goes on after --resume", || {
+            interrupted_while_shrinking(true)
+        }),
+        trial("mornings: without its checkpoint, shrinking resumes from the run that the reports show", || {
+            interrupted_while_shrinking(false);
+        }),
         trial("mornings: a new failure is replayed while another one is being shrunk", replayed_while_shrinking),
         trial("mornings: regressions may be read through results/latest", through_latest),
         trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
@@ -81,7 +83,7 @@ fn killed_while_shrinking() {
     assert_says(&running.end().expect(1), "run 0: resuming from shrunk.json");
 }
 
-fn interrupted_while_shrinking() {
+fn interrupted_while_shrinking(has_checkpoint: bool) {
     let temblor = registers("invents");
     let running = temblor.start("run store.toml --nemesis kill --time-limit 500ms --for 8h --jobs 1 --seed 1");
     let run = "results/latest/runs/000000";
@@ -91,6 +93,9 @@ fn interrupted_while_shrinking() {
     let results = || temblor.read("results/latest/runs.jsonl").matches(r#""shrinking_note":"shrunk to"#).count();
     let shown_plan = || temblor.read(&format!("{run}/shrunk/plan.json"));
     let (earlier_results, earlier_plan) = (results(), shown_plan());
+    if !has_checkpoint {
+        fs::remove_file(temblor.file(&format!("{run}/shrunk.json"))).unwrap();
+    }
 
     let running = temblor.start("run --resume results/latest");
     until("another result of shrinking", || results() > earlier_results);
@@ -151,6 +156,10 @@ fn blocked() {
     let with = |outcome: &str| Vec::from_iter(items.iter().filter(|item| item["outcome"] == outcome));
     assert!(!with("blocked").is_empty(), "{items:?}");
     assert_eq!(with("failed"), [&Value::Null; 0]);
+
+    // A merge of this one search keeps its worklist.
+    assert_says(&temblor.run("merge results/latest --out whole").expect(1), " blocked");
+    assert_eq!(temblor.json_lines("whole/latest/worklist.jsonl"), items);
 }
 
 fn expected_causes() {

@@ -11,17 +11,19 @@ use crate::campaign::regression::regressions::Regression;
 use crate::campaign::regression::rerun::TRIES_MAX;
 use crate::campaign::triage::follow_up::{Stage, follow_up};
 
-/// Each stage gets at most this part of a campaign. Replays also count against the part for shrinking.
+/// Replays and shrinking each get this part of a campaign. Replays also count against the part for shrinking.
 const PART: u32 = 4;
+/// Anomalies get this part for shrinking, even if earlier crashes have used up the time.
+const ANOMALY_PART: u32 = 8;
 /// Shrinking on real processes usually takes as long as so many runs in a row. The next failure waits for at most the second number.
 const SHRINKING: u32 = 12;
 const RUNS_MAX: u32 = 60;
 
-/// Takes the place of a run's number. Each stage has its own job, so a new failure is replayed while another is being shrunk.
+/// Takes the place of a run's number. Replays have their own job, so a new failure is replayed while another is being shrunk.
 pub(super) fn job(stage: Stage) -> u64 {
     match stage {
         Stage::Replay => u64::MAX,
-        Stage::Shrink => u64::MAX - 1,
+        Stage::ShrinkAnomalies | Stage::ShrinkOutages => u64::MAX - 1,
     }
 }
 
@@ -37,7 +39,8 @@ pub(super) struct FollowUps {
     due: BTreeSet<Stage>,
     /// Their time so far, as if each had had the whole machine.
     replaying: Duration,
-    shrinking: Duration,
+    shrinking_anomalies: Duration,
+    shrinking_outages: Duration,
 }
 
 /// What one follow-up may use.
@@ -77,12 +80,15 @@ impl FollowUps {
     ) -> Allowance {
         let half = pace.div_ceil(2);
         let Some((time, left)) = time else { return Allowance { stage, width: half, pace, time: None } };
-        let (spent, usual_runs) = match stage {
+        let for_replays = (time / PART).saturating_sub(self.replaying);
+        let for_shrinking = for_replays.saturating_sub(self.shrinking_anomalies + self.shrinking_outages);
+        let for_anomalies = (time / ANOMALY_PART).saturating_sub(self.shrinking_anomalies);
+        let (share, usual_runs) = match stage {
             // A longer wait can take as long as shrinking.
-            Stage::Replay => (self.replaying, TRIES_MAX + SHRINKING),
-            Stage::Shrink => (self.replaying + self.shrinking, SHRINKING),
+            Stage::Replay => (for_replays, TRIES_MAX + SHRINKING),
+            Stage::ShrinkAnomalies => (for_shrinking.max(for_anomalies), SHRINKING),
+            Stage::ShrinkOutages => (for_shrinking, SHRINKING),
         };
-        let share = (time / PART).saturating_sub(spent);
         let at_half = share.saturating_mul(pace as u32) / half as u32;
         let (width, share) = if left < at_half { (free.max(half), left) } else { (half, at_half) };
         // Later failures need a share too.
@@ -144,9 +150,10 @@ impl WorkerPool<'_> {
         match stage {
             Stage::Replay => {
                 board.follow_ups.replaying += spent;
-                board.follow_ups.due.insert(Stage::Shrink);
+                board.follow_ups.due.extend([Stage::ShrinkAnomalies, Stage::ShrinkOutages]);
             }
-            Stage::Shrink => board.follow_ups.shrinking += spent,
+            Stage::ShrinkAnomalies => board.follow_ups.shrinking_anomalies += spent,
+            Stage::ShrinkOutages => board.follow_ups.shrinking_outages += spent,
         }
         result
     }
@@ -161,9 +168,9 @@ mod tests {
     #[test]
     fn follow_ups_share_a_quarter_of_the_machine_and_leave_some_for_later_failures() {
         let allowance = |time, left, spent| {
-            let follow_ups = FollowUps { shrinking: Duration::from_secs(spent), ..FollowUps::default() };
+            let follow_ups = FollowUps { shrinking_outages: Duration::from_secs(spent), ..FollowUps::default() };
             let time = Some((Duration::from_secs(time), Duration::from_secs(left)));
-            let allowance = follow_ups.allowance(Stage::Shrink, time, Duration::from_secs(2), 4, 3);
+            let allowance = follow_ups.allowance(Stage::ShrinkOutages, time, Duration::from_secs(2), 4, 3);
             (allowance.width, allowance.time.unwrap().as_secs())
         };
         assert_eq!(allowance(30_000, 29_000, 0), (2, 120));
@@ -174,10 +181,15 @@ mod tests {
     }
 
     #[test]
-    fn shrinking_does_not_use_up_the_time_for_replays() {
+    fn shrinking_crashes_does_not_use_up_the_time_for_replays_or_anomalies() {
         let seconds = Duration::from_secs;
-        let follow_ups = FollowUps { replaying: seconds(10), shrinking: seconds(40), ..FollowUps::default() };
+        let follow_ups = FollowUps { replaying: seconds(10), shrinking_outages: seconds(40), ..FollowUps::default() };
         let time = |stage| follow_ups.allowance(stage, Some((seconds(200), seconds(100))), seconds(2), 4, 3).time;
-        assert_eq!(Stage::ALL.map(time), [Some(seconds(40)), Some(Duration::ZERO)]);
+        assert_eq!(Stage::ALL.map(time), [Some(seconds(40)), Some(seconds(25)), Some(Duration::ZERO)]);
+
+        let follow_ups = FollowUps { shrinking_anomalies: seconds(25), ..follow_ups };
+        let allowance =
+            follow_ups.allowance(Stage::ShrinkAnomalies, Some((seconds(200), seconds(100))), seconds(2), 4, 3);
+        assert_eq!(allowance.time, Some(Duration::ZERO));
     }
 }

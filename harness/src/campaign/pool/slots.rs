@@ -87,7 +87,7 @@ impl Slots {
     /// The places that stay taken until shrinking ends: its own, and those of runs that wait to be alone.
     pub fn held_by_shrinking(&self) -> usize {
         let waiting = self.runs.values().filter(|slot| slot.company == Company::Waiting).count();
-        self.runs.get(&follow_ups::job(Stage::Shrink)).map_or(0, |slot| slot.places + waiting)
+        self.runs.get(&follow_ups::job(Stage::ShrinkOutages)).map_or(0, |slot| slot.places + waiting)
     }
 
     pub fn has_repetition(&self) -> bool {

@@ -121,6 +121,11 @@ impl Searcher {
 
 /// Unites what the shards in these folders have learned and tried, for the campaign with this name and this journal.
 pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
+    if let [search] = shards
+        && !search.join(OF_SHARD).exists()
+    {
+        return copy_report(search, whole);
+    }
     let (mut learned, mut rows) = (Learned::default(), Vec::new());
     for shard in shards {
         learned.unite(learned::read(&shard.join(OF_SHARD))?);
@@ -170,6 +175,18 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, entrie
     }
     .write(whole, entries, &learned, rows)?;
     learned.save(&learned::path_for(whole.path(), name)?)
+}
+
+/// Copies the report of a search without shards, which has nothing to unite.
+fn copy_report(search: &Path, whole: &CampaignFolder) -> Result<()> {
+    for name in [FILE, ITEMS] {
+        let path = search.join(name);
+        if path.exists() {
+            let text = read_within(search, name).with_context(|| format!("failed to read {}", path.display()))?;
+            whole.write(name, &text)?;
+        }
+    }
+    Ok(())
 }
 
 impl Exploration {

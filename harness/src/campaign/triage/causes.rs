@@ -15,6 +15,7 @@ use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
 use crate::host::sort::SortCold;
 use crate::runner::engine::cause::{Cause, Likeness};
+use crate::store::ranking::is_outage;
 
 /// A failure of a run.
 #[derive(Clone)]
@@ -46,7 +47,8 @@ struct Group<'a> {
     regressions: Vec<&'a RegressionLine>,
 }
 
-/// The distinct failures: new ones first, then those that are back, each in the order of their runs. Those that only their old plan shows come last.
+/// The distinct failures: new ones first, then those that are back, and last those that only their old plan shows.
+/// Each part ends with its crashes and outages, and is otherwise in the order of the runs.
 pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine]) -> Vec<FailureSummary> {
     let runs = Vec::from_iter(runs.iter().map(|line| Runs { line, count: 1 }));
     distinct_failures(&runs, &migration::entries(lines), regressions).failures
@@ -78,7 +80,8 @@ pub(crate) fn distinct_failures(
     let groups = groups(runs, entries, regressions);
     let mut all = Vec::from_iter(groups.iter().map(|group| (group.summary(regressions), group)));
     all.sort_cold_by_key(|(failure, _)| {
-        (!failure.is_new, failure.back.is_none(), failure.count == 0, failure.runs.iter().min().copied())
+        let first_run = failure.runs.iter().min().copied();
+        (!failure.is_new, failure.back.is_none(), failure.count == 0, is_outage(&failure.property), first_run)
     });
     let steps = Vec::from_iter(all.iter().map(|(_, group)| group.steps()));
     let mut distinct = DistinctFailures::default();

@@ -33,7 +33,7 @@ use crate::runner::engine::settings::RunSettings;
 use crate::runner::engine::shrink::{Smallest, on_processes};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
-use crate::store::ranking::violations;
+use crate::store::ranking::{is_outage, violations};
 use crate::store::record::RunRecord;
 use crate::store::shrunk::{SHRUNK, Shrunk};
 
@@ -45,11 +45,14 @@ const CLOSING: Duration = Duration::from_millis(700);
 pub(crate) enum Stage {
     /// Learns how often a failure returns, and whether a longer wait ends it.
     Replay,
-    Shrink,
+    /// Shrinks failures with wrong or lost data.
+    ShrinkAnomalies,
+    /// Shrinks crashes and outages.
+    ShrinkOutages,
 }
 
 impl Stage {
-    pub const ALL: [Self; 2] = [Self::Replay, Self::Shrink];
+    pub const ALL: [Self; 3] = [Self::Replay, Self::ShrinkAnomalies, Self::ShrinkOutages];
 }
 
 /// A failure that has yet to be replayed or shrunk.
@@ -133,6 +136,7 @@ pub(crate) fn follow_up(
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| {
         open.state.is_replayed
+            && is_outage(&open.cause.property) == (stage == Stage::ShrinkOutages)
             && open.regression.found.is_some()
             && is_shrunk_later(context, cell_of(context.definition, open.run.k))
     });

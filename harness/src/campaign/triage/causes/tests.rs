@@ -46,6 +46,19 @@ fn each_once(runs: &[RunLine]) -> Vec<Runs<'_>> {
 }
 
 #[test]
+fn a_late_anomaly_is_listed_before_crashes_and_outages() {
+    let rows: [Row<'_>; 3] = [
+        (1, "survives", &["survives"], &[]),
+        (2, "availability", &["availability"], &[]),
+        (3, "linearizable", &["linearizable"], &[]),
+    ];
+    assert_eq!(
+        found(&rows, &[]),
+        ["new: linearizable and [] in [3]", "new: survives and [] in [1]", "new: availability and [] in [2]"]
+    );
+}
+
+#[test]
 fn crashes_differ_by_their_errors_and_list_their_items() {
     let rows = [
         ("leads", &["torn"][..], ""),
