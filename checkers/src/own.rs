@@ -48,6 +48,7 @@ pub(crate) enum Found {
     Invalid(Violation),
     /// There is no verdict, for this reason.
     Unknown(String),
+    Failed(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +75,11 @@ impl Answer {
     /// No verdict, for this reason.
     pub fn unknown(reason: impl Into<String>) -> Self {
         Self(Found::Unknown(reason.into()))
+    }
+
+    /// Like [`Answer::unknown`], for a program that crashed, timed out or printed no verdict.
+    pub fn failed(reason: impl Into<String>) -> Self {
+        Self(Found::Failed(reason.into()))
     }
 
     /// Reads what a program printed about a history with so many ops. The error says what is wrong with it.

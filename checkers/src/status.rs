@@ -1,7 +1,8 @@
 //! The status of a process that has ended, in the words of a history: `code 101`, `signal 9`.
 
 /// The signals of a crash, by their numbers on Linux.
-const CRASHES: [(u8, &str); 5] = [(4, "SIGILL"), (6, "SIGABRT"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV")];
+const CRASHES: [(u8, &str); 7] =
+    [(4, "SIGILL"), (5, "SIGTRAP"), (6, "SIGABRT"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV"), (31, "SIGSYS")];
 
 /// The name of the signal, if this status shows a crash. A shell reports signal n as the code 128 + n.
 pub fn crash_signal(status: &str) -> Option<&'static str> {

@@ -22,6 +22,8 @@ pub struct TypedVerdict {
     pub has_changing_nodes: bool,
     /// The nodes that stayed down although they had to be up.
     pub down: DownNodes,
+    /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this too.
+    pub checker_error: Option<String>,
 }
 
 /// Nodes that are down or not ready at the end of a run, and that no fault excuses.

@@ -8,7 +8,7 @@ pub struct Unknown {
     pub why: String,
 }
 
-/// The causes that may only mean that the run tested too little.
+/// The causes that commands tell apart. The first five may only mean that the run tested too little.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnknownKind {
     /// No client sent the kind of request that the property is about.
@@ -21,8 +21,16 @@ pub enum UnknownKind {
     UnreportedSnapshot,
     /// No fault hit a server while a test was using it.
     FaultsMissedTests,
+    /// The checker failed, or can't read a reply. Neither load nor an outage explains that.
+    CheckerError,
     /// Any other cause. It may hide a violation.
     Other,
+}
+
+impl Unknown {
+    pub fn checker_error(why: String) -> Self {
+        UnknownKind::CheckerError.because(why)
+    }
 }
 
 impl UnknownKind {

@@ -44,6 +44,7 @@ pub struct Findings {
     own_shape: Option<String>,
     outages: Option<Vec<Outage>>,
     down: DownNodes,
+    checker_error: Option<String>,
 }
 
 impl Findings {
@@ -83,6 +84,7 @@ impl Findings {
             outages: self.outages,
             has_changing_nodes: true,
             down: self.down,
+            checker_error: self.checker_error,
         }
     }
 }
@@ -149,6 +151,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         (judged, conclusion)
     });
     let (outcome, reasons) = conclusion.into_parts();
+    let checker_error = judged.iter().find_map(Judged::checker_error);
     // Without deliveries there is nothing to classify.
     let classification = if judge.counts.deliveries == 0 { Vec::new() } else { classification(&judged) };
     let proofs: Vec<Vec<Proof>> = judged.iter_mut().map(|j| std::mem::take(&mut j.proofs)).collect();
@@ -168,7 +171,20 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let (search, faults, members) = (PointSearch::of(&proofs, held.longest), ledger.faults.into_all(), ledger.members);
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
-    Findings { verdict, reasons, proofs, owners, faults, search, members, members_so_far, own_shape, outages, down }
+    Findings {
+        verdict,
+        reasons,
+        proofs,
+        owners,
+        faults,
+        search,
+        members,
+        members_so_far,
+        own_shape,
+        outages,
+        down,
+        checker_error,
+    }
 }
 
 pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {

@@ -34,6 +34,16 @@ pub struct Judged {
     pub unknown: UnknownKind,
 }
 
+impl Judged {
+    /// The sentence about its checker's error, if that has left a promise unknown.
+    pub fn checker_error(&self) -> Option<String> {
+        if self.unknown != UnknownKind::CheckerError || self.verdict.standing != Standing::Promised {
+            return None;
+        }
+        Some(Reason::Unknown { property: self.verdict.property.clone(), why: self.verdict.reason.clone()? }.to_string())
+    }
+}
+
 /// The outcome of a run, with typed reasons.
 pub(super) enum Conclusion {
     Clean,

@@ -9,6 +9,7 @@ use crate::own::{Answer, Found, OwnChecker, Violation};
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
+use crate::unknown::Unknown;
 
 /// The most ops that a witness shows.
 const SHOWN: usize = 40;
@@ -36,6 +37,8 @@ impl Own {
     /// The finding of the program.
     pub(super) fn finish(self, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
+        let has_replies =
+            end.requests.ok > 0 && self.unanswered.is_empty() && end.ledger.service.unanswered_final.is_none();
         let (checked, unknown) = match self.answer.0 {
             // What was lost often shows only in the final requests.
             Found::Valid(checked) => {
@@ -49,7 +52,11 @@ impl Own {
                 tally.add(None, Rank::First, 0, || proof(violation));
                 (checked, None)
             }
-            Found::Unknown(reason) => (Some(0), Some(reason)),
+            // A checker may rely on replies that an outage has prevented.
+            Found::Failed(reason) if has_replies => {
+                return Finding::of_safety(tally, 0).or_unknown(Some(Unknown::checker_error(reason)));
+            }
+            Found::Unknown(reason) | Found::Failed(reason) => (Some(0), Some(reason)),
         };
         Finding::of_safety(tally, checked.unwrap_or(end.requests.ok)).or_unknown(unknown)
     }

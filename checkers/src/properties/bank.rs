@@ -18,6 +18,7 @@ use crate::ledger::requests::RecordedRequest;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
+use crate::unknown::Unknown;
 use record::{Account, Opening, Read, Record};
 
 /// One of the three, with what clients did so far.
@@ -63,8 +64,8 @@ impl Property for Bank {
         }
         let opening = self.record.opening(end.ledger.initially.as_ref());
         let mut finding = (self.judge)(&self.record, &opening, end);
-        let unread = || self.record.reads.is_empty().then(|| "no client has read the balances".to_owned());
-        finding.unknown = self.record.unreadable.take().or_else(unread).map(Into::into).or(finding.unknown);
+        let unread = || self.record.reads.is_empty().then(|| "no client has read the balances".into());
+        finding.unknown = self.record.unreadable.take().map(Unknown::checker_error).or_else(unread).or(finding.unknown);
         finding
     }
 }

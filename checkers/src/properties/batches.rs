@@ -20,6 +20,7 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, shortened};
+use crate::unknown::Unknown;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Promise {
@@ -122,7 +123,7 @@ impl Property for Batches {
                 *certain_at = Some(certain_at.unwrap_or(u64::MAX).min(scan.request.at.index));
             }
         }
-        Finding::of_safety(tally, tested.len() as u64).or_unknown(self.unreadable)
+        Finding::of_safety(tally, tested.len() as u64).or_unknown(self.unreadable.map(Unknown::checker_error))
     }
 }
 

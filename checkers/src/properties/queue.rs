@@ -19,6 +19,7 @@ use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
+use crate::unknown::Unknown;
 use record::{Element, Reply};
 
 pub(super) use losses::losses;
@@ -61,7 +62,7 @@ impl Property for Queue {
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let finding = (self.judge)(&self.record, end);
-        Finding { unknown: self.record.unreadable.map(Into::into).or(finding.unknown), ..finding }
+        Finding { unknown: self.record.unreadable.map(Unknown::checker_error).or(finding.unknown), ..finding }
     }
 }
 

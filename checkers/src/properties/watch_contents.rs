@@ -15,6 +15,7 @@ use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
+use crate::unknown::Unknown;
 
 /// A change, and the reply that first showed it.
 type Known<'a> = (&'a Change, &'a Sighting);
@@ -59,7 +60,7 @@ impl Property for Consistent {
             }
         }
         let exercised = delivered(end) + watches.listings.len() as u64;
-        Finding::of_safety(tally, exercised).or_unknown(unreadable(end))
+        Finding::of_safety(tally, exercised).or_unknown(unreadable(end).map(Unknown::checker_error))
     }
 }
 

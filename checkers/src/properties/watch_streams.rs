@@ -12,6 +12,7 @@ use crate::ledger::watches::{Batch, Watcher};
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
+use crate::unknown::Unknown;
 
 struct Order;
 
@@ -40,7 +41,7 @@ impl Property for Order {
                 tally.add(None, rank, batch.line, || went_back(batch, before, revision, end));
             }
         }
-        Finding::of_safety(tally, delivered(end)).or_unknown(unreadable(end))
+        Finding::of_safety(tally, delivered(end)).or_unknown(unreadable(end).map(Unknown::checker_error))
     }
 }
 

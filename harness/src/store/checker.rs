@@ -95,7 +95,7 @@ impl<'a> Program<'a> {
 
     /// Its answer about the first `ops` lines of a history, which may have a folder of logs.
     pub(crate) fn ask<R: Read>(&self, history: impl FnOnce() -> Result<R>, ops: u64, logs: Option<&Path>) -> Answer {
-        self.answer(history, ops, logs).unwrap_or_else(Answer::unknown)
+        self.answer(history, ops, logs).unwrap_or_else(Answer::failed)
     }
 
     fn answer<R: Read>(
