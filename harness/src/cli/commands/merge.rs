@@ -1,6 +1,6 @@
 //! `temblor merge`: the combined result of a campaign's shards.
 //!
-//! A shard may have been repeated. Its most complete attempt counts, together with the violations that only another attempt
+//! A shard may have been repeated. Its most complete attempt counts, together with the failures that only another attempt
 //! found: a retry never masks one.
 
 use std::cmp::Reverse;
@@ -27,6 +27,7 @@ use crate::cli::MergeArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::text::{counted, wrap};
 use crate::report::html::{self, run::REPORT};
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::store::folder::point_latest;
 use crate::store::history::History;
 use crate::store::sparse::punch_holes;
@@ -37,7 +38,7 @@ struct Part {
     text: String,
     invocation: Invocation,
     entries: Entries,
-    /// The violations that come from other attempts, each with its campaign's folder, and their lines.
+    /// The failures that come from other attempts, each with its campaign's folder, and their lines.
     adopted: BTreeMap<Subject, CampaignFolder>,
     adopted_entries: Vec<Entry>,
 }
@@ -47,6 +48,13 @@ struct Part {
 enum Subject {
     Run(u64),
     Regression(String),
+}
+
+/// What a retry must not mask, the worst last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Failure {
+    CrashAtStart,
+    Violation,
 }
 
 /// Merges shards.
@@ -136,27 +144,27 @@ impl Part {
         (self.is_over(), made, date)
     }
 
-    /// The runs and regressions that broke a promise.
-    fn violations(&self) -> Result<BTreeSet<Subject>> {
-        let violates = |line: &Line| match line {
-            Line::Run(run) => run.mark == RunMark::Violation,
-            Line::Regression(regression) => matches!(regression.today, Today::Fails | Today::FailsOtherwise),
-            _ => false,
-        };
-        let mut all = BTreeSet::from_iter(self.adopted.keys().cloned());
+    /// The runs and regressions with a failure that the user does not expect.
+    fn failures(&self) -> Result<BTreeMap<Subject, Failure>> {
+        let failure_in = |line: &Line| Subject::of(line).zip(Failure::of(line));
+        let mut all = BTreeMap::new();
         journal::for_each(&self.folder.journal(), &mut |Entry { line, .. }| {
-            all.extend(Subject::of(&line).filter(|_| violates(&line)));
+            all.extend(failure_in(&line));
             Ok(())
         })?;
+        all.extend(self.adopted_entries.iter().filter_map(|entry| failure_in(&entry.line)));
         Ok(all)
     }
 
-    /// Takes over the violations that only another attempt at this shard found.
+    /// Takes over the failures that only another attempt at this shard found.
     fn adopt(&mut self, other: &Part) -> Result<()> {
-        let missed = &other.violations()? - &self.violations()?;
+        let (own, mut theirs) = (self.failures()?, other.failures()?);
+        theirs.retain(|subject, failure| own.get(subject) < Some(failure));
+        let missed = BTreeSet::from_iter(theirs.into_keys());
+        self.adopted_entries.retain(|entry| Subject::of(&entry.line).is_none_or(|subject| !missed.contains(&subject)));
         let (shard, used, repeated) =
             (self.invocation.shard, self.folder.path().display(), other.folder.path().display());
-        let more = counted(missed.len(), "more violation", "more violations");
+        let more = counted(missed.len(), "more failure", "more failures");
         note(&wrap(&format!("shard {shard} was repeated: using {used}, and {more} from {repeated}"), 0));
         journal::for_each(&other.folder.journal(), &mut |entry| {
             if Subject::of(&entry.line).is_some_and(|subject| missed.contains(&subject)) {
@@ -204,6 +212,22 @@ impl Part {
             copy(&from.below(&run), &whole.below(&run))?;
         }
         Ok(())
+    }
+}
+
+impl Failure {
+    fn of(line: &Line) -> Option<Self> {
+        match line {
+            Line::Run(run) => match run.outcome() {
+                RunOutcome::Failed => Some(Self::Violation),
+                RunOutcome::Undecided(Doubt::CrashedAtStart) => Some(Self::CrashAtStart),
+                _ => None,
+            },
+            Line::Regression(saved) if matches!(saved.today, Today::Fails | Today::FailsOtherwise) => {
+                Some(Self::Violation)
+            }
+            _ => None,
+        }
     }
 }
 
