@@ -2,6 +2,7 @@
 //!
 //! The key `witness` of an entry is the user's pattern for the checker's sentence. That is why witnesses keep their wording.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
@@ -14,9 +15,11 @@ use super::engine::cause::{Cause, without_suite};
 use crate::config::search::ExpectedFailure;
 use crate::host::files::{PLAN_MAX, open_regular, read_text, read_within};
 use crate::host::pattern::contains;
-use crate::store::crashes::is_crash;
+use crate::store::crashes::{crash_behind, is_crash};
+use crate::store::history::History;
 use crate::store::logs::{TIMES, TIMES_MS, names};
 use crate::store::ranking::{Violation, broken, is_broken, violations};
+use crate::store::record::events;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::systems::selection::selection_of;
@@ -37,7 +40,7 @@ pub(crate) struct Sorted<'v> {
     pub met: BTreeMap<String, u64>,
     /// The other violations, the one that explains most first.
     pub others: Vec<Violation<'v>>,
-    /// What tests or assertions have left open beside their violations.
+    /// What tests, assertions or a failed checker have left open beside the violations.
     pub undecided: Option<&'v str>,
 }
 
@@ -57,12 +60,19 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
         name => name == ASSERTIONS_HOLD && of.standing == Standing::Promised && of.judgement != Judgement::Valid,
     };
     let undecided = verdict.properties.iter().filter(is_open).find_map(|of| of.reason.as_deref());
+    let undecided = judged.checker_error.as_deref().or(undecided);
     let mut sorted =
         Sorted { undecided, met: expected.iter().map(|of| (of.label(), 0)).collect(), others: violations(verdict) };
     // Nothing can be known of a violation without a witness.
     if sorted.others.is_empty() || broken(verdict).iter().any(|property| property.witnesses.is_empty()) {
         return sorted;
     }
+    let events = LazyCell::new(|| events::read(&History::open(run).ok()?).ok());
+    let crash = |violation: Violation<'_>| crash_behind(violation, run, || events.as_ref());
+    let says = |violation: Violation<'_>, text: &str| {
+        sentences(violation).iter().any(|sentence| contains(sentence, text))
+            || crash(violation).is_some_and(|crash| contains(&crash.in_sentence(&violation.1.sentence), text))
+    };
     let mut down_ns = u64::MAX;
     let mut crashed = BTreeSet::new();
     let mut unexplained = judged.down.last_starts.clone();
@@ -73,15 +83,14 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
         let is_it = |(property, witness): &Violation<'_>| {
             failure.property.as_ref().is_none_or(|name| *name == property.property)
                 && failure.shape.as_ref().is_none_or(|shape| shapes((property, witness)).contains(shape))
-                && failure
-                    .witness
-                    .as_ref()
-                    .is_none_or(|text| sentences((property, witness)).iter().any(|sentence| contains(sentence, text)))
+                && failure.witness.as_ref().is_none_or(|text| says((property, witness), text))
                 && logged_ns.is_some_and(|logged_ns| logged_ns <= end_ns(witness))
         };
         for (property, witness) in violations(verdict).into_iter().filter(is_it) {
             sorted.met.insert(failure.label(), 1);
-            if ["survives", "recovers"].contains(&&*property.property) {
+            if ["survives", "recovers"].contains(&&*property.property)
+                && !crash((property, witness)).is_some_and(|crash| crash.is_only_logged)
+            {
                 down_ns = down_ns.min(witness.steps.iter().map(|step| step.time).min().unwrap_or(u64::MAX));
                 crashed.extend(witness.node.as_deref().filter(|_| is_crash(&property.property, &witness.shape)));
                 unexplained.retain(|node, start| !is_of_life(witness, node, *start));
@@ -89,17 +98,33 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
         }
         sorted.others.retain(|violation| !is_it(violation));
     }
+    let is_back = are_back(judged, &crashed);
     let follows = |(property, witness): &Violation<'_>| {
-        OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns && !is_other_crash(witness, &crashed)
+        OF_SERVICE.contains(&&*property.property)
+            && end_ns(witness) >= down_ns
+            && !is_other_crash(witness, &crashed, is_back)
             || unexplained.is_empty() && judged.down.properties.contains(&property.property)
     };
     sorted.others.retain(|violation| !follows(violation));
     sorted
 }
 
-/// Whether a witness is the exit of a node other than these. A node that only hangs may be waiting for them.
-fn is_other_crash(witness: &Witness, crashed: &BTreeSet<&str>) -> bool {
-    witness.shape == NEVER_OPENS && witness.node.as_deref().is_some_and(|node| !crashed.contains(node))
+/// Whether there are such nodes, and all of them are up and serving in the end.
+fn are_back(judged: &TypedVerdict, crashed: &BTreeSet<&str>) -> bool {
+    let may_be_theirs = |(property, witness): &Violation<'_>| {
+        let is_of_other_node = witness.node.as_deref().is_some_and(|node| !crashed.contains(node));
+        property.property == "recovers" && !(is_of_other_node && is_crash("recovers", &witness.shape))
+    };
+    !crashed.is_empty()
+        && !crashed.iter().any(|node| judged.down.last_starts.contains_key(*node))
+        && !violations(&judged.verdict).iter().any(may_be_theirs)
+}
+
+/// Whether a witness is the failed restart of a node other than these. One that only hangs may be waiting for them, until
+/// they are back.
+fn is_other_crash(witness: &Witness, crashed: &BTreeSet<&str>, are_back: bool) -> bool {
+    let is_own_failure = witness.shape == NEVER_OPENS || are_back && is_crash("recovers", &witness.shape);
+    is_own_failure && witness.node.as_deref().is_some_and(|node| !crashed.contains(node))
 }
 
 /// Whether a witness is about this node, in the life that began with the op at this index.

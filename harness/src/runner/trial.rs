@@ -24,6 +24,7 @@ use crate::run::coverage::behaviours::Sequences;
 use crate::runner::engine::cause::{Cause, Likeness};
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::execution::INIT_TIMEOUT_US;
+use crate::runner::expected::describes;
 use crate::runner::plan_clock::PlanClock;
 use crate::runner::trace_plan::{bitten, came_about};
 use crate::store::ranking::violations;
@@ -159,13 +160,22 @@ impl<'a> Trials<'a> {
         }
     }
 
-    /// Whether the first failure of a plan is this one.
+    /// Whether the first failure of a plan is this one, or the first that the user does not expect.
     pub(crate) fn shows(&self, plan: &Plan, cause: &Cause) -> Result<bool> {
         self.is_shown_by(plan, &self.run(plan)?, cause)
     }
 
     fn is_shown_by(&self, plan: &Plan, trial: &Trial, cause: &Cause) -> Result<bool> {
-        let likeness = trial.failure().map_or(Likeness::Different, |now| cause.compare(&Cause::of_failure(&now)));
+        let expected = self.system.expected_failures();
+        let mut causes = violations(&trial.verdict).into_iter().map(|(judged, witness)| Cause {
+            property: judged.property.clone(),
+            shape: witness.shape.clone(),
+            sentence: witness.sentence.clone(),
+            ..Cause::default()
+        });
+        let unexpected = causes.find(|now| !expected.iter().any(|entry| describes(entry, now)));
+        let firsts = trial.failure().as_ref().map(Cause::of_failure).into_iter().chain(unexpected);
+        let likeness = firsts.map(|now| cause.compare(&now)).max().unwrap_or(Likeness::Different);
         match &self.executor {
             TrialExecutor::Processes { .. } => Ok(likeness >= Likeness::Similar),
             // The error of a crash is only in the files of a run.

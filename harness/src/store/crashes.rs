@@ -45,6 +45,8 @@ pub(crate) struct Crash {
     pub status: Option<String>,
     /// The program's own message. It is a stranger's text.
     pub error: Option<String>,
+    /// Whether it is only a forbidden line that reports no panic or fatal error.
+    pub is_only_logged: bool,
 }
 
 /// Whether violations of this kind are told apart by the node's error.
@@ -94,7 +96,10 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     } else {
         Some(error_line::read(&forbidden_lines, 0).message)
     };
-    Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error })
+    let is_only_logged = status.is_none()
+        && !forbidden_lines.is_empty()
+        && (0..forbidden_lines.len()).all(|at| error_line::read(&forbidden_lines, at).severity < Severity::Fatal);
+    Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error, is_only_logged })
 }
 
 /// The line that explains why a daemon or an adapter ended with this status, in the logs of the run in this folder.
@@ -140,6 +145,16 @@ pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
         }
     }
     errors
+}
+
+/// A panic at the end of any log of the run in this folder. Its program may have hung afterwards, or have been a step of the setup.
+pub(crate) fn logged_panic(run: &Path) -> Option<ExitError> {
+    logs::names(&run.join("nodes")).into_iter().find_map(|name| {
+        let error = most_severe(&logs_between(run, &name, 0, u64::MAX), None)?;
+        let node = name.split('.').next()?.to_owned();
+        let is_crash = error.severity == Severity::Panic;
+        is_crash.then_some(ExitError { node, is_crash, line: Some(error.line), message: Some(error.message) })
+    })
 }
 
 fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
@@ -202,6 +217,13 @@ fn reason(log: &str, status: Option<&str>) -> Option<ErrorLine> {
 }
 
 impl Crash {
+    /// The sentence of its witness with its error, as summaries show it.
+    pub(crate) fn in_sentence(&self, sentence: &str) -> String {
+        // Two quotes in a row would be hard to tell apart.
+        let title = if sentence.contains('"') { "; its error" } else { "" };
+        self.error_beyond(sentence).map_or(sentence.to_owned(), |error| format!("{sentence}{title}: \"{error}\""))
+    }
+
     /// Its error, unless this sentence quotes it already.
     pub(crate) fn error_beyond(&self, sentence: &str) -> Option<String> {
         let error = Vec::from_iter(self.error.as_ref()?.split_whitespace()).join(" ");

@@ -25,6 +25,8 @@ pub fn trials() -> Vec<Trial> {
         trial("mornings: regressions may be read through results/latest", through_latest),
         trial("mornings: items that meet a failure which needs no fault are blocked", blocked),
         trial("mornings: each cause that one expected entry matches is listed with a run", expected_causes),
+        trial("mornings: a witness matches the error that the summary quotes for a crash", expected_error),
+        trial("mornings: a failure behind an expected one is shrunk in sim", behind_expected),
         trial("mornings: the summary and the page name the version", version),
         trial("mornings: a single run ends after SIGTERM without waiting for its system", terminated),
         trial("mornings: repeats of a frequent failure are counted, not shrunk", frequent),
@@ -183,6 +185,28 @@ fn expected_causes() {
     }
     assert_eq!(fs::read_dir(temblor.file("results/latest/runs")).unwrap().count(), 2);
     assert_says(&temblor.run("explain results/latest/runs/000002").expect(0), "nil map");
+}
+
+fn expected_error() {
+    for (witness, code) in [("page is torn", 0), ("nil map", 1)] {
+        let temblor = registers("none");
+        let script = "until grep -qrs --include=history.jsonl invoke {here}/results/latest/; do sleep 0.1; done; \
+                      echo panic: page is torn; exit 2";
+        describe(&temblor, &format!("process = [{{ name = 'd', command = ['sh', '-c', '{script}'] }}]"));
+        describe(&temblor, &format!("expected = [{{ witness = '{witness}' }}]"));
+        let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '5s'";
+        temblor.write("night.toml", format!("runs = 1\ncanary = false\n{scenario}"));
+        assert_says(&temblor.run("campaign night.toml").expect(code), "page is torn");
+    }
+}
+
+fn behind_expected() {
+    let temblor = Temblor::new();
+    let scenario = "[[scenario]]\nsystems = ['raft']\nbug = 'quorum-of-half'\nexecutors = ['sim']";
+    let entry = "[[expected]]\nproperty = 'one-leader-per-term'\nwitness = 'term'";
+    temblor.write("night.toml", format!("seed = 1\nruns = 4\nshrink = 5\ncanary = false\n{scenario}\n{entry}"));
+    assert_says(&temblor.run("campaign night.toml --shard 4/4").expect(1), "expected, in 1 run");
+    assert_eq!(summary(&temblor, "results/latest")["failures"][0]["reproduced"], "sim");
 }
 
 fn version() {

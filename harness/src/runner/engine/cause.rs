@@ -112,12 +112,7 @@ impl Cause {
             None if property == copies::PROPERTY => details.message.as_deref().map(fields_without_data),
             None => (property == TESTS_PASS).then(|| signature.test_error()),
         };
-        let mut sentence = witness.sentence.clone();
-        if let Some(error) = crash.and_then(|crash| crash.error_beyond(&sentence)) {
-            // Two quotes in a row would be hard to tell apart.
-            let title = if sentence.contains('"') { "; its error" } else { "" };
-            sentence = format!("{sentence}{title}: \"{error}\"");
-        }
+        let sentence = crash.map_or(witness.sentence.clone(), |crash| crash.in_sentence(&witness.sentence));
         let signature = WITH_SIGNATURE.contains(&&*property).then_some(signature);
         Self { property, shape: witness.shape.clone(), sentence, error, signature }
     }

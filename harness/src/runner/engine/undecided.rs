@@ -11,7 +11,7 @@ use super::outcome::{Doubt, RunOutcome, reason};
 use crate::host::pattern::{contains, template};
 use crate::host::sort::SortCold;
 use crate::host::text::{clipped, counted, harmless};
-use crate::store::crashes::{ExitError, errors_at_exits};
+use crate::store::crashes::{ExitError, errors_at_exits, logged_panic};
 use crate::store::excused_exits::list_with_runs;
 use crate::store::record::RunRecord;
 use crate::store::record::facts::Blame;
@@ -69,15 +69,17 @@ impl Undecided {
         let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
         let mut found = Self::new(doubt, &reason(run.verdict()));
         if doubt == Doubt::NeverStarted {
-            let errors = errors();
+            let mut errors = errors();
+            errors.extend(logged_panic(run.path()));
             let crash = errors.iter().find(|error| error.is_crash);
             found.doubt = if crash.is_some() { Doubt::CrashedAtStart } else { doubt };
             found.why += &quote(crash.or(errors.first()));
             return Some(found);
         }
         let mut quoted = String::new();
+        let may_be_late = run.judged.checker_error.is_none() && run.judged.reasons().iter().all(may_come_from_lateness);
         match &run.facts().blame {
-            Some(Blame::Host) if run.judged.reasons().iter().all(may_come_from_lateness) => found.doubt = Doubt::Host,
+            Some(Blame::Host) if may_be_late => found.doubt = Doubt::Host,
             Some(Blame::ExitsOf(node)) => quoted = quote(errors().iter().rfind(|error| error.node == *node)),
             _ => {}
         }
@@ -158,6 +160,11 @@ impl Group {
 impl UndecidedRuns {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The number of runs of this kind.
+    pub fn count(&self, doubt: Doubt) -> u64 {
+        self.0.iter().filter(|group| group.reason.doubt == doubt).map(|group| group.count).fold(0, u64::saturating_add)
     }
 
     /// Counts a run, whose files may be in a folder.

@@ -121,6 +121,35 @@ fn after_a_full_disk_another_node_may_wait_for_it_but_not_exit() {
 }
 
 #[test]
+fn no_node_may_wait_for_one_that_is_back_or_has_only_logged_a_line() {
+    let fault = json!({ "id": 1, "class": "kill", "node": "n2" });
+    let hangs = vec![
+        nemesis("invoke", "kill", fault.clone()),
+        nemesis("ok", "kill", fault),
+        nemesis("invoke", "restart", json!({ "of": 1, "node": "n2" })),
+    ];
+    let after = |ops: Vec<Op>| unexpected_in(&Example::of_three_stores([ops, hangs.clone()].concat()));
+    let restart = vec![(json!("n1"), "info", "start", json!({ "incarnation": 2 }))];
+    let line = json!({ "process": "db", "text": "warning", "lines": ["warning (code 2)"] });
+    assert_eq!(after(crash("n1")), NONE);
+    assert_eq!(after([crash("n1"), restart].concat()), ["recovers"]);
+    assert_eq!(after(vec![(json!("n1"), "info", "forbidden-line", line)]), ["recovers"]);
+}
+
+#[test]
+fn a_logged_panic_explains_the_outage_of_its_node_but_a_warning_does_not() {
+    let after = |line: &str| {
+        let logged =
+            (json!("n1"), "info", "forbidden-line", json!({ "process": "db", "text": "code", "lines": [line] }));
+        let restart = nemesis("invoke", "restart", json!({ "of": 1, "node": "n1" }));
+        unexpected_in(&Example::of_three_stores(vec![logged, restart]))
+    };
+    assert_eq!(after("panic: torn (code 2)"), NONE);
+    assert_eq!(after("Exception in thread \"sync\" java.io.IOException: torn (code 2)"), NONE);
+    assert_eq!(after("warning: slow (code 2)"), ["recovers"]);
+}
+
+#[test]
 fn a_node_that_came_back_still_owes_every_message() {
     let restart = vec![(json!("n1"), "info", "start", json!({ "incarnation": 2 }))];
     let parts = [crash("n1"), restart, message(1, "n2", &["n2", "n3"])];
