@@ -184,7 +184,7 @@ fn suspended(temblor: &Temblor, attempts: usize) -> Ended {
 #[apply(trial!)]
 fn a_campaign_repeats_a_suspended_run_and_says_why() {
     let temblor = Temblor::new();
-    suspended(&temblor, 1).expect(0);
+    assert!(suspended(&temblor, 1).expect(0).out_has("1 run on a late host: repeated, because"));
     assert!(temblor.read("results/latest/runs.jsonl").contains(r#""repeated_because":["the run was interrupted"#));
 }
 

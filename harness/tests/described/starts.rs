@@ -37,6 +37,13 @@ pub fn trials() -> Vec<Trial> {
         trial("starts: a search ends when its system stops starting, and leaves those items untried", stops),
         trial("starts: a joining node is prepared again after a crash", prepared_again),
         trial("starts: a joining node that keeps exiting is quoted, and can be expected", keeps_exiting),
+        trial("starts: a panic is a crash even if the start then hangs", panic_and_hang),
+        trial("starts: failed starts don't discard the violation of a later run", late_violation),
+        trial("starts: quick failed starts don't end a search whose first run has started", beside_first_run),
+        trial("starts: a failed assertion does not make a drawn value invalid", asserts_on_draw),
+        trial("starts: a repeated shard masks neither a crash at the start nor a new violation", repeated_shard),
+        trial("starts: one crash of a checker fails a search, and a campaign whose fault missed", checker_fails_once),
+        trial("starts: an expected failure does not hide the crash of a checker", checker_fails_beside_expected),
     ]
 }
 
@@ -82,6 +89,9 @@ fn crash() {
         assert_says(&ended, "Assertion failed: no journal");
     }
     assert_says(&store("3", "exec python3 {here}/asserts.py").run(SERIES).expect(3), "1 crash at the start");
+    let temblor = registers("none");
+    describe(&temblor, "prepare = [{ all = ['sh', '-c', 'if mkdir {here}/once; then kill -TRAP $$; fi'] }]");
+    assert_says(&temblor.run(SERIES).expect(3), "1 crash at the start");
 }
 
 fn stops() {
@@ -132,4 +142,108 @@ fn keeps_exiting() {
     assert_says(&temblor.run(series).expect(4), "2 runs, as expected");
     temblor.write("store.toml", format!("{PREPARED}[[expected]]\nundecided = 'unknown cluster'\nshape = 'exit'"));
     assert_says(&temblor.run(series).expect(2), "only goes with `name`");
+}
+
+fn panic_and_hang() {
+    let temblor = store("1", "echo panic: no journal >&2; exec sleep 600");
+    let ended = temblor.run("run store.toml --nemesis none --time-limit 300ms --runs 2 --init-timeout 4s").expect(3);
+    assert_says(&ended, "1 crash at the start");
+}
+
+/// Sets `log` to the path of this node's log, which has the seed or the number of its run.
+const FIND_LOG: &str = r#"id=$(cat /proc/sys/kernel/random/uuid); echo "$id" >&2
+until log=$(grep -rls --include=n1.stderr "$id" "$1/results/"); test -n "$log"; do sleep 0.1; done
+"#;
+
+/// A store that starts with this script, whose argument is the folder of the test.
+fn scripted(script: &str) -> Temblor {
+    let temblor = registers("none");
+    temblor.write("start.sh", format!("{FIND_LOG}{script}"));
+    describe(&temblor, "adapter.ready = '1m'\nadapter.command = ['sh', '{here}/start.sh', '{here}']");
+    temblor
+}
+
+fn late_violation() {
+    let temblor = scripted(&format!(
+        r#"case $log in */results/*70000004*/nodes/*) exec "$1/store.py" lin-kv invents;; esac
+        until test -e "$1"/results/*70000004*/verdict.json; do sleep 0.1; done; {BUSY}"#
+    ));
+    let series = "run store.toml --nemesis none --time-limit 500ms --runs 4 --jobs 4 --seed 70000001";
+    assert_says(&temblor.run(series).expect(1), "3 that failed to start");
+}
+
+/// A search with this many runs, and further settings.
+fn search(temblor: &Temblor, runs: u64, settings: &str) -> Ended {
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '300ms'";
+    temblor
+        .write("night.toml", format!("seed = 1\nruns = {runs}\ncanary = false\nsearch = {{}}\n{settings}\n{scenario}"));
+    temblor.run("campaign night.toml")
+}
+
+fn beside_first_run() {
+    let temblor = scripted(&format!(
+        r#"case $log in */runs/00000[123]/*) {BUSY};; esac
+        # On a busy host, the failed starts wait for this run in turn.
+        for _ in $(seq 50); do grep -q '"k":3' "$1/results/latest/runs.jsonl" || sleep 0.1; done
+        exec "$1/store.py" lin-kv none"#
+    ));
+    assert_says(&search(&temblor, 4, "jobs = 2").expect(3), "3 of 4 starts failed");
+}
+
+fn asserts_on_draw() {
+    let temblor = store("*", "test $SIZE = 64 || exec python3 {here}/asserts.py");
+    describe(&temblor, "variant.size = { drawn = true, values = [64, 1], adapter.environment = { SIZE = '{size}' } }");
+    assert_says(&search(&temblor, 12, "jobs = 1").expect(3), "at the start");
+}
+
+fn repeated_shard() {
+    let temblor = store("*", ". {here}/mishap");
+    describe(&temblor, "adapter.forbidden = ['corrupt']\nexpected = [{ witness = 'corrupt index' }]");
+    temblor.write("night.toml", CAMPAIGN.replace("runs = 6", "runs = 2\nseed = 1"));
+    for (out, mishap, code) in
+        [("new", "echo corrupt page >&2", 1), ("crash", ABORT, 3), ("known", "echo corrupt index >&2", 0)]
+    {
+        let file = temblor.file("mishap");
+        temblor.write("mishap", format!("rm {0}; touch {0}; {mishap}", file.display()));
+        temblor.run(&format!("campaign night.toml --jobs 1 --out {out} --regressions {out}/saved")).expect(code);
+    }
+    for (attempts, code) in [("new/latest", 1), ("crash/latest", 3), ("new/latest crash/latest", 1)] {
+        temblor.run(&format!("merge {attempts} known/latest --out whole")).expect(code);
+    }
+}
+
+/// An echo server whose checker crashes at its first call.
+fn with_failing_checker(more: &str) -> Temblor {
+    let temblor = registers("none");
+    temblor.write(
+        "check.sh",
+        r#"mkdir "$1/called" 2>/dev/null && { echo bad reply >&2; exit 7; }; echo '{"valid":true}'"#,
+    );
+    let description = r#"format = 1
+about = "a"
+nodes = 1
+survives = ["fsync-error"]
+model = { settle = "1s", patience = "100ms" }
+adapter.asks = ["own"]
+adapter.command = ["sh", "-c", "echo corrupt index >&2; exec {here}/store.py echo none"]
+workload.own.requests = [{ type = "echo", echo = "{number}" }]
+workload.own.check = ["sh", "{here}/check.sh", "{here}", "{history}"]
+"#;
+    temblor.write("store.toml", format!("{description}{more}"));
+    temblor
+}
+
+fn checker_fails_once() {
+    assert_says(&search(&with_failing_checker(""), 2, "jobs = 1").expect(3), "bad reply");
+    // The server never calls fsync.
+    let temblor = with_failing_checker("");
+    temblor.write("night.toml", CAMPAIGN.replace("runs = 6", "runs = 1").replace("none", "fsync-error"));
+    assert_says(&temblor.run("campaign night.toml").expect(3), "bad reply");
+}
+
+fn checker_fails_beside_expected() {
+    let temblor = with_failing_checker("adapter.forbidden = ['corrupt']\nexpected = [{ witness = 'corrupt index' }]");
+    let series = "run store.toml --nemesis none --time-limit 300ms --runs 2";
+    assert_says(&temblor.run(series).expect(3), "bad reply");
+    temblor.run(series).expect(0);
 }

@@ -42,8 +42,8 @@ const RETRIES: usize = 2;
 pub(super) struct Attempt {
     pub line: RunLine,
     is_late: bool,
-    /// Whether a node exited in the same way at each start, as it would in another attempt.
-    pub is_hopeless: bool,
+    /// Whether no other attempt may replace it: a node exited in the same way at each start, or a checker failed.
+    pub is_final: bool,
     /// What it has shown to a search, if the system has started.
     pub observed: Option<Observed>,
     /// What it waited for, if it was cut short.
@@ -67,7 +67,7 @@ impl WorkerPool<'_> {
             let had_company = self.board().slots.runs.len() > 1;
             let made = self.attempt(k, cell, plan, capture.as_deref_mut());
             let was_alone = std::mem::replace(&mut self.board().slots.of(k).company, Company::Any) == Company::Alone;
-            let Attempt { mut line, is_late: late, is_hopeless, observed, awaited } = match made {
+            let Attempt { mut line, is_late: late, is_final, observed, awaited } = match made {
                 Ok(made) => made,
                 // Another attempt would only fill it again.
                 Err(error) if error.is::<DiskFull>() => {
@@ -79,7 +79,7 @@ impl WorkerPool<'_> {
                 Err(error) => Attempt {
                     line: RunLine::failed(k, cell, plan, &format!("{error:#}")),
                     is_late: false,
-                    is_hopeless: false,
+                    is_final: false,
                     observed: None,
                     awaited: None,
                 },
@@ -88,12 +88,12 @@ impl WorkerPool<'_> {
                 self.context.folder.remove(&CampaignFolder::run(k))?;
                 return Ok(None);
             }
-            let may_lack_cpu = line.reason() == Some(MarkReason::NeverStarted) && !is_hopeless;
+            let may_lack_cpu = line.reason() == Some(MarkReason::NeverStarted) && !is_final;
             if may_lack_cpu && load.since_last_look() >= FULL {
                 line.reached.get_or_insert_default().was_host_busy = true;
                 let was_crowded = !was_alone && (had_company || self.board().next > next);
                 if was_crowded && self.wait_to_start_alone(k) {
-                    repeats.push(format!("{}; {BUSY_HOST}", line.why));
+                    repeats.push(RunLine { why: format!("{}; {BUSY_HOST}", line.why), ..line });
                     continue;
                 }
             }
@@ -109,7 +109,7 @@ impl WorkerPool<'_> {
             let excused = match line.mark {
                 RunMark::Failed => true,
                 // A search has its own way to repeat them.
-                RunMark::Undecided if cell.system.search.is_some() || was_alone || is_hopeless => false,
+                RunMark::Undecided if cell.system.search.is_some() || was_alone || is_final => false,
                 RunMark::Undecided => is_of_host || late && line.reason() == Some(MarkReason::Other),
                 // On real processes, the plan that shows a bug may fail to do so.
                 RunMark::Missed => cell.executor == Executor::Processes,
@@ -119,17 +119,17 @@ impl WorkerPool<'_> {
             // Only a run that is alone shows whether it was its own plan that made the host late.
             let needs_host = is_of_host && repeats.len() + 1 == RETRIES;
             if excused && repeats.len() < RETRIES && has_time() && (!needs_host || self.wait_until_alone(k, has_time)) {
-                repeats.push(line.why);
+                repeats.push(line);
                 continue;
             }
             // No attempt is left to clear its plan.
             if is_of_host && repeats.len() == RETRIES {
                 line.set_unproven(RunMark::Undecided, MarkReason::Other, line.why.clone());
             }
-            line.add_repeats(repeats);
+            repeats.iter().rev().for_each(|earlier| line.replace_attempt(earlier));
             line.took_ms = begun.elapsed().as_millis() as u64;
             line.at_ms = self.begun.elapsed().as_millis() as u64;
-            return Ok(Some(Attempt { line, is_late: late, is_hopeless, observed, awaited }));
+            return Ok(Some(Attempt { line, is_late: late, is_final, observed, awaited }));
         }
     }
 
@@ -174,7 +174,7 @@ impl WorkerPool<'_> {
                 return Ok(Attempt {
                     line,
                     is_late: false,
-                    is_hopeless: false,
+                    is_final: false,
                     observed: sequences.map(|sequences| sequences.observed(0)),
                     awaited: None,
                 });
@@ -193,8 +193,9 @@ impl WorkerPool<'_> {
             let undecided = Undecided::of(record, &cell.system);
             line.set_undecided(undecided.unwrap_or_else(|| Undecided::beside_violations(&line.why, &cell.system)));
         }
-        let is_hopeless = matches!(record.facts().blame, Some(Blame::ExitsOf(_)));
         let has_started = !RunOutcome::of(&record.judged).never_started();
+        let is_final = matches!(record.facts().blame, Some(Blame::ExitsOf(_)))
+            || has_started && record.judged.checker_error.is_some();
         let observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
         let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line);
         let is_wanted = is_kept(line.mark) && !is_repeat && !self.repeats_expected(&line);
@@ -208,13 +209,7 @@ impl WorkerPool<'_> {
             let said = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
             said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
-        Ok(Attempt {
-            line,
-            awaited,
-            is_late: was_late(record.facts(), cell.system.bound_ms(plan)),
-            is_hopeless,
-            observed,
-        })
+        Ok(Attempt { line, awaited, is_late: was_late(record.facts(), cell.system.bound_ms(plan)), is_final, observed })
     }
 
     /// Whether a run has only expected failures, and a run is kept already for each of their entries and causes.

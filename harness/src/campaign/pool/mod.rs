@@ -416,7 +416,9 @@ impl<'a> WorkerPool<'a> {
         if let Some(searcher) = self.searcher {
             // A system that never starts, or has stopped starting, needs no more runs to show that.
             let is_only_system = board.tallies[0].group.len() == board.tallies.len();
-            let is_futile = !searcher.has_started() && board.earlier_runs == 0 && board.finished >= FAILURES_MAX.into()
+            // Failed starts end sooner than an earlier run that has started.
+            let in_order = board.finished - board.uncounted.len() as u64;
+            let is_futile = !searcher.has_started() && board.earlier_runs == 0 && in_order >= FAILURES_MAX.into()
                 || is_only_system && board.starts.is_hopeless();
             self.over.fetch_or(is_futile, Ordering::Relaxed);
         } else if self.explorers.is_empty() {

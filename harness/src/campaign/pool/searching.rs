@@ -113,7 +113,7 @@ impl WorkerPool<'_> {
                 line.set_unproven(RunMark::Idle, MarkReason::Recording, "a recording without faults");
             }
             if let Some(idle) = last.take() {
-                line.add_repeats(idle.repeats_with_itself());
+                line.replace_attempt(&idle);
                 let new = idle.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
                 line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|own| *own += new);
             }
@@ -156,8 +156,8 @@ impl WorkerPool<'_> {
                 searcher.give_up(turn, chosen, None);
                 return Ok(None);
             };
-            let Attempt { line, observed, awaited, is_hopeless, .. } = &mut attempt;
-            line.add_repeats(undecided.as_ref().map(RunLine::repeats_with_itself).unwrap_or_default());
+            let Attempt { line, observed, awaited, is_final, .. } = &mut attempt;
+            undecided.iter().for_each(|earlier| line.replace_attempt(earlier));
             if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
                 if chosen.was_cut {
                     // It has had all its time. Without a result, it would begin every search.
@@ -181,6 +181,7 @@ impl WorkerPool<'_> {
             let has_failed_start = observed.as_ref().is_none_or(|observed| observed.has_mistake);
             if has_failed_start
                 && line.mark != RunMark::Violation
+                && line.undecided().is_none_or(|why| why.doubt != Doubt::CrashedAtStart)
                 && let Some(draw) = self.invalid_draw(k, turn.cell, &chosen.choice.plan)?
             {
                 line.set_unproven(RunMark::Idle, MarkReason::Other, draw.in_words());
@@ -191,7 +192,8 @@ impl WorkerPool<'_> {
             }
             // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the
             // system can serve.
-            let is_untested = observed.as_ref().is_some_and(|observed| observed.is_unstarted || chosen.saturates);
+            let is_untested =
+                observed.as_ref().is_some_and(|observed| observed.is_unstarted || chosen.saturates && !*is_final);
             if line.mark == RunMark::Undecided && is_untested {
                 line.set_unproven(RunMark::Idle, MarkReason::Other, line.why.clone());
                 if !self.has_new_exit(line) {
@@ -204,7 +206,7 @@ impl WorkerPool<'_> {
                 line.set_unproven(RunMark::Undecided, MarkReason::Other, line.why.clone());
             }
             let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
-            let has_room = match line.undecided().filter(|_| is_repeatable && !*is_hopeless).map(|why| why.doubt) {
+            let has_room = match line.undecided().filter(|_| is_repeatable && !*is_final).map(|why| why.doubt) {
                 Some(Doubt::Host) => self.wait_until_alone(k, || self.left_to_search() >= chosen.expected),
                 Some(Doubt::Unchecked) => self.make_room(k, chosen.expected),
                 _ => false,

@@ -31,18 +31,17 @@ impl RunLine {
         }
     }
 
-    /// Notes that earlier attempts at the run were discarded for these reasons.
-    pub(crate) fn add_repeats(&mut self, reasons: Vec<String>) {
-        self.again += reasons.len() as u32;
-        if !reasons.is_empty() {
-            self.reached.get_or_insert_default().repeated_because.splice(..0, reasons);
+    /// Notes that the run takes the place of an earlier attempt. If that had no verdict, the summary still lists its reason:
+    /// a system that livelocks only sometimes looks like a late host.
+    pub(crate) fn replace_attempt(&mut self, earlier: &Self) {
+        self.again += earlier.again + 1;
+        let reached = self.reached.get_or_insert_default();
+        let reasons = earlier.reached.iter().flat_map(|its| its.repeated_because.clone());
+        reached.repeated_because.splice(..0, reasons.chain([earlier.why.clone()]));
+        earlier.reached.iter().for_each(|its| reached.undecided.add_all(&its.undecided));
+        if let Some(Undecided { doubt: doubt @ (Doubt::Host | Doubt::Unchecked), why, .. }) = earlier.undecided() {
+            reached.undecided.add(Undecided::new(doubt, &format!("repeated, because {why}")), None);
         }
-    }
-
-    /// The reasons for a later attempt that takes the place of this one.
-    pub(crate) fn repeats_with_itself(&self) -> Vec<String> {
-        let earlier = self.reached.iter().flat_map(|reached| reached.repeated_because.clone());
-        earlier.chain([self.why.clone()]).collect()
     }
 
     /// Whether the run is hardly tested or undecided.

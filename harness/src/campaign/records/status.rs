@@ -73,10 +73,9 @@ pub(crate) fn of_outcome(classes: &[&str], verdict: &Verdict, outcome: &RunOutco
     let idle = classes.iter().find(|class| !bit(class));
     match (outcome, idle) {
         (RunOutcome::Failed | RunOutcome::Expected, _) => (RunMark::Violation, format!("violated {}", names(verdict))),
-        _ if outcome.never_started() => (RunMark::Undecided, reason(verdict)),
+        (RunOutcome::Undecided(_), _) => (RunMark::Undecided, reason(verdict)),
         (_, Some(class)) => (RunMark::Idle, format!("{class} had no effect")),
         (RunOutcome::Untested { .. }, _) => (RunMark::Idle, reason(verdict)),
-        (RunOutcome::Undecided(_), _) => (RunMark::Undecided, reason(verdict)),
         (RunOutcome::Held, _) if chances == 0 => {
             (RunMark::Idle, "nothing happened that could violate a property".to_owned())
         }

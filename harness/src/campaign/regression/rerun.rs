@@ -15,6 +15,8 @@ use super::try_result::{NeededFaults, Probe, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
+use crate::host::terminal::progress;
+use crate::host::text::harmless;
 use crate::runner::engine::fix::passes_for_fix;
 use crate::runner::engine::pool::{self};
 use crate::runner::engine::settings::{Finished, Runner};
@@ -194,7 +196,13 @@ impl Regression {
         anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
         let mut result = RerunResult::default();
         for evidence in all.into_iter().flatten() {
-            result.add(evidence?);
+            let evidence = evidence?;
+            if let (true, TryResult::Hidden(other) | TryResult::Clean { beside: Some(other), .. }) =
+                (self.is_real(), &evidence)
+            {
+                progress(&format!("a replay of {} had another failure: {}", self.name(), harmless(&other.sentence)));
+            }
+            result.add(evidence);
         }
         Ok(result)
     }

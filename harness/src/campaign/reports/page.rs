@@ -281,7 +281,7 @@ fn here(summary: &Summary, folder: &Path) -> Markup {
                 @for (shard, runs) in &here.shards { div { dt { "Shard " (safe_text(shard)) } dd { (runs) " runs" } } }
                 @if let Some(dropped) = disk_quota::in_words(&here.dropped) { div { dt { "Files" } dd { (dropped) } } }
                 @for line in coverage::only_counted(summary, folder) { div { dt { "Only counted" } dd { (line) } } }
-                @if here.again > 0 { div { dt { "Repeated" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
+                @if here.again > 0 { div { dt { "Repeated" } dd { (here.again) " runs; runs.jsonl says why" } } }
             }
         }
     }

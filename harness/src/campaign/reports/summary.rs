@@ -220,7 +220,7 @@ impl Summary {
         for run in &runs {
             summary.add_undecided(run, outline.place(run));
         }
-        let exit = summary.decide(&all, &Schedule { outline, finished: &entries.counts().finished });
+        let exit = summary.decide(&all, &Schedule { outline, finished: &entries.counts().finished, shards });
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary

@@ -70,9 +70,14 @@ impl Starts {
         } else if crashed > 0 {
             Some(StartProblem::Crashed(crashed))
         } else {
-            (failed >= FEW && failed * ONE_IN > all).then_some(StartProblem::TooMany { failed, all })
+            is_too_often(failed, all).then_some(StartProblem::TooMany { failed, all })
         }
     }
+}
+
+/// Whether so many mishaps among all runs are more than chance.
+pub(crate) fn is_too_often(mishaps: u64, all: u64) -> bool {
+    mishaps >= FEW && mishaps.saturating_mul(ONE_IN) > all
 }
 
 impl StartProblem {

@@ -6,21 +6,23 @@ use crate::campaign::records::entry::Runs;
 use crate::campaign::records::identity::without_workload;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::run_numbers::RunNumbers;
+use crate::campaign::settings::shard::Shard;
 use crate::runner::engine::starts::{StartProblem, Starts};
 
 /// Which runs were made, and of which combinations. A sum of runs doesn't say where among the others they were.
 pub(super) struct Schedule<'a> {
     pub outline: &'a Outline,
     pub finished: &'a RunNumbers,
+    pub shards: &'a [Shard],
 }
 
 impl Schedule<'_> {
-    /// The starts of all runs in some rows of the matrix, which are in the order of their numbers.
-    fn starts(&self, all: &[Runs<'_>]) -> Starts {
+    /// The starts of a shard's runs in some rows of the matrix, which are in the order of their numbers.
+    fn starts(&self, all: &[Runs<'_>], shard: Shard) -> Starts {
         let rows = BTreeSet::from_iter(all.iter().map(|runs| self.outline.place(runs.line).0));
-        let is_own = |k: u64| rows.contains(self.outline.cell(k).row.as_str());
+        let is_own = |k: u64| shard.has(k) && rows.contains(self.outline.cell(k).row.as_str());
         let (mut starts, mut last_failed) = (Starts::default(), None::<u64>);
-        for Runs { line, count } in all {
+        for Runs { line, count } in all.iter().filter(|runs| shard.has(runs.line.k)) {
             let outcome = line.outcome();
             if outcome.never_started()
                 && let Some(last) = last_failed.replace(line.k)
@@ -42,15 +44,19 @@ pub(super) fn start_problems(all: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(
     }
     let mut problems = Vec::new();
     for (system, all) in systems {
-        match schedule.starts(&all).problem() {
+        match schedule.starts(&all, Shard::default()).problem() {
             Some(StartProblem::AllFailed) => {}
             Some(problem) => problems.push((system, problem)),
-            // The system may fail to start for one of its workloads only.
+            // The system may fail to start for one of its workloads only, or on the machine of one shard.
             None => {
                 let mut rows: BTreeMap<String, Vec<Runs<'_>>> = BTreeMap::new();
                 all.iter().for_each(|runs| rows.entry(runs.line.place().0).or_default().push(*runs));
-                let starts = rows.into_iter().map(|(row, all)| (row, schedule.starts(&all)));
-                let hopeless = starts.filter(|(_, starts)| starts.is_hopeless());
+                let of_rows = rows.into_iter().map(|(row, all)| (row, schedule.starts(&all, Shard::default())));
+                let of_shards = schedule
+                    .shards
+                    .iter()
+                    .map(|shard| (format!("{system} in shard {shard}"), schedule.starts(&all, *shard)));
+                let hopeless = of_rows.chain(of_shards).filter(|(_, starts)| starts.is_hopeless());
                 problems.extend(hopeless.filter_map(|(row, starts)| Some((row, starts.problem()?))));
             }
         }

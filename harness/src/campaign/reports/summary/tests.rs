@@ -111,3 +111,45 @@ fn while_each_run_has_a_line_the_hash_of_the_plans_is_that_of_the_lines() {
     );
     assert_eq!(counts::in_words(folder.path()), None);
 }
+
+#[test]
+fn other_shards_do_not_hide_one_whose_system_stopped_starting() {
+    let definition = definition();
+    let shards = [1, 2, 3].map(|number| Shard { number, of: 3 });
+    let exit = |failed_starts| {
+        let own = (0..RUNS).filter(|k| shards[0].has(*k) && cell_of(&definition, *k).system.name() == "fifo");
+        let failed = Vec::from_iter(own.skip(10).take(failed_starts));
+        let mut all = Vec::new();
+        for shard in shards {
+            all.push(Line::Began(Began { shard: shard.to_string(), ..Began::default() }));
+            for k in (0..RUNS).filter(|k| shard.has(*k)) {
+                let mut run = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
+                run.mark = RunMark::Held;
+                if failed.contains(&k) {
+                    run.set_unproven(RunMark::Undecided, MarkReason::NeverStarted, "no port");
+                }
+                all.push(Line::Run(Box::new(run)));
+            }
+        }
+        Summary::new(&Outline::of(&definition), 1, &all, &shards).exit
+    };
+    assert_eq!([exit(4), exit(5)], [0, 4]);
+}
+
+#[test]
+fn repetitions_make_up_for_late_attempts_in_one_run_of_ten() {
+    let definition = definition();
+    let exit = |late_attempts| {
+        let lines = (0..RUNS).map(|k| {
+            let mut late = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
+            let mut run = RunLine { mark: RunMark::Held, ..late.clone() };
+            late.set_unproven(RunMark::Undecided, MarkReason::LateHost, "n1 waited for a processor");
+            if k < late_attempts {
+                run.replace_attempt(&late);
+            }
+            Line::Run(Box::new(run))
+        });
+        Summary::new(&Outline::of(&definition), 1, &Vec::from_iter(lines), &[Shard::default()]).exit
+    };
+    assert_eq!([exit(24), exit(25)], [0, 3]);
+}

@@ -12,6 +12,7 @@ use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, listed};
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
+use crate::runner::engine::starts::is_too_often;
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The most combinations to name.
@@ -79,6 +80,7 @@ impl Summary {
         self.failed_starts(runs, schedule).into_iter().for_each(|(exit, reason)| say(exit, reason));
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
+        self.late_attempts(runs).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
             say(Exit::Inconclusive, format!("{named} never ran"));
         }
@@ -87,6 +89,16 @@ impl Summary {
         }
         self.reasons = reasons;
         exit
+    }
+
+    /// The reason if many attempts were late. Repetitions would hide a system that livelocks only sometimes.
+    fn late_attempts(&self, runs: &[Runs<'_>]) -> Option<String> {
+        let repeated =
+            runs.iter().flat_map(|runs| &runs.line.reached).map(|reached| reached.undecided.count(Doubt::Host));
+        let late = repeated.fold(0, u64::saturating_add);
+        is_too_often(late, self.finished).then(|| {
+            format!("{late} late attempts had to be repeated, so the host is too busy or the system livelocks")
+        })
     }
 
     /// The reasons for a cell that never started, and for the systems whose starts have a problem.

@@ -170,7 +170,7 @@ impl<'a> Runs<'a> {
         };
         self.tally.add(&outcome);
         self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
-        self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.starts.is_hopeless();
+        self.is_over |= is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.starts.is_hopeless();
         if !is_expected && self.shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
             // The sum has them.
             if let Some(reached) = &mut run.reached {
@@ -261,8 +261,12 @@ impl<'a> Runs<'a> {
     fn take_turns(&mut self) -> Result<()> {
         while let Some(entry) = self.open.first_entry().filter(|entry| entry.get().1.is_some()) {
             let (plan, Some(Finished { execution, is_stopped, .. })) = entry.remove() else { continue };
+            // Failed starts may have ended the series after a later run found a violation.
+            let wants_violation = !self.is_over || self.tally.failed == 0 && self.error.is_none();
+            let is_wanted =
+                |exit: Exit| if exit == Exit::Violation { wants_violation } else { !self.is_over && !is_stopped };
             match execution {
-                Ok(execution) if self.is_over || is_stopped && execution.exit() != Exit::Violation => {
+                Ok(execution) if !is_wanted(execution.exit()) => {
                     let path = execution.record.path();
                     std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
                 }
