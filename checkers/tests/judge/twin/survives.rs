@@ -18,8 +18,8 @@ pub fn survives(past: &Past) -> Vec<Option<u16>> {
 
 /// The daemons that crashed after SIGTERM, and the forbidden lines outside of a shutdown.
 fn crashes(past: &Past) -> usize {
-    let crashed = ["4", "6", "7", "8", "11"].map(|n| format!("signal {n}"));
-    let crashed = [crashed, ["132", "134", "135", "136", "139"].map(|n| format!("code {n}"))].concat();
+    let crashed = ["4", "5", "6", "7", "8", "11", "31"].map(|n| format!("signal {n}"));
+    let crashed = [crashed, ["132", "133", "134", "135", "136", "139", "159"].map(|n| format!("code {n}"))].concat();
     let shutdowns = |p: u16| {
         past.ops.iter().enumerate().filter_map(move |(at, op)| match &op.event {
             Event::Other(other) if other.f == "shutdown" && other.value["node"] == format!("n{}", p + 1) => {
