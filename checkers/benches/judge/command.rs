@@ -31,7 +31,11 @@ pub fn benchmark(lines: u64, programs: &[PathBuf]) -> io::Result<()> {
     let (own, other) = (Temporary::named("own"), Temporary::named("other"));
     generate::generate(Shape::Fifo, lines, &own.0)?;
     remove_checksum(&own.0, &other.0)?;
-    for (name, file) in [("broadcast", &own), ("broadcast without a checksum", &other)] {
+    let of_locks = Temporary::named("locks");
+    locks(lines / 5, &of_locks.0)?;
+    for (name, file, lines) in
+        [("broadcast", &own, lines), ("broadcast without a checksum", &other, lines), ("locks", &of_locks, lines / 5)]
+    {
         let name = format!("{name}{}", if older.is_some() { " / older" } else { "" });
         row(&name, lines, (program, &file.0), older.map(|older| (&**older, &*file.0)))?;
     }
@@ -107,6 +111,23 @@ fn registers(lines: u64, path: &Path) -> io::Result<()> {
                 _ => ("read", format!(",\"value\":{}", new + u64::from(client > 2))),
             };
             file.op(&client.to_string(), [kind, f], &format!("{{\"node\":\"n1\",\"key\":{key}{fields}}}"))?;
+        }
+    }
+    file.nemesis("ok", "drained", "null")?;
+    file.finish().map(drop)
+}
+
+/// Five clients that take turns with a lock, and renew it three times each.
+fn locks(lines: u64, path: &Path) -> io::Result<()> {
+    let mut file = generate::File::create(path)?;
+    file.nemesis("info", "run", &generate::header("locks", 1, &["mutual-exclusion", "fencing", "lease-kept"], &[]))?;
+    let request = r#"{"node":"n1","key":0,"lease_ms":1000}"#;
+    for token in 0..lines / 10 {
+        let client = (token % 5).to_string();
+        let grant = format!(r#"{{"node":"n1","key":0,"lease_ms":1000,"token":{token}}}"#);
+        for f in ["acquire", "renew", "renew", "renew", "release"] {
+            file.op(&client, ["invoke", f], if f == "acquire" { request } else { &grant })?;
+            file.op(&client, ["ok", f], &grant)?;
         }
     }
     file.nemesis("ok", "drained", "null")?;
