@@ -36,6 +36,7 @@
 //! reach the outer, which forwards them once. Ctrl-Z stops the outer, but the run continues: the nodes would not stop with it,
 //! and a stopped harness could judge nothing.
 
+mod emulator;
 mod error;
 mod family;
 mod guardian;
@@ -65,6 +66,7 @@ pub(crate) use process::{set_soft_limit, soft_limit};
 pub use remedy::remedy;
 pub(crate) use remedy::restriction;
 
+use emulator::is_emulated;
 use error::Unavailable;
 use outer::Shelter;
 
@@ -86,6 +88,12 @@ type Controller<'a> = &'a mut dyn FnMut() -> u8;
 /// If other threads exist: they would not exist in the controller, but what they hold locked would stay locked there.
 pub fn contain(mode: ContainmentMode, controller: impl FnOnce() -> u8) -> u8 {
     assert_single_threaded();
+    if is_emulated() {
+        note(
+            "warning: temblor is running in a CPU emulator, where nodes may fail to start; use the binary or image \
+             for this host's architecture",
+        );
+    }
     // Otherwise each process would print the buffered output.
     flush();
     let mut once = Some(controller);
@@ -123,6 +131,10 @@ fn failed(reason: &Unavailable) -> u8 {
 }
 
 fn assert_single_threaded() {
+    // An emulator has threads of its own, and starts them again after a fork.
+    if is_emulated() {
+        return;
+    }
     // Without /proc this can't be checked, so the caller must be right.
     if let Ok(threads) = fs::read_dir("/proc/self/task") {
         assert_eq!(threads.count(), 1, "containment begins before the first thread");

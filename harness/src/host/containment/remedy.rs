@@ -4,6 +4,8 @@ use std::fs;
 
 use nix::unistd::geteuid;
 
+use super::emulator::is_emulated;
+
 /// Namespaces and mounts need `SYS_ADMIN`, and a machine's network needs `NET_ADMIN`. Docker's AppArmor profile forbids mounts.
 /// Docker grants the other two by default, but Podman and CRI-O don't: `NET_RAW` for the router, `SETFCAP` to map root to a user.
 const FOR_ROOT: &str = "docker run --cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add NET_RAW --cap-add SETFCAP \
@@ -19,7 +21,9 @@ pub fn remedy() -> Option<&'static str> {
     let is = |path: &str, value: &str| fs::read_to_string(path).is_ok_and(|text| text.trim() == value);
     // A container sees its host's limits for ordinary users, but they are not what stops root.
     let is_root = geteuid().is_root();
-    if !is_root && has_filter() {
+    if is_emulated() {
+        None
+    } else if !is_root && has_filter() {
         Some(FOR_USERS)
     } else if !is_root && is("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1") {
         Some("sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0")
@@ -36,6 +40,9 @@ pub fn remedy() -> Option<&'static str> {
 
 /// What a container has taken from this process, as a clause.
 pub(crate) fn restriction() -> Option<String> {
+    if is_emulated() {
+        return Some("temblor is running in a CPU emulator".to_owned());
+    }
     let held = status("CapEff").and_then(|bits| u64::from_str_radix(&bits, 16).ok()).filter(|_| geteuid().is_root());
     let lacking = CAPABILITIES.iter().filter(|(_, bit)| held.is_some_and(|held| held >> bit & 1 == 0));
     let lacking = Vec::from_iter(lacking.map(|(name, _)| *name));
