@@ -1,4 +1,4 @@
-# Builds temblor for a tag `v...`: static programs and wheels for Linux, and a container image.
+# Builds temblor for a tag `v...`: static programs and wheels for Linux, and a container image, each for x86-64 and arm64.
 # `harness/ci/package.sh` has the steps, so that they can be run anywhere.
 name: release
 
@@ -32,20 +32,27 @@ jobs:
 
   image:
     needs: program
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        include:
+          - name: x86_64-linux
+            machine: ubuntu-24.04
+          - name: aarch64-linux
+            machine: ubuntu-24.04-arm
+    runs-on: ${{ matrix.machine }}
     timeout-minutes: 20
     permissions:
       contents: read
       packages: write
     env:
-      IMAGE: ghcr.io/${{ github.repository }}:${{ github.ref_name }}
+      IMAGE: ghcr.io/${{ github.repository }}:${{ github.ref_name }}-${{ matrix.name }}
     steps:
       - uses: actions/checkout@v7
       - uses: actions/download-artifact@v8
         with:
-          name: x86_64-linux
+          name: ${{ matrix.name }}
           path: packages
-      - run: tar -xzf packages/temblor-x86_64-linux.tar.gz --strip-components=1 -C harness/ci
+      - run: tar -xzf packages/temblor-*-linux.tar.gz --strip-components=1 -C harness/ci
       - run: docker build --tag "$IMAGE" --file harness/ci/Containerfile harness/ci
       - run: docker run --rm "$IMAGE" run fifo --time-limit 1s --seed 1
       - run: >-
@@ -59,9 +66,25 @@ jobs:
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker push "$IMAGE"
 
+  manifest:
+    if: github.ref_type == 'tag'
+    needs: image
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      packages: write
+    env:
+      IMAGE: ghcr.io/${{ github.repository }}:${{ github.ref_name }}
+    steps:
+      - env:
+          TOKEN: ${{ github.token }}
+        run: |
+          echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+          docker buildx imagetools create --tag "$IMAGE" "$IMAGE-x86_64-linux" "$IMAGE-aarch64-linux"
+
   release:
     if: github.ref_type == 'tag'
-    needs: [program, image]
+    needs: [program, manifest]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
