@@ -7,6 +7,7 @@
 pub(crate) mod alternatives;
 pub mod brute_force;
 mod chains;
+mod clusters;
 mod configuration;
 pub mod core;
 pub(crate) mod hashing;
@@ -60,6 +61,7 @@ fn attempts(object: &Object, operations: &[TimedOperation], effort: u64) -> (Sea
         false => &[(SearchMode::Narrow, 2), (SearchMode::Exact, 1)],
     };
     let mut left = effort;
+    let mut fallback = SearchResult::Unknown;
     for &(mode, part) in attempts {
         let share = left / part;
         let (found, unused) = attempt(object, operations, mode, share);
@@ -67,8 +69,35 @@ fn attempts(object: &Object, operations: &[TimedOperation], effort: u64) -> (Sea
         if found != SearchResult::Unknown {
             return (found, left);
         }
+        if mode == SearchMode::Narrow && *object == Object::Register {
+            (fallback, left) = attempt_merged(operations, left);
+        }
+        // Without an order, the remaining attempts may still find an earlier position.
+        if fallback == SearchResult::Order {
+            break;
+        }
     }
-    (SearchResult::Unknown, left)
+    (fallback, left)
+}
+
+/// Searches a register with its clusters merged, using at most half of the effort.
+fn attempt_merged(operations: &[TimedOperation], effort: u64) -> (SearchResult, u64) {
+    let merged = clusters::merged(operations);
+    if merged.len() == operations.len() {
+        return (SearchResult::Unknown, effort);
+    }
+    let share = effort / 2;
+    let (found, unused) = attempts(&Object::Register, &merged, share);
+    let found = match found {
+        // The merged reads may have returned at any later time.
+        SearchResult::Nothing(place) if clusters::is_exact(operations) => {
+            let ends = operations.iter().filter(|one| one.returned()).map(|one| one.end);
+            SearchResult::Nothing(ends.fold(place, u32::max))
+        }
+        SearchResult::Nothing(_) => SearchResult::Unknown,
+        found => found,
+    };
+    (found, effort - share + unused)
 }
 
 /// The first return by which there was no order, of operations that have none and whose values were written once each.
