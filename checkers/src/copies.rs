@@ -165,6 +165,20 @@ impl Comparison {
         self.unsettled_parts().first().map(|part| rules::objection(recent, part)).or(failure)
     }
 
+    /// Whether two nodes have different states at the same position, for good.
+    pub fn has_diverged(&self) -> bool {
+        self.disagreements().iter().any(|found| found.shape == Shape::Diverged)
+    }
+
+    /// Whether there is a violation other than that of a node at another position, which the next write may wake up.
+    pub fn has_violation_without_lag(&self) -> bool {
+        let Some(last) = self.rounds.last() else { return false };
+        self.disagreements().iter().any(|Disagreement { part, shape, nodes: [one, other] }| {
+            let position = |node: &str| last.copy(node, part).map(|copy| &copy.position);
+            *shape == Shape::Diverged || position(one) == position(other)
+        })
+    }
+
     /// The violations, at most one for each part.
     pub(crate) fn disagreements(&self) -> Vec<Disagreement> {
         let Some(window) = self.window() else { return Vec::new() };

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 use super::{PartCopy, Round};
 use crate::text::{listed, shortened};
@@ -101,7 +101,11 @@ pub(super) fn objection(window: &[Round], part: &str) -> String {
         }
     };
     let nodes = answering(window);
+    let is_unordered = !first.position.is_null() && first.position.as_number().and_then(Number::as_i128).is_none();
     match nodes.iter().find(|node| is_catching_up(window, &nodes, node)) {
+        Some(node) if is_unordered => {
+            format!("{fact}, and {node} keeps moving; print positions as integers to show which node is behind")
+        }
         Some(node) => format!("{fact}, but {node} may still be catching up"),
         None => fact,
     }

@@ -28,7 +28,10 @@ impl Judge {
                     op.time.saturating_sub(other.value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000));
                 return self.ledger.service.late.push((since_ns, op.time));
             }
-            ("rewrite", Kind::Info) if self.follows => return self.ledger.parts.rewrite = Some(self.last),
+            ("rewrite", Kind::Info) if self.follows => {
+                self.ledger.copies.restart_final_rounds();
+                return self.ledger.parts.rewrite = Some(self.last);
+            }
             ("first-start", Kind::Info) if self.follows => {
                 return self.ledger.service.is_first_start = other.value["complete"] == false;
             }
@@ -47,7 +50,7 @@ impl Judge {
             ("interrupted", _) => self.interruption(&other.value),
             ("restart", kind) if other.value.get("of").is_some() => {
                 match (node_in(&other.value["node"], names), kind) {
-                    (Some(node), Kind::Invoke) => drop(self.ledger.service.unready.insert(node, self.last)),
+                    (Some(node), Kind::Invoke) => self.begin_restart(node),
                     // With `fail`, the harness could not start it.
                     (Some(node), Kind::Ok | Kind::Fail) => drop(self.ledger.service.unready.remove(&node)),
                     _ => {}
@@ -100,6 +103,14 @@ impl Judge {
     fn logs_read(&mut self, value: &Value) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
             (self.ledger.logs.summary, self.ledger.logs.has_summary) = (summary, true);
+        }
+    }
+
+    fn begin_restart(&mut self, node: Node) {
+        let service = &mut self.ledger.service;
+        if service.unready.insert(node, self.last).is_some() || service.is_first_start {
+            let state = self.ledger.nodes.get_mut(node);
+            state.unready_lives.push(state.lives.saturating_add(state.program_starts));
         }
     }
 

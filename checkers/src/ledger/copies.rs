@@ -74,6 +74,13 @@ impl Copies {
         }
     }
 
+    /// Forgets the rounds before the final writes, unless they have ended the comparison.
+    pub fn restart_final_rounds(&mut self) {
+        if self.end.closed.is_none() {
+            self.end = Rounds::default();
+        }
+    }
+
     fn open_rounds(&mut self, when: Occasion) -> Option<&mut Rounds> {
         let rounds = match when {
             Occasion::Start => &mut self.start,

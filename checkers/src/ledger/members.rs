@@ -129,6 +129,12 @@ impl Members {
         self.memberships.get(node.at()).is_none_or(|membership| self.roles[membership.role].serves)
     }
 
+    /// Whether no other node has its role.
+    pub fn is_alone(&self, node: Node) -> bool {
+        let role = self.memberships.get(node.at()).map(|membership| membership.role);
+        self.memberships.iter().filter(|other| Some(other.role) == role).count() == 1
+    }
+
     /// The position of its role.
     pub fn role(&self, node: Node) -> usize {
         self.memberships.get(node.at()).map_or(0, |membership| membership.role)

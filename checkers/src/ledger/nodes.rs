@@ -69,6 +69,8 @@ pub struct NodeState {
     pub log: DeliveryLog,
     /// How many lives have begun so far.
     pub lives: u32,
+    /// The lives that a fault ended before they had got ready.
+    pub unready_lives: Vec<u32>,
     /// How often its program has said that it started.
     pub program_starts: u32,
     /// Whether the judged life is not its first.

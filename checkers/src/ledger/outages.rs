@@ -108,7 +108,8 @@ impl Span {
 
 impl RecordedFault {
     fn in_words(&self, names: &Names) -> String {
-        let nodes = Vec::from_iter(self.node.iter().chain(&self.nodes).map(|node| names.name(*node)));
+        let single = self.node.iter().filter(|node| !self.nodes.contains(node));
+        let nodes = Vec::from_iter(single.chain(&self.nodes).map(|node| names.name(*node)));
         let place = if nodes.is_empty() { String::new() } else { format!(" ({})", nodes.join(", ")) };
         format!("{} #{}{place}", self.f.trim_end_matches(" on"), self.id)
     }

@@ -94,7 +94,7 @@ pub struct Service {
     /// Whether faults may come during the first start, and that is not complete.
     pub is_first_start: bool,
     /// The first and the last line in which a request from after the heal ended without success.
-    pub failures: Option<(u64, u64)>,
+    pub failures: Option<(Moment, Moment)>,
     /// Restarted nodes that have not got ready, with the line of the restart.
     pub unready: BTreeMap<Node, Moment>,
     /// Registers with an acknowledged write before the heal, and no successful read after it.
@@ -212,7 +212,7 @@ impl Service {
             _ => {}
         }
         match (period == Period::Healed, is_success, &op.event) {
-            (true, false, _) => self.failures.get_or_insert((op.index, op.index)).1 = op.index,
+            (true, false, _) => self.failures.get_or_insert((Moment::of(op), Moment::of(op))).1 = Moment::of(op),
             (true, true, Event::Read { key, .. }) => drop(self.unread.remove(key)),
             (false, true, Event::Write { key, .. } | Event::Cas { key, .. }) if self.healed.is_none() => {
                 self.unread.insert(*key);

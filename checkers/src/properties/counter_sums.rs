@@ -12,7 +12,7 @@ use crate::ledger::counters::Add;
 use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
 use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, Property};
+use crate::property::{Ending, Finding, Property, Remark};
 use crate::sums::Sums;
 use crate::tally::{Rank, Tally};
 use crate::unknown::UnknownKind;
@@ -47,6 +47,7 @@ impl Property for CounterSums {
         let correct = end.correct();
         let (mut vague, mut sums) = (None, (BTreeMap::new(), Sums::of(&BTreeMap::new())));
         let reads = correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken);
+        let mut remark = None;
         for read in reads {
             let order = read.answer.at.index;
             let due = due(read, end);
@@ -70,12 +71,17 @@ impl Property for CounterSums {
                     "the sum of {node} proves only {shows} of {all} adds: those without a reply could hide the rest"
                 );
                 vague = Some(UnknownKind::LostReplies.because(why));
+            } else if 2 * shows < all {
+                let hidden = all - shows;
+                remark = Some(Remark::Excused(format!(
+                    "adds without a reply could hide the loss of any one of {hidden} adds"
+                )));
             }
             exercised += shows;
         }
         let not_whole =
             || counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
-        end.finding_of_liveness(tally, exercised)
+        Finding { remark, ..end.finding_of_liveness(tally, exercised) }
             .or_doubt(not_whole())
             .or_unknown(not_whole())
             .or_unknown(unread("counter-sums", &correct, end))

@@ -70,9 +70,9 @@ impl Property for OneLeaderPerTerm {
                     .or_insert((report.node, report.at));
                 self.indications += 1;
             }
-            ReportContent::Leads(number) => self.claimed(Term { group: None, number }, claim()),
+            ReportContent::Leads(number) => self.claimed(Term { group: None, number }, claim(), ledger),
             ReportContent::Claims { term: Some(number) } => {
-                self.claimed(Term { group: report.group.clone(), number }, claim());
+                self.claimed(Term { group: report.group.clone(), number }, claim(), ledger);
             }
             ReportContent::Claims { term: None } => self.lacks_terms = true,
             _ => {}
@@ -108,8 +108,12 @@ impl Property for OneLeaderPerTerm {
 }
 
 impl OneLeaderPerTerm {
-    fn claimed(&mut self, term: Term, claim: Claim) {
-        let first = *self.claims.entry(term.clone()).or_insert(claim);
+    fn claimed(&mut self, term: Term, claim: Claim, ledger: &Ledger) {
+        let first = self.claims.entry(term.clone()).or_insert(claim);
+        if first.node == claim.node && is_unobserved(first, ledger) {
+            *first = claim;
+        }
+        let first = *first;
         if first.is_of(&claim) {
             // A repeated claim checks nothing.
             self.indications += u64::from(first.at == claim.at);
@@ -122,6 +126,11 @@ impl OneLeaderPerTerm {
             self.tally.add(None, Rank::First, claim.at.index, || (term, first, claim));
         }
     }
+}
+
+/// Whether no peer or client can have relied on a claim. A lone node needs no votes, so it may claim a term before it has synced it.
+fn is_unobserved(claim: &Claim, ledger: &Ledger) -> bool {
+    ledger.nodes.get(claim.node).unready_lives.contains(&claim.life) && ledger.members.is_alone(claim.node)
 }
 
 /// A node's view of the leader of a term.

@@ -226,7 +226,14 @@ pub fn unread(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<Stri
     let promised = end.promises.contains_key(property);
     let is_read = |node| end.ledger.reads.last.get(node).is_some_and(|read| !read.is_overtaken);
     let unread = correct.iter().find(|node| !is_read(*node));
-    unread.filter(|_| promised).map(|node| format!("no client read {} in the end", end.name(*node)))
+    let node = unread.filter(|_| promised)?;
+    let name = end.name(*node);
+    let has_adapter = end.ledger.guarantees.is_some();
+    Some(if has_adapter && end.ledger.service.read_after_heal.get(node) == Some(&false) {
+        format!("every final read of {name} failed (if only the leader serves reads, have the adapter forward them)")
+    } else {
+        format!("no client read {name} in the end")
+    })
 }
 
 /// The problem of a node that knows only its clients' requests.

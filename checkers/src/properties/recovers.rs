@@ -184,13 +184,15 @@ fn error_of(node: Node, end: &Ending<'_>) -> String {
 fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
     let mut points = vec![heal(healed, end)];
     if let Some((first, last)) = end.ledger.service.failures {
-        points.push(Point::find(OpRef::Line(first), "the first attempt"));
-        points.extend((first < last).then(|| Point::find(OpRef::Line(last), "the last attempt")));
+        points.push(Point::find(OpRef::Line(first.index), "the first attempt"));
+        points.extend((first.index < last.index).then(|| Point::find(OpRef::Line(last.index), "the last attempt")));
     }
     points.push(end.last_point("no request has succeeded since the heal".to_owned()));
     let errors = errors(end).map_or(String::new(), |errors| format!(" ({errors})"));
-    let sentence =
-        format!("the system served none of {asked} requests in the {} after the heal{errors}", since(healed, end));
+    // Final tests and the comparison of replicas may go on long after the last request.
+    let until = end.ledger.service.failures.map_or(end.last, |(_, last)| last);
+    let time = seconds(until.time.saturating_sub(healed.time));
+    let sentence = format!("the system served none of {asked} requests in the {time} after the heal{errors}");
     Proof {
         sentence,
         points,

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::copies::{Disagreement, PartCopy, Round, Shape, differing_fields};
 use crate::ledger::faults::Moment;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, listed};
+use crate::property::{Ending, Finding, Property, Remark, listed};
 use crate::steps::Details;
 use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, seconds, shortened};
@@ -64,8 +64,22 @@ impl Property for ReplicasAgree {
         };
         let exercised = last.parts().into_iter().filter(has_changed).count() as u64;
         let obstacle = comparison.obstacle().filter(|_| found.is_empty());
-        Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(obstacle)
+        let finding = Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(obstacle);
+        Finding { remark: left_out(last).map(Remark::Excused), ..finding }
     }
+}
+
+/// Names the nodes whose copies a disk fault has kept out of the comparison.
+fn left_out(round: &Round) -> Option<String> {
+    let is_compared = |node: &str, part: &str| round.holders(part).iter().any(|(holder, _)| *holder == node);
+    let is_left_out = |node: &&String| {
+        round
+            .answers
+            .get(*node)
+            .is_none_or(|parts| parts.is_empty() || parts.keys().any(|part| !is_compared(node, part)))
+    };
+    let nodes = Vec::from_iter(round.excused.iter().filter(is_left_out).map(|node| shortened(node)));
+    (!nodes.is_empty()).then(|| format!("without {}, which may stay behind after a disk fault", listed(nodes)))
 }
 
 /// A violation, with the last round.
@@ -118,7 +132,7 @@ impl Witness<'_> {
         let name = shortened(part);
         let own = self.round.copy(usual, part).expect("the first node holds the part");
         let Some(its) = self.round.copy(odd, part) else {
-            return format!("{odd} lacks {name}, although {usual} lists it as a member");
+            return format!("{odd} lacks {name}, although {usual} has it and both are members");
         };
         let named = listed(fields.iter().map(|field| shortened(field)).collect());
         let first = fields.first().copied().unwrap_or_default();

@@ -15,6 +15,9 @@ use crate::unknown::{Unknown, UnknownKind};
 const SHOWN: usize = 3;
 /// Dequeues without a reply may explain missing elements only if clients got one in so many.
 const ONE_IN: usize = 10;
+/// If at least this many are missing, they may explain only one acknowledged element in so many.
+const MANY: usize = 10;
+const MISSING_ONE_IN: usize = 4;
 
 /// An acknowledged element that no dequeue returned.
 struct Missing {
@@ -49,7 +52,7 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
     let unknown = match waiting.first() {
         Some(waiting) => undecided(waiting, "it came after the queue was drained"),
         None if !record.unanswered_drains.is_empty() => undecided(first, "a drain without a reply may have taken it"),
-        None if returned * ONE_IN < returned + gone.len() => Some(UnknownKind::LostReplies.because(format!(
+        None if is_too_much_missing(returned, gone.len()) => Some(UnknownKind::LostReplies.because(format!(
             "clients got only {returned} of {} acknowledged elements: dequeues without a reply may have taken the rest",
             returned + gone.len()
         ))),
@@ -61,6 +64,11 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
         returned + gone.len()
     );
     Finding { remark: Some(Remark::Excused(excused)), ..finding(tally, unknown) }
+}
+
+fn is_too_much_missing(returned: usize, gone: usize) -> bool {
+    let all = returned + gone;
+    returned * ONE_IN < all || gone >= MANY && gone * MISSING_ONE_IN > all
 }
 
 /// How many acknowledged elements were dequeued, and the others in the order of their acknowledgements.

@@ -1,11 +1,11 @@
 //! One leader per term: for every term, every life that claims it beyond one. Eventual leadership: none, if nobody leads.
 
-use temblor_checkers::op::Event;
+use temblor_checkers::op::{Event, Kind, Op};
 
 use super::Past;
 use super::past::{f, field, node};
 
-pub fn follows(op: &temblor_checkers::op::Op, past: &Past) -> Option<(u64, u16)> {
+pub fn follows(op: &Op, past: &Past) -> Option<(u64, u16)> {
     let Event::Other(other) = &op.event else { return None };
     node(op).filter(|_| other.f == "follows")?;
     let leader = other.value.get("leader")?.as_str()?;
@@ -17,6 +17,9 @@ pub fn one_leader_per_term(past: &Past) -> Vec<Option<u16>> {
     let mut claims = Vec::new();
     for (at, op) in past.ops.iter().enumerate() {
         if let (Some(p), Event::Leader { term }) = (node(op), &op.event) {
+            if past.header.nodes.len() == 1 && never_got_ready(past, at) {
+                continue;
+            }
             let start = |op: &&_| node(op) == Some(p) && matches!(op.event, Event::Start { .. });
             claims.push((*term, p, past.ops[..at].iter().filter(start).count()));
         }
@@ -34,6 +37,14 @@ pub fn one_leader_per_term(past: &Past) -> Vec<Option<u16>> {
     terms.dedup();
     let excess = |term: u64| leads.iter().filter(|other| **other == term).count() - 1;
     terms.into_iter().flat_map(|term| vec![None; excess(term)]).collect()
+}
+
+/// Whether the op at this position lies between two restarts, of which the first did not succeed.
+fn never_got_ready(past: &Past, at: usize) -> bool {
+    let kind = |op: &Op| {
+        matches!(&op.event, Event::Other(other) if other.f == "restart" && op.kind != Kind::Info).then_some(op.kind)
+    };
+    [past.ops[..at].iter().rev().find_map(kind), past.ops[at..].iter().find_map(kind)] == [Some(Kind::Invoke); 2]
 }
 
 pub fn eventual_leadership(past: &Past) -> Vec<Option<u16>> {
@@ -76,7 +87,7 @@ pub fn one_leader_in_the_end(past: &Past) -> Vec<Option<u16>> {
             .rev()
             .find_map(|(at, op)| if let Event::Leader { term } = op.event { Some((at, term)) } else { None });
         let Some((at, led)) = claim else { return false };
-        let is_start = |op: &temblor_checkers::op::Op| matches!(op.event, Event::Start { .. });
+        let is_start = |op: &Op| matches!(op.event, Event::Start { .. });
         let is_down = own.iter().rfind(|op| is_start(op) || f(op) == "exit").is_some_and(|op| f(op) == "exit");
         past.correct(*p)
             && !is_down
