@@ -101,6 +101,8 @@ pub struct Features {
     pub lease_ms: Option<u64>,
     /// Whether clients may add an element to its set again.
     pub repeats_elements: bool,
+    /// Whether the first node of its main role always leads, so that nothing is served without it.
+    pub fixed_primary: bool,
 }
 
 /// The shape of drawn transactions. Each plan chooses what is absent.

@@ -219,6 +219,7 @@ impl System {
             durable: model.crashes == model::Crashes::Recover && self.real().is_none(),
             leader,
             consensus: model.timing == model::Timing::PartiallySynchronous
+                && !features.fixed_primary
                 // An ordinary test may ask any node.
                 && self.real().is_none_or(|real| !real.description.needs_all_nodes && !real.description.has_tests()),
             reads: self.promises.keys().any(|name| name.starts_with("reads-")) || self.asks() == Ask::Add,

@@ -31,7 +31,7 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
 /// crashes, recovery, searches, versions and own tests have them; those of images have the first thirteen.
-const OF_COMMANDS: [&str; 38] = [
+const OF_COMMANDS: [&str; 39] = [
     "localhost",
     "tmpfs",
     "init",
@@ -53,6 +53,7 @@ const OF_COMMANDS: [&str; 38] = [
     "survives",
     "disk",
     "needs-all-nodes",
+    "fixed-primary",
     "workload",
     "ready",
     "after",

@@ -362,8 +362,10 @@ impl<'a> Draft<'a> {
         self.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
         let goes_on = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
         self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
-        self.plan.surroundings.keeps_evidence =
-            self.workload.storage.is_some_and(|storage| storage.has_overwrites()) && !self.is_like_maelstrom();
+        let may_hide_losses =
+            setting.asks == Ask::Enqueue || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
+        self.plan.surroundings.keeps_evidence = may_hide_losses && !self.is_like_maelstrom();
+        self.maybe_postpone_dequeues();
         self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
         self.add_tears();
         self.draw_disk();
@@ -376,6 +378,16 @@ impl<'a> Draft<'a> {
             (bodies.draw)(&mut self.plan, setting, &mut self.chance);
         }
         self.send_to_adapters();
+    }
+
+    /// Each dequeue without a reply excuses a lost element. So in a third of the plans with faults, only the drain dequeues.
+    fn maybe_postpone_dequeues(&mut self) {
+        let plan = &mut self.plan;
+        if plan.surroundings.keeps_evidence && !plan.faults.is_empty() && plan.seed.is_multiple_of(3) {
+            for operation in plan.operations.iter_mut().filter(|operation| operation.ask == Ask::Dequeue) {
+                operation.ask = Ask::Enqueue;
+            }
+        }
     }
 
     fn has_no_requests(&self) -> bool {

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use super::clients::{Clients, Completion, Fact, Outcome, Reaction, RunState, Step};
+use super::clients::{Clients, Completion, Fact, Outcome, Reaction, RunState, Step, Turn};
 use super::request::{Body, Effect, RequestType, request};
 use super::storage::Storage;
 use super::{Asked, BASE, Pattern, Workload};
-use crate::plan::Ask;
+use crate::plan::{Ask, Plan};
 
 /// The pause of a consumer that got nothing new, in ns. A broker may deliver an element again after a time-out.
 const PAUSE_NS: u64 = 50_000_000;
+/// How many acknowledged elements stay in the queue for each dequeue without a reply, which may excuse the loss of one.
+const BACKLOG_PER_UNKNOWN: usize = 3;
 
 pub(super) const ENQUEUE: RequestType =
     RequestType { fields: |_, number, _| json!({ "value": number }), ..request!("enqueue", "acknowledged-survives") };
@@ -52,12 +54,24 @@ struct Consumers {
 
 impl Consumers {
     fn is_drained(&self, node: u64) -> bool {
-        let is_complete = || self.left.values().filter(|is_acknowledged| **is_acknowledged).nth(self.unknown).is_none();
-        self.emptied.get(&node) == Some(&self.enqueues) && is_complete()
+        self.emptied.get(&node) == Some(&self.enqueues) && !self.has_backlog_above(self.unknown)
+    }
+
+    fn has_backlog_above(&self, count: usize) -> bool {
+        self.left.values().filter(|is_acknowledged| **is_acknowledged).nth(count).is_some()
     }
 }
 
 impl Clients for Consumers {
+    /// Enqueues in place of a dequeue while the loss of the whole queue could go unnoticed.
+    fn request(&mut self, plan: &Plan, mut turn: Turn) -> Asked {
+        let is_short = self.unknown > 0 && !self.has_backlog_above(BACKLOG_PER_UNKNOWN * self.unknown);
+        if plan.surroundings.keeps_evidence && turn.is_planned && is_short {
+            turn.ask = Ask::Enqueue;
+        }
+        turn.plain()
+    }
+
     fn healed(&mut self, run: &RunState<'_>) -> Vec<u64> {
         (0..run.plan.nodes.len() as u64).collect()
     }

@@ -126,6 +126,23 @@ fn a_queue_is_drained_until_it_is_empty_and_nothing_is_missing() {
 }
 
 #[test]
+fn consumers_keep_a_backlog_that_lost_replies_cannot_explain() {
+    let mut plan = drawn(Ask::Enqueue, "queue", Features::default());
+    let mut clients = (queue::QUEUE.clients)(&plan);
+    let turn = Turn::planned(1, 0, plan.operations.iter().find(|operation| operation.ask == Ask::Dequeue).unwrap());
+    assert!(clients.request(&plan, turn).is_read());
+    complete(&mut *clients, 1, queue::DEQUEUE.with(0, 0), Outcome::Unknown);
+    for element in 1..=4 {
+        assert!(!clients.request(&plan, turn).is_read());
+        complete(&mut *clients, 1, queue::ENQUEUE.with(element, 0), Outcome::Done(&Value::Null));
+    }
+    assert!(clients.request(&plan, turn).is_read());
+    complete(&mut *clients, 1, queue::DEQUEUE.with(0, 0), Outcome::Unknown);
+    plan.surroundings.keeps_evidence = false;
+    assert!(clients.request(&plan, turn).is_read());
+}
+
+#[test]
 fn the_drain_does_not_wait_for_followers_that_refuse() {
     let plan = drawn(Ask::Enqueue, "queue", Features::default());
     let (mut clients, run) = ((queue::QUEUE.clients)(&plan), RunState::new(&plan, true, &|_| true));

@@ -22,7 +22,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::definition::Definition;
 use crate::host::files::{read_text, read_within};
 use crate::host::sort::SortCold;
-use crate::host::text::{capitalised, clipped, counted, harmless, wrap};
+use crate::host::text::{capitalised, clipped, counted, first_listed, harmless, wrap};
 use crate::report::html::safe_text;
 use crate::runner::sources::worklist::{Counts, Outcome, Row, Table};
 
@@ -265,10 +265,16 @@ impl Exploration {
             (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()));
         let rest_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(self.item_runs).filter(|ms| *ms > 0);
         let rest = rest_ms.map(|ms| format!("at this rate, the items not tried would take about {}", roughly(ms)));
+        let unmet = self.worklist.unmet_situations();
+        let unmet = (!unmet.is_empty()).then(|| {
+            let names = first_listed(unmet.iter().map(|name| format!("\"{name}\"")), unmet.len());
+            format!("situations that were never met: {names}; see troubleshooting.md")
+        });
         let invalid = self.invalid_draws.iter().map(InvalidDraw::in_words);
         counts
             .into_iter()
             .chain(rest)
+            .chain(unmet)
             .chain(self.screening.sentences())
             .chain(invalid)
             .map(|line| harmless(&line))

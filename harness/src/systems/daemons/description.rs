@@ -75,6 +75,9 @@ pub struct Description {
     /// Whether the system may need every node back before it serves again. If so, no plan leaves a minority down or cut off.
     #[serde(default)]
     pub(crate) needs_all_nodes: bool,
+    /// Whether the first node is the primary, and no other one ever takes over.
+    #[serde(default)]
+    pub(crate) fixed_primary: bool,
     /// The user's environment variables that must not reach its programs; a final `*` matches any text.
     #[serde(default)]
     pub(crate) unset: Vec<String>,

@@ -104,6 +104,7 @@ impl Description {
         features.events = events.into_iter().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features.downgrades = self.upgrade.downgrade != Downgrade::Never;
+        features.fixed_primary = self.fixed_primary;
         features.lease_ms = self.lock.map(|lock| lock.lease);
         features
     }

@@ -73,7 +73,7 @@ impl Draft<'_> {
     }
 
     /// Restarts the node of a fault that shows only then. Programs read their files when they start, and the data that a failed
-    /// sync has dropped stays in memory until then.
+    /// sync or write has dropped stays in memory until then.
     pub(in crate::draw) fn add_restart_for(&mut self, id: u32) {
         let fault = self.plan.faults.iter().find(|fault| fault.id == id).expect("it was just added").clone();
         let (When::AtUs(begin_us), Some(for_us), Some(node)) = (&fault.when, fault.for_us, fault.fault.target()) else {
@@ -81,13 +81,18 @@ impl Draft<'_> {
         };
         let at_us = match fault.fault {
             Kind::ReadError { .. } => begin_us + RESTART_US,
-            Kind::FsyncError { .. } => (begin_us + for_us).saturating_sub(RESTART_US),
+            Kind::FsyncError { .. } | Kind::DiskFull { .. } => (begin_us + for_us).saturating_sub(RESTART_US),
             // The calls of a recovery are the least tested.
             Kind::CrashAtIo { .. } if self.has("restart") && self.one_in(6) => begin_us + RESTART_US,
             _ => return,
         };
         if at_us < self.plan.length_us && self.enlists(node) {
             self.add(When::AtUs(at_us), None, Kind::Restart { node: node.to_owned() });
+            // A full disk ends earlier, so that the node can append to what a short write has left.
+            let is_full_disk = |fault: &&mut Fault| fault.id == id && matches!(fault.fault, Kind::DiskFull { .. });
+            if let Some(fault) = self.plan.faults.iter_mut().find(is_full_disk) {
+                fault.for_us = Some(for_us - for_us / 5);
+            }
         }
     }
 

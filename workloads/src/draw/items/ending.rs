@@ -3,17 +3,19 @@
 use super::injection::{Injection, Mode};
 use super::script::Script;
 use super::situations::{FEW, State};
-use crate::plan::{Condition, Kind, LEADER};
+use crate::plan::{Call, Condition, Kind, LEADER};
 use crate::setting::Role;
 
 /// So many requests come during a stall or a cut.
 const DURING: u64 = 30;
+/// So many small records fill a page. A full disk only refuses a write that needs a new one.
+pub(super) const PAGE_OF_WRITES: u64 = 150;
 
 impl Script<'_> {
     /// Ends the plan after this fault, which has this id.
     pub fn end(&mut self, fault: Option<(&Injection, u32)>) {
         let (mode, victim) = (fault.map(|(injection, _)| &injection.mode), [self.victim.clone()]);
-        let mut down = fault.and_then(|(injection, id)| self.outlast(&injection.mode, id));
+        let mut down = fault.and_then(|(injection, id)| self.outlast(injection, id));
         self.contend();
         if matches!(self.situation.state, State::FirstStart | State::Joins | State::Leaves) {
             // These need all nodes to come to their end.
@@ -24,9 +26,15 @@ impl Script<'_> {
         if mode.is_none_or(|mode| !mode.crashes()) && self.situation.state != State::Leaves && !self.is_baseline(mode) {
             self.wait(Condition::Served(victim.to_vec()), None);
             self.read(&victim);
-            self.restart(&victim[0]);
+            // As in random plans, a restart is part of an I/O error, even if no crash was selected.
+            let lacks_crash = matches!(mode, Some(Mode::Error)) && self.crash().is_none();
+            if lacks_crash && self.draft.recovers() && self.draft.enlists(&victim[0]) {
+                self.add(self.now(), None, Kind::Restart { node: victim[0].clone() });
+            } else {
+                self.restart(&victim[0]);
+            }
         }
-        let (best, rest) = self.copies();
+        let (best, rest) = if self.has_failover() { self.copies() } else { Default::default() };
         self.isolate_only(&best);
         down.into_iter().for_each(|id| self.lift(id));
         self.serve();
@@ -60,17 +68,20 @@ impl Script<'_> {
     }
 
     /// Lets a fault have its time. Returns its id if it keeps the victim down.
-    fn outlast(&mut self, mode: &Mode, id: u32) -> Option<u32> {
+    fn outlast(&mut self, injection: &Injection, id: u32) -> Option<u32> {
         let has_led =
             self.situation.is_of_leader() && !matches!(self.situation.state, State::IsDeposed | State::FirstStart);
-        match mode {
+        match injection.mode {
             Mode::Stall | Mode::Cut(_) => self.send(&self.present(), DURING, Some(self.outage_us()), false),
+            Mode::Error if injection.call() == Some(Call::Write) => {
+                self.send(&self.present(), PAGE_OF_WRITES, None, true)
+            }
             Mode::Error => self.send(&self.present(), FEW, Some(self.draft.percent(50)), true),
             Mode::Action(_) => {}
             Mode::Blackout => return Some(id),
             _ => {
                 // A new leader goes on without what the old one may not have passed on.
-                if has_led && self.nodes().len() > 1 && !self.situation.prelude.peer_lags {
+                if has_led && self.has_failover() && self.nodes().len() > 1 && !self.situation.prelude.peer_lags {
                     self.wait(Condition::Served(self.others()), None);
                 }
                 return Some(id);

@@ -136,10 +136,10 @@ impl Script<'_> {
         let (nodes, has_leader, isolates) = (self.nodes().len(), self.draft.setting.leader, self.isolation().is_some());
         let has_state = match state {
             State::Follows => true,
-            State::Leads => has_leader && nodes > 1,
+            State::Leads => (has_leader || !self.has_failover()) && nodes > 1,
             State::BacksUp => nodes > 2 && isolates,
-            State::IsElected | State::Votes => has_leader && nodes > 2 && isolates,
-            State::IsDeposed => has_leader && nodes > 1 && isolates,
+            State::IsElected | State::Votes => has_leader && nodes > 2 && isolates && self.has_failover(),
+            State::IsDeposed => has_leader && nodes > 1 && isolates && self.has_failover(),
             State::IsFarBehind | State::IsNeeded => nodes > 1 && isolates,
             State::Recovers => self.crash().is_some_and(|target| target.aim.is_none_or(|aim| aim.process.is_none())),
             State::Joins => self.allowed(&["join", "replace"]).is_some(),
@@ -153,6 +153,11 @@ impl Script<'_> {
             && (!prelude.peer_lags || nodes > 2 && isolates)
             && (!prelude.restarts || self.crash().is_some() && !self.draft.limits_crashes())
             && (!prelude.actions || self.draft.actions.iter().any(|action| action.on == Role::Any))
+    }
+
+    /// Whether the other nodes have to serve while the first one is away.
+    pub fn has_failover(&self) -> bool {
+        self.situation.role > 0 || !self.planner.setting.features.fixed_primary
     }
 
     /// The largest minority that has neither the first node nor the last one.

@@ -1,5 +1,6 @@
 //! The sweep: each allowed fault once on each kind of node, at no particular step. A plan tries several, one after the other.
 
+use super::ending::PAGE_OF_WRITES;
 use super::script::{ABSENCE, Script};
 use super::situations::FEW;
 use super::{Item, Task};
@@ -13,7 +14,7 @@ use crate::plan::{Condition, Direction, Kind, PartitionMode};
 impl Script<'_> {
     /// Whether a fault uses up what the model allows, so that it needs a plan of its own.
     pub fn needs_own_plan(&self, Target { fault, .. }: &Target) -> bool {
-        let crashes = fault.ends_lives() || ["read-error", "fsync-error"].contains(&fault.name);
+        let crashes = fault.ends_lives() || ["read-error", "fsync-error", "disk-full"].contains(&fault.name);
         fault.damages() || fault.has(ON_MEMBERS) || crashes && (self.draft.limits_crashes() || !self.draft.recovers())
     }
 
@@ -41,6 +42,10 @@ impl Script<'_> {
         let (fault, victim) = (target.fault, [self.victim.clone()]);
         let lasts_us =
             self.draft.percent(if fault.has(ISOLATES) && self.situation.is_of_leader() { ABSENCE } else { 100 });
+        let is_full_disk = fault.name == "disk-full";
+        let requests = if is_full_disk { PAGE_OF_WRITES } else { 3 * FEW };
+        let filling_us = if is_full_disk { requests * 1_000_000 / u64::from(self.draft.wishes.rate) } else { 0 };
+        let lasts_us = lasts_us.max(filling_us);
         let mut kind = match fault.name {
             "partition" => self.partition(target, &victim, Direction::Both, PartitionMode::Drop),
             name if fault.is_of_links() => {
@@ -58,7 +63,7 @@ impl Script<'_> {
         self.draft.plan.faults.last_mut().expect("it was just added").for_us = for_us;
         self.draft.add_restart_for(id);
         self.now_us += lasts_us / 20;
-        self.send(self.nodes(), 3 * FEW, Some(lasts_us), false);
+        self.send(self.nodes(), requests, Some(lasts_us), is_full_disk);
         id
     }
 }

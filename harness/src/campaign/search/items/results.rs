@@ -121,4 +121,25 @@ mod tests {
         observed.has_unread_writes = true;
         assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::NotMet);
     }
+
+    #[test]
+    fn items_of_a_fixed_primary_aim_at_it_and_wait_for_no_failover() {
+        let args = SystemArgs { algorithm: "toy".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        for is_fixed in [false, true] {
+            let mut setting = system.setting(system.node_names(3));
+            setting.features.fixed_primary = is_fixed;
+            setting.features.roles[0].leader = false;
+            setting.leader = false;
+            let nemesis = vec!["partition".to_owned()];
+            let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis, ..Wishes::default() };
+            let planner = ItemPlanner::new(setting, wishes).unwrap();
+            let items = planner.list(&Default::default());
+            let plans = Vec::from_iter(items.chunks(1).map(|item| planner.draw(item, 0, 1).unwrap()));
+            assert_eq!(plans.iter().any(|plan| plan.victim == "n1"), is_fixed);
+            // The only faults of a plain recording are those that force a failover at its end.
+            let recording = items.iter().position(|item| item.is_recording()).unwrap();
+            assert_eq!(plans[recording].plan.faults.is_empty(), is_fixed);
+        }
+    }
 }

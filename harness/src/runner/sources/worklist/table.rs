@@ -81,6 +81,16 @@ impl Counts {
 }
 
 impl Table {
+    /// The situations in which every item that was tried was not met.
+    pub fn unmet_situations(&self) -> Vec<&str> {
+        let is_unmet = |faults: &BTreeMap<String, Counts>| {
+            faults.values().any(|of| of.not_met > 0)
+                && faults.values().all(|of| of.held + of.failed + of.blocked + of.old == 0)
+        };
+        let unmet = self.systems.values().flatten().filter(|(_, faults)| is_unmet(faults));
+        unmet.map(|(situation, _)| situation.as_str()).collect()
+    }
+
     pub fn of(rows: &[Row]) -> Self {
         let mut table = Self::default();
         for row in rows {
@@ -173,5 +183,23 @@ fn cell(counts: Counts) -> Markup {
                 @if name == "failed" { strong { (text) } } @else { (text) }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Table;
+
+    #[test]
+    fn a_situation_is_unmet_only_if_all_its_tries_were() {
+        let situations = json!({
+            "follows": { "crash": { "held": 1 }, "stall": { "not_met": 1 } },
+            "leads": { "crash": { "not_tried": 1 } },
+            "votes": { "crash": { "not_tried": 1 }, "no fault": { "not_met": 1 } },
+        });
+        let table: Table = serde_json::from_value(json!({ "systems": { "store": situations } })).unwrap();
+        assert_eq!(table.unmet_situations(), ["votes"]);
     }
 }
