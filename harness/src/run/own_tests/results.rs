@@ -38,7 +38,11 @@ impl Results {
     pub fn decide(&mut self, of: &Execution, (status, output): (&str, &str), value: &mut Value) -> Type {
         let none = Junit::default();
         let (test, junit) = (&of.test, of.junit.as_ref().unwrap_or(&none));
-        let (is_clean, has_failed_case) = (["code 0", RUNNING].contains(&status), junit.failed().next().is_some());
+        // Load may report its finding and then hang, or go on in other threads. A case's name is printed when it passes too.
+        let messages = test.fail_on.iter().filter(|text| !text.trim_end().ends_with(':'));
+        let has_reported = of.junit.is_none() && matching_line(messages, output).is_some();
+        let is_clean = status == "code 0" || status == RUNNING && !has_reported;
+        let has_failed_case = junit.failed().next().is_some();
         let signal = signal(status, output);
         let crash = crash(signal, if is_clean || has_failed_case { "" } else { output });
         let has_crashed = crash.is_some() || junit.failed().any(|(_, failure)| failure.crash.is_some());
@@ -70,7 +74,9 @@ impl Results {
                 .or(of.has_failed_assertion.then(|| "one of its assertions failed".to_owned()));
             let Some(reason) = reason else { return Type::Ok };
             reason
-        } else if let Some(excuse) = excuse.or(of.stopped.clone().filter(|_| !has_failed_case && !has_crashed)) {
+        } else if let Some(excuse) =
+            excuse.or(of.stopped.clone().filter(|_| !has_failed_case && !has_crashed && !has_reported))
+        {
             excuse
         } else {
             if signal.is_some() || status == "timeout" && of.stopped.is_none() {
@@ -161,11 +167,8 @@ impl Results {
         let last = texts.last().map_or("", String::as_str);
         let (cause, kind) = (first_line(last), kind_with_causes(FailureKind::of(last, "", false), output));
         let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
-        let is_message = |line: &&str| {
-            !line.starts_with([' ', '>'])
-                && of.test.fail_on.iter().any(|text| !contains("", text) && contains(line, text))
-        };
-        let line = output.lines().rfind(is_message).filter(|_| of.junit.is_none() && !is_named(&of.test, "", &failure));
+        let line = matching_line(of.test.fail_on.iter(), output)
+            .filter(|_| of.junit.is_none() && !is_named(&of.test, "", &failure));
         if let Some(line) = line {
             failure.cause = line.chars().take(TEXT_MAX).collect();
             failure.kind = FailureKind::of(line, "", false);
@@ -192,6 +195,12 @@ impl Results {
             });
         }
     }
+}
+
+/// The last line of an output that has one of these texts, and is not quoted source code.
+fn matching_line<'a, 't>(texts: impl Iterator<Item = &'t String>, output: &'a str) -> Option<&'a str> {
+    let texts = Vec::from_iter(texts.filter(|text| !contains("", text)));
+    output.lines().rfind(|line| !line.starts_with([' ', '>']) && texts.iter().any(|text| contains(line, text)))
 }
 
 /// Whether `fail-on` names a failure. A case alone does not name its broken connections, which a correct system causes too.

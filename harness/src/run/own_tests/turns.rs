@@ -350,10 +350,13 @@ impl Conductor<'_> {
             .for_each(|id| self.cancel(id, Some("the faults were over")));
     }
 
+    pub(in crate::run) fn has_final_tests(&self) -> bool {
+        self.layout.tests.iter().any(|test| test.when == When::After)
+    }
+
     /// Whether nothing but the passing of time shows that the system has settled for the tests after the heal.
     pub(in crate::run) fn awaits_settling(&self) -> bool {
-        let has_final = self.layout.tests.iter().any(|test| test.when == When::After)
-            && self.layout.tests.iter().all(|test| test.when != When::Settled);
+        let has_final = self.has_final_tests() && self.layout.tests.iter().all(|test| test.when != When::Settled);
         has_final
             && self.own_tests.executions.disturbed_ns.is_some()
             && !self.phases.is_interrupted()

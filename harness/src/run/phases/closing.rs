@@ -57,11 +57,17 @@ impl Conductor<'_> {
         self.record_overdue(&mut value);
         let conclusion = Conclusion { met, kind, value };
         if kind == Type::Ok && self.begin_rewrite() {
-            self.orders.push(Order::Watch);
-            self.phases.current = Phase::Rewriting(self.now_ns, conclusion);
+            self.compare_and_rewrite(conclusion);
         } else {
             self.conclude_run(conclusion);
         }
+    }
+
+    /// Goes on with the final writes.
+    pub(super) fn enter_rewrite(&mut self, conclusion: Conclusion) {
+        self.orders.push(Order::Watch);
+        self.phases.rewrite.begun_ns = self.now_ns;
+        self.phases.current = Phase::Rewriting(self.now_ns, conclusion);
     }
 
     /// Ends the run after its last tests and the comparison of its replicas, if it has those.

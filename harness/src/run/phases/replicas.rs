@@ -1,4 +1,4 @@
-//! Compares the nodes' own copies in rounds: before any load, once before the heal, and at the end of the run.
+//! Compares the nodes' own copies in rounds: before any load, once before the heal, and before and after the final writes.
 
 mod answers;
 
@@ -49,6 +49,10 @@ pub(in crate::run) struct Replicas {
     is_told: bool,
     /// Whether the round before the heal is the second one.
     is_repeated: bool,
+    /// Whether the final writes wait for the current comparison.
+    pub is_before_rewrite: bool,
+    /// Whether the final comparison is over. A violation ends it before those writes.
+    is_closed: bool,
     /// Whether the copies never agreed before any load.
     pub has_mistake: bool,
     pub facts: CopyFacts,
@@ -75,9 +79,42 @@ impl Conductor<'_> {
         self.look_at_replicas(None);
     }
 
+    fn compares_at_end(&self) -> bool {
+        self.compares_replicas()
+            && !self.phases.replicas.is_closed
+            && !self.phases.is_interrupted
+            && !self.own_tests.has_failed_before_faults()
+    }
+
+    /// Begins the final writes. If they replace the keys' values, they would repair a wrong copy, so a comparison comes first.
+    pub(super) fn compare_and_rewrite(&mut self, conclusion: Conclusion) {
+        if !self.compares_at_end() || !self.rewrite_may_overwrite() {
+            return self.enter_rewrite(conclusion);
+        }
+        self.phases.replicas.is_before_rewrite = true;
+        self.compare_at_end(conclusion);
+    }
+
+    /// Whether the comparison before the final writes has found nothing that they could hide.
+    fn may_postpone_verdict(&self) -> bool {
+        let Replicas { comparison, is_before_rewrite, .. } = &self.phases.replicas;
+        // A final test may be the operator's repair, which a stuck node is entitled to.
+        let is_violated =
+            if self.has_final_tests() { comparison.has_diverged() } else { comparison.has_violation_without_lag() };
+        *is_before_rewrite && !is_violated
+    }
+
+    fn leave_final_comparison(&mut self, conclusion: Conclusion) {
+        if std::mem::take(&mut self.phases.replicas.is_before_rewrite) {
+            self.enter_rewrite(conclusion)
+        } else {
+            self.drained(conclusion)
+        }
+    }
+
     /// Begins the comparison at the end of the run, or else ends the run.
     pub(super) fn compare_at_end(&mut self, conclusion: Conclusion) {
-        if !self.compares_replicas() || self.phases.is_interrupted || self.own_tests.has_failed_before_faults() {
+        if !self.compares_at_end() {
             return self.drained(conclusion);
         }
         self.begin_comparison(Occasion::End);
@@ -125,13 +162,16 @@ impl Conductor<'_> {
     }
 
     /// Goes on with the rounds. At the end of a run, `conclusion` has the result of its drain.
-    pub(super) fn look_at_replicas(&mut self, conclusion: Option<Conclusion>) {
+    pub(super) fn look_at_replicas(&mut self, mut conclusion: Option<Conclusion>) {
         if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
             self.begin_round();
         }
         if self.end_round() {
             let Replicas { comparison, extra_until_ns, .. } = &self.phases.replicas;
             let is_decided = comparison.is_decided();
+            if let Some(conclusion) = conclusion.take_if(|_| is_decided && self.may_postpone_verdict()) {
+                return self.leave_final_comparison(conclusion);
+            }
             if is_decided && comparison.obstacle().is_none() {
                 return self.end_comparison(conclusion, None);
             }
@@ -170,7 +210,10 @@ impl Conductor<'_> {
             self.report.notes.push("log: nodes/NODE.replicas.log has all that the command printed".to_owned());
         }
         match (conclusion, late_us) {
-            (Some(conclusion), _) => return self.drained(conclusion),
+            (Some(conclusion), _) => {
+                self.phases.replicas.is_closed = true;
+                return self.leave_final_comparison(conclusion);
+            }
             (None, _) if has_agreed => return self.begin_tests(),
             (None, Some(late_us)) => {
                 let reason = "the replicas did not agree before any load, but the machine was so busy that this may not be their fault";

@@ -62,9 +62,13 @@ impl Conductor<'_> {
         let used = self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64;
         // Transactions count their own values.
         let number = self.task.plan.bodies.values().map(largest).fold(used, u64::max);
-        self.phases.rewrite =
-            Rewrite { begun_ns: self.now_ns, waiting: unpolled.collect(), number, ..Rewrite::default() };
+        self.phases.rewrite = Rewrite { waiting: unpolled.collect(), number, ..Rewrite::default() };
         true
+    }
+
+    /// Whether its writes may replace stored values. Those to logs and locks don't.
+    pub(super) fn rewrite_may_overwrite(&self) -> bool {
+        !matches!(self.workload.finals, Finals::Series(_)) && self.workload.asks != Ask::Acquire
     }
 
     /// Sends the requests that are due. Returns whether the phase is over.

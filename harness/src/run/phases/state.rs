@@ -123,6 +123,11 @@ impl Phases {
         self.rewrite.is_writing
     }
 
+    /// Whether the replicas are being compared, and the final writes are still to come.
+    pub(in crate::run) fn compares_before_rewrite(&self) -> bool {
+        self.replicas.is_before_rewrite
+    }
+
     /// Whether the replicas never agreed before any load, which points to a mistake in the setup.
     pub fn has_never_agreed(&self) -> bool {
         self.replicas.has_mistake

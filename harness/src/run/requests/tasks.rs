@@ -70,7 +70,7 @@ impl Conductor<'_> {
 
     /// Sends the next request of a client whose pause is over.
     pub(in crate::run) fn resume_client(&mut self, client: u32) {
-        if self.phases.current().is_after_workload() {
+        if self.phases.current().is_after_workload() && !self.phases.compares_before_rewrite() {
             return;
         }
         if let Some((node, asked)) = self.consult(|clients, run| clients.resume(client, run)) {

@@ -134,10 +134,10 @@ pub(crate) fn patience(system: &System, init_timeout_us: u64, plan: &Plan) -> Du
     let limits = tests.filter(|test| !test.until_end).map(|test| Duration::from_micros(test.limit));
     let settle = Duration::from_millis(system.bound_ms(plan));
     let start = Duration::from_micros(init_timeout_us.max(system.ready_us()));
-    // The replicas get up to three times their time to agree, before the load and at the end.
+    // The replicas get up to three times their time to agree: before the load, and before and after the final writes.
     let agreement_us = system.real().map_or(0, |real| real.description.agreement_us(system.bound_ms(plan) * 1_000));
     // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host was busy.
     2 * Duration::from_micros(plan.length_us)
         + 4 * (start + 2 * settle + limits.sum::<Duration>())
-        + 6 * Duration::from_micros(agreement_us)
+        + 9 * Duration::from_micros(agreement_us)
 }

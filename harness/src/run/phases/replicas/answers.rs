@@ -62,6 +62,12 @@ fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
     if state.is_null() {
         return Err("has no `state`".to_owned());
     }
+    if has_rounded_number(&state) {
+        return Err("has a number beyond 64 bits, which would be rounded; print it as a string".to_owned());
+    }
+    // Many JSON APIs return 64-bit integers as strings.
+    let integer = position.as_str().and_then(|text| text.parse::<u64>().ok());
+    let position = integer.map_or(position, Value::from);
     // A name is shared between tables only if the line names both the part and its members.
     let prefix = if part.is_some() && members.is_some() { "" } else { defaults.prefix };
     let part = format!("{prefix}{}", part.as_deref().unwrap_or(ONLY_PART));
@@ -75,6 +81,14 @@ fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
         return Err("is too large or too deeply nested; print a hash in place of the data".to_owned());
     }
     Ok(copy)
+}
+
+fn has_rounded_number(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(has_rounded_number),
+        Value::Object(fields) => fields.values().any(has_rounded_number),
+        other => other.is_f64() && other.as_f64().is_some_and(|number| number.abs() >= i64::MAX as f64),
+    }
 }
 
 pub(super) fn clipped(error: &str) -> String {
@@ -95,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_line_gets_its_defaults_and_the_names_of_its_members() {
-        let output = "{\"state\":1}\n\n{\"part\":\"a\",\"position\":7,\"members\":[\"10.0.0.2\",\"n1\"],\"state\":{}}";
+        let output =
+            "{\"state\":1}\n\n{\"part\":\"a\",\"position\":\"7\",\"members\":[\"10.0.0.2\",\"n1\"],\"state\":{}}";
         let expected = json!([
             { "part": "a", "position": 7, "members": ["n1", "n2"], "state": {} },
             { "part": "db/data", "members": ["n1"], "state": 1 },
@@ -115,6 +130,7 @@ mod tests {
             ("{\"state\":1}\n{\"state\":2}", "the part db/data twice"),
             (&format!("{{\"state\":\"{}\"}}", "x".repeat(LINE_MAX)), "longer than 32 KiB"),
             (&format!("{{\"state\":{}1{}}}", "[".repeat(80), "]".repeat(80)), "too deeply nested"),
+            ("{\"state\":{\"sum\":1267650600228229401496703205408}}", "beyond 64 bits"),
             (&many, "more than 1000 parts"),
         ] {
             let error = read(output).unwrap_err();
