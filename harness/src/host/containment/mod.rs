@@ -90,8 +90,8 @@ pub fn contain(mode: ContainmentMode, controller: impl FnOnce() -> u8) -> u8 {
     assert_single_threaded();
     if is_emulated() {
         note(
-            "warning: temblor is running in a CPU emulator, where nodes may fail to start; use the binary or image \
-             for this host's architecture",
+            "warning: temblor is running in a CPU emulator, where real systems can't start.\n\
+             Use the binary or image for this host's architecture.",
         );
     }
     // Otherwise each process would print the buffered output.

@@ -51,12 +51,12 @@ impl Refusal {
         Self(said.strip_prefix("error: ").unwrap_or(said).to_owned())
     }
 
-    /// The same, with the command that helps, if there is one.
+    /// The same, with its likely cause and the command that helps, if they are known.
     #[must_use]
     pub fn remedied(self) -> Self {
         match self.remedy() {
             Some(command) => Self(format!("{}; to allow it, run: {command}", self.with_restriction())),
-            None => self,
+            None => Self(self.with_restriction()),
         }
     }
 
