@@ -53,7 +53,7 @@ fn main() -> Result<()> {
             None => explore(&program, &[&words[..], &["--no-shortcuts"]].concat())?,
         };
         println!(
-            "| {name} | {rate:.0} | {slow:.0} | {:.1} | {} |",
+            "| {name} | {rate:.0} | {slow:.0} | {:.2} | {} |",
             rate / slow,
             if failures.is_empty() { "none" } else { &failures }
         );
