@@ -73,6 +73,10 @@ pub(crate) fn around_typed(
         let was_wrong = facts.wrong_clocks.contains(node);
         let clock = Clock { began, was_wrong };
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
+            // A witness quotes the copies that matter.
+            if rest == "replicas.log" {
+                continue;
+            }
             let notable = system.notable(rest.trim_end_matches(".log"));
             read(&folder, name, clock, |time_ms, text, line| {
                 let weight = match logs::is_error(line) {
@@ -111,7 +115,9 @@ fn read(folder: &Path, name: &str, clock: Clock, mut take: impl FnMut(i64, Strin
             let agrees = |seen_ms: &i64| (*seen_ms..=seen_ms + logs::TIMES_MS.cast_signed()).contains(&own_ms);
             take(seen_ms.filter(|seen_ms| clock.was_wrong && !agrees(seen_ms)).unwrap_or(own_ms), text, &line);
         } else if let (Some(seen_ms), None, false) = (seen_ms, zone, line.trim().is_empty()) {
-            take(seen_ms, message(&line).unwrap_or_else(|| line.to_string()), &line);
+            let text = message(&line).unwrap_or_else(|| line.to_string());
+            // The output of a test reaches its log only when the test ends.
+            take(seen_ms, if name.contains(".test-") { format!("(or earlier) {text}") } else { text }, &line);
         }
     }
 }

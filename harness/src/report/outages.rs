@@ -9,7 +9,7 @@ use crate::host::text::wrap;
 
 /// The longest one with its cause, in a few words. The list begins with it.
 pub(crate) fn longest(outages: &[Outage]) -> String {
-    let Some(outage) = outages.first() else { return "longest outage: under 50 ms".to_owned() };
+    let Some(outage) = outages.first() else { return "longest outage: under 50 ms, as clients saw it".to_owned() };
     let cause = outage.cause.as_ref().map_or("not attributed to a fault".to_owned(), |cause| format!("after {cause}"));
     let end = if outage.has_ended { "" } else { "; it did not end" };
     format!("longest outage: {} {cause}{end}", ms(outage.length_us))

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use temblor_checkers::copies;
 use temblor_checkers::isolation;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
@@ -158,6 +159,12 @@ pub fn closing(verdict: &Verdict) -> String {
         Outcome::Clean if !is_tested(verdict) => {
             format!("OK, but untested: nothing in this history could have violated {}.", promised(verdict))
         }
+        Outcome::Clean if of_promises(verdict).any(|of| of.property == copies::PROPERTY && of.exercised == 0) => {
+            format!(
+                "OK: every promised property held, but {} is untested: no compared copy had changed.",
+                copies::PROPERTY
+            )
+        }
         Outcome::Clean => format!("OK: every promised property held.{}", consistent()),
         Outcome::Violation => format!("VIOLATION of {}.", names(verdict)),
         Outcome::Inconclusive(reasons) => format!("INCONCLUSIVE: {}.", reasons.join("; ")),
@@ -272,9 +279,9 @@ fn lost(visibility: &Visibility) -> String {
     let nodes = listed(missing_at.iter().map(String::as_str));
     match (gone, partly_missing) {
         (0, 0) => format!("{lost} lost"),
-        (_, 0) => format!("{gone} lost on all nodes"),
+        (_, 0) => format!("{gone} lost on all nodes that were read"),
         (0, _) => format!("{partly_missing} missing at {nodes}"),
-        _ => format!("{gone} lost on all nodes, {partly_missing} more missing at {nodes}"),
+        _ => format!("{gone} lost on all nodes that were read, {partly_missing} more missing at {nodes}"),
     }
 }
 

@@ -11,7 +11,7 @@ use temblor_checkers::steps::TypedSteps;
 use temblor_checkers::verdict::{Verdict, Witness};
 
 use crate::host::terminal::Paint;
-use crate::host::text::{clipped, harmless, wrap};
+use crate::host::text::{clipped, columns, folded, harmless, wrap};
 use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::message_ids::MessageIds;
@@ -23,13 +23,15 @@ use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
 use crate::store::crashes::crash_behind;
 use crate::store::history::{FromStart, History, is_archive, is_packed, unpacked};
-use crate::store::logs::last_lines;
+use crate::store::logs::{is_error, last_lines};
 pub use crate::store::ranking::{Violation, is_broken, violations};
 use crate::store::record::events;
 use crate::store::record::facts::RunFile;
 
 /// The most lines to show from the log of a node that did not survive.
 const LOG_LINES: usize = 10;
+/// About how many rows a logged error may take.
+const ERROR_ROWS: usize = 3;
 
 /// The first violation of the history that `path` means, in full; `None` if there is none.
 ///
@@ -101,7 +103,7 @@ pub(crate) fn notes_of(run: &Path) -> String {
 fn log(run: &Path, witness: &Witness, style: Style) -> String {
     let mut text = String::new();
     if let Some(command) = &RunFile::read(run).node_command {
-        text.push_str(&format!("\nNodes were started as:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));
+        text.push_str(&format!("\nThe nodes ran:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));
     }
     let Some(node) = &witness.node else { return text };
     let lines = last_lines(&run.join("nodes").join(format!("{node}.stderr")), LOG_LINES);
@@ -119,8 +121,15 @@ fn logged(lines: &[Logged], style: Style) -> String {
     for line in lines {
         let title =
             if text.is_empty() { "\nSelected lines from the logs in nodes/ (times are approximate):\n" } else { "" };
-        let line = format!("  {:>10} ms  {}  {}", line.time_ms, line.node, line.text);
-        text.push_str(&format!("{title}{}\n", style.charset.text(&clipped(&harmless(&line), WIDTH))));
+        text.push_str(title);
+        let mut head = harmless(&format!("  {:>10} ms  {}  ", line.time_ms, line.node));
+        let width = WIDTH.saturating_sub(columns(&head)).max(WIDTH / 2);
+        // The end of an error often has its cause.
+        let rows = if is_error(&line.text) { ERROR_ROWS } else { 1 };
+        for row in folded(&clipped(&harmless(&line.text), rows * width), width) {
+            text.push_str(&format!("{}\n", style.charset.text(&format!("{head}{row}"))));
+            head = " ".repeat(columns(&head));
+        }
     }
     text
 }

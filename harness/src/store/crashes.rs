@@ -6,7 +6,8 @@ use std::path::Path;
 
 use temblor_checkers::status::crash_signal;
 
-use super::error_line::{self, ErrorLine, Severity};
+use super::backtrace::crashed_function;
+use super::error_line::{self, ErrorLine, SEGFAULT, Severity};
 use super::logs;
 use super::ranking::Violation;
 use super::record::events::{Change, Event, NodeEvent};
@@ -22,6 +23,8 @@ const SHAPES: [&str; 7] =
 /// A line without a level that one life has written so often is no reason for its end.
 const ROUTINE: usize = 3;
 
+/// How long a program may take to log its backtrace, in ns.
+const BACKTRACE_NS: u64 = 2_000_000_000;
 /// The most exits of a run whose logs are read.
 const EXITS_MAX: usize = 50;
 
@@ -96,10 +99,19 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     } else {
         Some(error_line::read(&forbidden_lines, 0).message)
     };
+    let life_ns = start.map_or(0, |start| start.time_ns)..time_ns;
+    let error = error.map(|error| if error == SEGFAULT { segfault(run, node, life_ns) } else { error });
     let is_only_logged = status.is_none()
         && !forbidden_lines.is_empty()
         && (0..forbidden_lines.len()).all(|at| error_line::read(&forbidden_lines, at).severity < Severity::Fatal);
     Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error, is_only_logged })
+}
+
+/// The error of a segfault that ended this life, with its function if a backtrace names it.
+fn segfault(run: &Path, node: &str, life_ns: Range<u64>) -> String {
+    let logs = logs_between(run, &format!("{node}."), life_ns.start, life_ns.end.saturating_add(BACKTRACE_NS));
+    let function = logs.iter().find_map(|log| crashed_function(log));
+    function.map_or(SEGFAULT.to_owned(), |function| format!("{SEGFAULT} in {function}"))
 }
 
 /// The line that explains why a daemon or an adapter ended with this status, in the logs of the run in this folder.

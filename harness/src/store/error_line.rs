@@ -9,6 +9,8 @@ const LAST: usize = 3;
 /// The longest message, in characters.
 const WIDTH: usize = 1_000;
 
+/// The first line of a signal handler's report, which says nothing about the cause.
+pub(crate) const SEGFAULT: &str = "Segmentation fault";
 /// What runtimes write at a crash: at the beginning of a line, and anywhere in it.
 const CRASH_BEGINS: [&str; 6] =
     ["panic: ", "fatal error: ", "fatal runtime error: ", "Assertion failed", "terminate called", "what():"];
@@ -93,6 +95,9 @@ pub(crate) fn read(lines: &[&str], at: usize) -> ErrorLine {
         let is_secondary = SECONDARY.iter().any(|text| message.contains(text));
         let message = message.split(" [recovered").next().unwrap_or(message);
         (if is_secondary { Severity::Error } else { Severity::Panic }, message.to_owned())
+    } else if line == SEGFAULT && at + 1 < lines.len() {
+        // A signal handler's report follows. As a last line it is a shell's, and says less than those before it.
+        (Severity::Fatal, line.to_owned())
     } else if let Some(message) = exception(line) {
         (severity_of_exception(lines, at), message.to_owned() + &root_cause(&lines[at + 1..]))
     } else if let Some((severity, message)) = levelled(line) {

@@ -49,8 +49,11 @@ pub fn last_lines(path: &Path, count: usize) -> Vec<String> {
     let end = lines.len().saturating_sub(count);
     let panic = lines.iter().rposition(|line| line.starts_with("thread '") && line.contains(" panicked at "));
     let tells_error = |line: &&str| ["Error", "error", "Exception", "panic"].iter().any(|word| line.contains(word));
+    let frames = lines.iter().rev().take_while(|line| line.starts_with('#') && line.contains(" 0x")).count();
     let begin = match panic {
         Some(at) => at.saturating_sub(2).min(end),
+        // The innermost frames of a native backtrace come first.
+        None if frames > count => lines.len() - frames,
         None if lines[end..].iter().any(tells_error) => end,
         None => {
             let begin = end.saturating_sub(BACKTRACE);
@@ -69,9 +72,9 @@ pub(crate) fn first_error(path: &Path) -> Option<String> {
     text.lines().find(|line| is_error(line)).or_else(plainly).map(printable)
 }
 
-/// The line near the end of a log that reports an error; without one, its last line if that is wanted.
-pub(crate) fn last_error(path: &Path, or_last: bool) -> Option<String> {
-    quote(&part(path, 0..u64::MAX), or_last)
+/// The line near the end of a log, from this byte on, that reports an error; without one, its last line if that is wanted.
+pub(crate) fn last_error(path: &Path, from: u64, or_last: bool) -> Option<String> {
+    quote(&part(path, from..u64::MAX), or_last)
 }
 
 fn quote(log: &str, or_last: bool) -> Option<String> {
@@ -105,8 +108,20 @@ pub(super) fn part(path: &Path, bytes: Range<u64>) -> String {
 
 /// Whether a line of a log reports an error.
 pub(crate) fn is_error(line: &str) -> bool {
-    let words =
-        ["ERROR", "FATAL", "PANIC", "CRIT", "Error", "Fatal", "Exception", "error:", "fatal", "panic", ":\"error\""];
+    let words = [
+        "ERROR",
+        "|ERR|",
+        "FATAL",
+        "PANIC",
+        "CRIT",
+        "Error",
+        "Fatal",
+        "Exception",
+        "error:",
+        "fatal",
+        "panic",
+        ":\"error\"",
+    ];
     words.iter().any(|word| line.contains(word))
 }
 

@@ -1,5 +1,6 @@
 //! What runs leave on disk: their folders, histories and logs, and exports of them.
 
+mod backtrace;
 pub(crate) mod checker;
 pub(crate) mod crashes;
 pub(crate) mod decompression;

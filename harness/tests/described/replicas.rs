@@ -45,6 +45,20 @@ test -e {data}/f && state=1 && grep -qs ab {data}/set && state=2
 echo '{"state":'$state'}'"""]
 "#;
 
+/// Registers whose copies are folders. A copy's state is its number of keys.
+const MIRRORS: &str = r#"format = 1
+about = "a"
+nodes = 2
+model.settle = "3s"
+adapter = { command = ["python3", "{here}/mirrors.py", "{here}", "{name}"], asks = ["lin-kv"] }
+process = [{ name = "d", command = ["sleep", "600"] }]
+promises.lin-kv = ["linearizable"]
+replicas.within = "1s"
+replicas.command = ["sh", "-c", """
+count=$(ls {here}/{name} | wc -l)
+echo '{"state":'$count',"position":'POSITION'}'"""]
+"#;
+
 pub fn trials() -> Vec<Trial> {
     let mut trials = vec![
         trial("replicas: a follower that lags for longer than the time to agree is correct", slow),
@@ -56,6 +70,8 @@ pub fn trials() -> Vec<Trial> {
         trial("replicas: a search warns of a command that reads from the leader", reads_from_leader),
         trial("replicas: two roles are compared, and drawn variants combine by their rules", roles),
         trial("replicas: a regression whose drawn value is gone is unclear", lost_value),
+        trial("replicas: a regression is unclear if its background request no longer succeeds", refused_kind),
+        trial("replicas: the final writes hide no lost key, but may wake up a node that lags", final_writes),
         trial("replicas: a search of a correct store avoids a draw that does not start", invalid_draw),
         trial("replicas: a crash at the start is a violation, even with a draw", crashing_draw),
         trial("replicas: a search finds a flaw that needs two kinds, and names them", two_kinds),
@@ -124,7 +140,7 @@ fn restart(flaw: &str) {
         "none" => return assert_says(&temblor.run_in_time(words, 0), "replicas-agree"),
         "diverged" => "n3 has diverged from n1 in changes of keys",
         "stuck" => "n3 is stuck, and differs from n1 in changes of keys",
-        _ => "n3 lacks index, although n1 lists it as a member",
+        _ => "n3 lacks index, although n1 has it and both are members",
     };
     assert_says(&temblor.violate_in_time(words), sentence);
     assert_says(&temblor.run("check results/latest/history.jsonl").expect(1), sentence);
@@ -260,4 +276,38 @@ fn lost_value() {
     edit(&temblor, r#""good", "bad""#, r#""good", "worse""#);
     assert_says(&temblor.run("regressions verify --close").expect(3), "unclear");
     assert_says(&temblor.run("regressions list").expect(0), "replicas-agree");
+}
+
+fn refused_kind() {
+    let temblor = Temblor::new();
+    temblor.write("store.toml", SIZED.replace("sleep 9", "echo ok touch; sleep 9"));
+    temblor.violate_in_time(&format!("{QUIET} --variant size=2+mode=bad"));
+    temblor.run("regressions add results/latest").expect(0);
+    edit(&temblor, "state={number}", "state=1");
+    edit(&temblor, "echo ok", "echo failed");
+    let verify = "regressions verify --new-plans 1";
+    assert_says(&temblor.run(verify).expect(3), "the background request `touch` no longer succeeds");
+    edit(&temblor, "echo failed", "echo ok");
+    assert_says(&temblor.run(verify).expect(0), "fixed");
+}
+
+fn final_writes() {
+    let repair = "test = [{ name = 'repair', when = 'after', unseen = true, command = ['true'] }]";
+    for (position, more, code, said) in [
+        ("1", repair, 1, "n2 has diverged from n1"),
+        ("null", "", 1, "is stuck"),
+        ("null", repair, 0, "replicas-agree held (1 check)"),
+        ("$count", "", 0, "replicas-agree held (1 check)"),
+    ] {
+        let temblor = Temblor::new();
+        temblor.write("mirrors.py", include_str!("../stores/mirrors.py"));
+        link(concat!(env!("CARGO_MANIFEST_DIR"), "/systems/adapter.py").as_ref(), &temblor.file("adapter.py"));
+        temblor.write("store.toml", MIRRORS.replace("POSITION", position) + more);
+        let write = json!({ "when": { "at_us": 0 }, "node": "n1", "write": 1, "key": 0 });
+        let kill =
+            json!({ "id": 1, "when": { "at_us": 1_000_000 }, "fault": { "kill": { "node": "n2" } }, "for_us": 1_000 });
+        temblor.write_plan("store.toml --time-limit 2s", &json!({ "operations": [write], "faults": [kill] }));
+        let words = "run store.toml --plan plan.json";
+        assert_says(&if code == 1 { temblor.violate_in_time(words) } else { temblor.run_in_time(words, 0) }, said);
+    }
 }

@@ -27,6 +27,7 @@ ENDS = {
     "nil-in-handler": (f"http: panic serving 127.0.0.1:1: {NIL}\n", None),
     "caught-earlier": ("", 1),
     "exits": ("error: failed to sync the log\n", 1),
+    "never-opens": ("FATAL no space is left\n", None),
 }
 if way == "caught-earlier" and os.fstat(log).st_size == 0:
     print("Traceback (most recent call last):\nAttributeError: 'NoneType' object has no attribute 'a'", file=sys.stderr)
@@ -42,7 +43,7 @@ for line in sys.stdin:
     reply = {"type": body["type"] + "_ok", "value": elements}
     if body["type"] == "add":
         try:
-            if has_failed and way != "goes-on":
+            if has_failed and way not in ("goes-on", "swallows"):
                 raise OSError
             os.write(log, (b"%d" % body["element"]).ljust(RECORD))
             os.fsync(log)
@@ -61,5 +62,8 @@ for line in sys.stdin:
                 sys.exit(1)
             broken.touch()
             has_failed, reply = True, {"type": "error", "code": 13, "text": "the store is read-only"}
+            if way == "swallows":
+                elements.append(body["element"])
+                reply = {"type": "add_ok"}
     reply["in_reply_to"] = body["msg_id"]
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply}), flush=True)

@@ -6,7 +6,8 @@ use super::{assert_says, link, run, store};
 use crate::command::Temblor;
 use crate::described::describe;
 
-pub const CASES: [(&str, fn()); 9] = [
+pub const CASES: [(&str, fn()); 10] = [
+    ("a generated plan shows that a store has ignored a full disk", ignores_full_disk),
     ("linux: the plan that a script leaves has the profile of its disk", profile_of_a_script),
     (
         "linux: a power failure of a user's node has today's profile, and its plan still runs in lockstep",
@@ -46,6 +47,12 @@ fn restarted() {
         let history = temblor.json_lines("results/latest/history.jsonl");
         assert_eq!(history.iter().filter(|op| op["f"] == "start").count(), starts, "{way}");
     }
+}
+
+fn ignores_full_disk() {
+    let words = "run store.toml --nemesis disk-full --time-limit 3s --seed 1";
+    assert_says(&failing("swallows", "").violate_in_time(words), "reads-complete");
+    failing("goes-on", "").run_in_time(words, 0);
 }
 
 fn never_opens() {

@@ -60,7 +60,7 @@ impl WorkerPool<'_> {
         let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
         if regression.is_real() && (line.is_new || is_first) {
             let mut progress = RegressionState::read(folder, &name).reopened();
-            progress.learn_idle_faults(&PastRun::open(&run)?.plan, &run);
+            progress.learn_from_run(&PastRun::open(&run)?.plan, &run);
             progress.learn_signature(cause);
             progress.save(folder, &name)?;
         }

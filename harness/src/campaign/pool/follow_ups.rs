@@ -61,7 +61,8 @@ impl FollowUps {
 
     pub fn request(&mut self, failure: String) {
         if self.requested.insert(failure) {
-            self.due.insert(Stage::Replay);
+            // Anomalies have time of their own, even if none is left for replays.
+            self.due.extend([Stage::Replay, Stage::ShrinkAnomalies]);
         }
     }
 

@@ -12,7 +12,7 @@ use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
 use super::regressions::Regression;
-use super::try_result::{NeededFaults, Probe, TryResult};
+use super::try_result::{Needed, Probe, TryResult};
 use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
@@ -77,7 +77,7 @@ impl Regression {
             let plan = self.new_plan(settings, seed)?;
             let folder = tempfile::tempdir_in(scratch).context("failed to create a directory for the run")?;
             let run = runner.run(&plan, folder.path(), interrupts).execution?;
-            let probe = Probe { saved: &self.cause(), settings, plan: &plan, needed: &NeededFaults::Any };
+            let probe = Probe { saved: &self.cause(), settings, plan: &plan, needed: &Needed::AnyFault };
             let sentence = match probe.evidence(&run) {
                 TryResult::Returned(now) => now.cause.sentence,
                 TryResult::Hidden(other) if other.property == self.property => other.sentence,

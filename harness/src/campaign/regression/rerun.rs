@@ -11,7 +11,7 @@ use super::regressions::Regression;
 use super::retry_policy::{Effort, RetryPolicy};
 use super::retry_runner::{Deadlines, RetryRunner};
 use super::state::RegressionState;
-use super::try_result::{NeededFaults, Probe, TryResult};
+use super::try_result::{Needed, Probe, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
@@ -177,7 +177,7 @@ impl Regression {
     ) -> Result<RerunResult> {
         let interrupts = self.interrupts()?;
         let saved = self.cause();
-        let probe = Probe { saved: &saved, settings: &runner.settings, plan, needed: &NeededFaults::Any };
+        let probe = Probe { saved: &saved, settings: &runner.settings, plan, needed: &Needed::AnyFault };
         let latest_start = time.until.map(|until| until.checked_sub(time.longest).unwrap_or(until));
         let goes_on = || !time.is_over() && interrupts.count() == 0;
         let all = pool::map(vec![(); times as usize], 1 + time.beside, &goes_on, &|(), stop| {

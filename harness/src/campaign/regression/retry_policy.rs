@@ -18,7 +18,7 @@ use super::regressions::Regression;
 use super::rerun::calm;
 use super::situations;
 use super::state::{RegressionState, key};
-use super::try_result::{NeededFaults, Return, TryResult};
+use super::try_result::{Needed, Return, TryResult};
 use crate::campaign::records::migration;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;
@@ -57,7 +57,7 @@ pub(super) struct Try {
     pub purpose: Purpose,
     pub plan: Arc<Plan>,
     pub runner: Arc<Runner>,
-    pub needed: NeededFaults,
+    pub needed: Needed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,7 +210,10 @@ impl RetryPolicy {
         if self.saved.iter().any(|saved| saved.key == key) {
             return;
         }
-        let needed = NeededFaults::AllBut(self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default());
+        let needed = Needed::AsBefore {
+            idle_faults: self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default(),
+            background: self.earlier.background.get(&plan.seed).cloned().unwrap_or_default(),
+        };
         // One plan is enough to notice a shifted count.
         let has_neighbours = self.saved.iter().any(|saved| saved.neighbours.count > 0);
         let neighbours = Vec::from_iter(plan.faults.iter().filter(|_| !has_neighbours).flat_map(Fault::at_neighbours));
@@ -310,7 +313,7 @@ impl RetryPolicy {
         let plan = drawn.map_err(|error| self.new.error = Some(format!("{error:#}"))).ok()?;
         self.new.begun += 1;
         self.new.running += 1;
-        Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed: NeededFaults::Any })
+        Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed: Needed::AnyFault })
     }
 
     /// If a failure once needed its faults and now comes without them, another bug breaks the same promise.

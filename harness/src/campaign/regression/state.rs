@@ -18,6 +18,7 @@ use crate::host::terminal::note;
 use crate::host::text::wrap;
 use crate::runner::engine::cause::{Cause, Signature};
 use crate::runner::engine::effects::Effects;
+use crate::store::record::facts::RunFile;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
@@ -35,6 +36,9 @@ pub(crate) struct RegressionState {
     pub clean_new_plans: u32,
     /// By the seed of a plan: the faults that had no effect when it failed. A try does not need them.
     pub idle_faults: BTreeMap<u64, BTreeSet<u32>>,
+    /// By the seed of a plan: how often each kind of background requests succeeded when it failed.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub background: BTreeMap<u64, BTreeMap<String, u64>>,
     /// The signature of a failed test or assertion. The type of the regression's own file is closed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
@@ -58,7 +62,12 @@ impl RegressionState {
 
     /// What is left of the state when the failure is seen again.
     pub fn reopened(&self) -> Self {
-        Self { idle_faults: self.idle_faults.clone(), signature: self.signature.clone(), ..Self::default() }
+        Self {
+            idle_faults: self.idle_faults.clone(),
+            background: self.background.clone(),
+            signature: self.signature.clone(),
+            ..Self::default()
+        }
     }
 
     /// Records the signature of the failure, unless it is known. A crash needs none, because its error identifies it.
@@ -68,8 +77,12 @@ impl RegressionState {
         }
     }
 
-    /// Records which faults had no effect in the failed run of a plan.
-    pub fn learn_idle_faults(&mut self, plan: &Plan, run: &Path) {
+    /// Records which faults had no effect in the failed run of a plan, and which background requests succeeded.
+    pub fn learn_from_run(&mut self, plan: &Plan, run: &Path) {
+        let reached = RunFile::read(run).run.and_then(|facts| facts.reached);
+        if let Some(reached) = reached.filter(|reached| !reached.background.is_empty()) {
+            self.background.insert(plan.seed, reached.background);
+        }
         let Ok(effects) = Effects::read(run) else { return };
         let idle = BTreeSet::from_iter(effects.missed(plan).iter().map(|fault| fault.id));
         // In a history that was cut short, no fault has ended yet.

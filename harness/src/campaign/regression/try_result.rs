@@ -1,6 +1,6 @@
 //! What one run shows about a saved failure. It only speaks for a fix if it could have shown the failure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
@@ -25,6 +25,9 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 /// The checkers cut the name of a test, and a whole shape, after so many characters.
 const TEST_NAME_MAX: usize = 40;
 const SHAPE_MAX: usize = 200;
+/// Among more than a few kinds of background requests, one that rarely succeeded may be missing by chance.
+const FEW_KINDS: usize = 3;
+const SUCCESSES_MIN: u64 = 3;
 
 /// What a run shows.
 #[derive(Clone, Debug)]
@@ -56,13 +59,17 @@ pub(in crate::campaign) struct Return {
     pub is_expected: bool,
 }
 
-/// Which faults of a plan have to happen.
+/// What has to happen in a try.
 #[derive(Clone, Debug)]
-pub(in crate::campaign) enum NeededFaults {
+pub(in crate::campaign) enum Needed {
     /// For a saved plan: all that happened when it failed.
-    AllBut(BTreeSet<u32>),
+    AsBefore {
+        idle_faults: BTreeSet<u32>,
+        /// How often each kind of background requests succeeded.
+        background: BTreeMap<String, u64>,
+    },
     /// For a random plan, some of whose faults always miss.
-    Any,
+    AnyFault,
 }
 
 /// A run that looks for a saved failure.
@@ -70,7 +77,7 @@ pub(in crate::campaign) struct Probe<'a> {
     pub saved: &'a Cause,
     pub settings: &'a RunSettings,
     pub plan: &'a Plan,
-    pub needed: &'a NeededFaults,
+    pub needed: &'a Needed,
 }
 
 impl Probe<'_> {
@@ -120,11 +127,12 @@ impl Probe<'_> {
         let effects = Effects::of(&run.record)?;
         let mut missed = effects.missed(self.plan);
         match self.needed {
-            NeededFaults::AllBut(idle) => missed.retain(|fault| !idle.contains(&fault.id)),
-            NeededFaults::Any if missed.len() < self.plan.faults.len() => missed.clear(),
-            NeededFaults::Any => {}
+            Needed::AsBefore { idle_faults, .. } => missed.retain(|fault| !idle_faults.contains(&fault.id)),
+            Needed::AnyFault if missed.len() < self.plan.faults.len() => missed.clear(),
+            Needed::AnyFault => {}
         }
-        if let Some(why) = self.changed_test(run).filter(|_| outcome != RunOutcome::Failed) {
+        let change = self.changed_test(run).or_else(|| self.failing_background(run));
+        if let Some(why) = change.filter(|_| outcome != RunOutcome::Failed) {
             return Ok(TryResult::Undecided(why));
         }
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
@@ -172,6 +180,15 @@ impl Probe<'_> {
         is_gone.then(|| format!("`{shape}` was skipped or did not run; if it was renamed, drop this failure"))
     }
 
+    /// Names a kind of background requests that succeeded when the plan failed, and no longer does.
+    fn failing_background(&self, run: &ExecutedRun) -> Option<String> {
+        let Needed::AsBefore { background: before, .. } = self.needed else { return None };
+        let now = &run.record.facts().reached.as_ref()?.background;
+        let least = if now.len() <= FEW_KINDS { 1 } else { SUCCESSES_MIN };
+        let (kind, _) = before.iter().find(|(kind, count)| **count >= least && now.get(*kind) == Some(&0))?;
+        Some(format!("the background request `{kind}` no longer succeeds"))
+    }
+
     fn clean(&self, run: &ExecutedRun) -> TryResult {
         let mut similar = Vec::new();
         if self.plan.surroundings.proxy_calls {
@@ -198,6 +215,10 @@ impl Probe<'_> {
             ASSERTIONS_HOLD => {
                 let is_checked = observed().assertions.iter().any(|message| is_shape_of(shape, message));
                 return (!is_checked).then(|| format!("the assertion \"{shape}\" was never evaluated"));
+            }
+            // Its remark counts the missing elements that dequeues without a reply excuse.
+            "acknowledged-survives" if self.plan.workload == "queue" && judged.reason.is_some() => {
+                return judged.reason.clone();
             }
             // Every restart exercises it, but its count only has requests.
             "recovers" => true,

@@ -307,7 +307,7 @@ fn save_from_retry(
         situations::keep_latest(folder, &name, &regression.plan)?;
     }
     let mut progress = RegressionState::read(folder, &name).reopened();
-    progress.learn_idle_faults(&regression.plan, &run);
+    progress.learn_from_run(&regression.plan, &run);
     if let Ok(record) = RunRecord::open(&run, &regression.judged_by)
         && let Some((cause, _)) = regression.cause().find_in(&violations(record.verdict()), &record)
     {
@@ -332,7 +332,7 @@ fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[Re
         && (!saved.is_real() || run.executor == Executor::Processes)
     {
         situations::keep_latest(folder, name, &run.plan)?;
-        progress.learn_idle_faults(&run.plan, &run.folder);
+        progress.learn_from_run(&run.plan, &run.folder);
     }
     // Even unchanged, it has to replace the clean tries that another shard is adding.
     progress.write(folder, name)

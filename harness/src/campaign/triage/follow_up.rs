@@ -125,18 +125,24 @@ pub(crate) fn follow_up(
             + open.state.situation_note();
         save(&open.regression, &Entry::triage(open.line.clone(), open.state.clone()))
     };
-    if stage == Stage::Replay {
+    if stage != Stage::Replay {
+        all.retain(|open| is_outage(&open.cause.property) == (stage == Stage::ShrinkOutages));
+    }
+    // Crashes may have used up the time for replays, so anomalies also get theirs before they are shrunk.
+    if stage == Stage::Replay || stage == Stage::ShrinkAnomalies && until.is_some() {
         let (replayed, mut new): (Vec<_>, Vec<_>) = all.into_iter().partition(|open| open.state.is_replayed);
         in_turns(&mut new, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
-        let mut slow = Vec::from_iter(replayed.into_iter().chain(new).filter(Open::needs_longer_wait));
-        return in_turns(&mut slow, width, &|open, width, _| {
+        all = replayed.into_iter().chain(new).collect();
+    }
+    if stage == Stage::Replay {
+        all.retain(Open::needs_longer_wait);
+        return in_turns(&mut all, width, &|open, width, _| {
             if open.wait_longer(until, width)? { save(open) } else { Ok(()) }
         });
     }
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| {
         open.state.is_replayed
-            && is_outage(&open.cause.property) == (stage == Stage::ShrinkOutages)
             && open.regression.found.is_some()
             && is_shrunk_later(context, cell_of(context.definition, open.run.k))
     });

@@ -9,7 +9,7 @@ use temblor_checkers::copies;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
-use crate::campaign::regression::try_result::{NeededFaults, Probe, TryResult};
+use crate::campaign::regression::try_result::{Needed, Probe, TryResult};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::pool;
@@ -67,7 +67,7 @@ impl LongerWait<'_> {
             (settle, settle * times, "heal")
         };
         let runner = self.settings.runner()?;
-        let probe = Probe { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &NeededFaults::Any };
+        let probe = Probe { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &Needed::AnyFault };
         let goes_on = || (self.goes_on)() && self.until.is_none_or(|until| Instant::now() < until);
         let courses = pool::map(vec![(); self.runs], self.runs, &goes_on, &|(), stop| {
             let finished = runner.run(&plan, self.scratch, stop);

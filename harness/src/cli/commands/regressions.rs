@@ -85,7 +85,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let (name, fresh) = (regression.name(), regression.keep(folder)?);
     let mut progress = RegressionState::read(folder, &name).reopened();
     if regression.is_real() {
-        progress.learn_idle_faults(&regression.plan, &past.folder);
+        progress.learn_from_run(&regression.plan, &past.folder);
         progress.learn_signature(&cause);
     }
     progress.save(folder, &name)?;

@@ -1,5 +1,8 @@
 //! Reads the logs of a real system while it runs.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
 use std::time::Duration;
 
 use super::ProcessExecutor;
@@ -14,6 +17,13 @@ pub(super) const PAUSE: Duration = Duration::from_millis(10);
 
 /// A log, with the position of its daemon in the description; the adapter has none.
 pub(super) type Log = (Option<usize>, Claims);
+
+/// The present lengths of these logs, in bytes.
+pub(super) fn lengths(logs: &[Log]) -> BTreeMap<OsString, u64> {
+    logs.iter()
+        .filter_map(|(_, log)| Some((log.path().file_name()?.to_owned(), log.path().metadata().ok()?.len())))
+        .collect()
+}
 
 impl ProcessExecutor<'_> {
     /// The logs of a node, from their present ends on.
@@ -81,9 +91,13 @@ impl ProcessExecutor<'_> {
         for node in self.conductor.unready() {
             let (node_handle, name) = (&self.node_handles[node], &self.setup.plan.nodes[node]);
             let stderr = self.setup.folder.stderr(name);
+            // An error of an earlier life does not say why this one failed.
+            let error_in = |log: &Path, or_last: bool| {
+                last_error(log, node_handle.life_starts.get(log.file_name()?).copied().unwrap_or(0), or_last)
+            };
             let error = match &node_handle.ended_daemon {
-                Some((daemon, _)) => last_error(&stderr.with_file_name(format!("{name}.{daemon}.log")), true),
-                None => node_handle.logs.iter().find_map(|(daemon, log)| last_error(log.path(), daemon.is_none())),
+                Some((daemon, _)) => error_in(&stderr.with_file_name(format!("{name}.{daemon}.log")), true),
+                None => node_handle.logs.iter().find_map(|(daemon, log)| error_in(log.path(), daemon.is_none())),
             };
             self.apply(Input::LastError { node, error });
         }

@@ -1,6 +1,7 @@
 //! The state of one node on this machine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::net::SocketAddr;
 
 use tokio::task::JoinSet;
@@ -29,6 +30,8 @@ pub struct NodeHandle {
     pub finished: BTreeSet<String>,
     /// Where the present life of each restarted daemon begins in its log, in bytes.
     pub log_starts: BTreeMap<String, u64>,
+    /// Where the present life of its machine begins in each log, in bytes, by file name.
+    pub life_starts: BTreeMap<OsString, u64>,
     /// How often its machine has lost power.
     pub boots: u64,
     /// The logs of a real system.

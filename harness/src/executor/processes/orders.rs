@@ -206,6 +206,7 @@ impl<'a> ProcessExecutor<'a> {
         let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
         // Before the start, or a daemon's first lines would count as old ones.
         let (launch, logs) = (self.launch_of(node), self.open_logs(node));
+        let life_starts = super::logs::lengths(&logs);
         let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, (launch, self.conductor.view()), node);
         let sandbox = sandbox.map(|sandbox| {
             sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after(self.node_handles[node].boots))
@@ -216,6 +217,7 @@ impl<'a> ProcessExecutor<'a> {
                 let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
                 self.node_handles[node].begin(process, pid.as_raw(), self.clock.now_ns());
                 self.node_handles[node].logs = logs;
+                self.node_handles[node].life_starts = life_starts;
                 self.notify(order::Event::Started(node));
                 self.mark_logs(node, None);
                 self.conductor.flush();

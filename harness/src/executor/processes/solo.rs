@@ -171,7 +171,7 @@ impl<'a> Solo<'a> {
             _ => return,
         };
         watch.note_progress();
-        let error = last_error(&log, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
+        let error = last_error(&log, 0, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
         watch.recovery.failure.get_or_insert(format!("{EXITS_WITH} {status}{error}"));
     }
 

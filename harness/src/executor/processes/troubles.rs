@@ -36,18 +36,37 @@ impl ProcessExecutor<'_> {
                 .map_or(stderr.clone(), |(daemon, _)| stderr.with_file_name(format!("{name}.{daemon}.log")));
             let source = daemon.as_ref().map_or("stderr", |(daemon, _)| daemon);
             notes.extend(daemon.iter().map(|(_, line)| format!("{name}: {line}")));
-            let lines = last_lines(&log, LOG_LINES);
+            let mut lines = last_lines(&log, LOG_LINES);
+            lines.dedup();
             if lines.is_empty() && daemon.is_none() {
                 notes.push(format!("{name} wrote nothing to stderr"));
             }
             notes.extend(lines.iter().map(|line| format!("{name} {source}: {line}")));
             if !lines.is_empty() {
                 let error = first_error(&log).filter(|error| !lines.contains(error));
-                notes.extend(error.map(|error| format!("its first error: {error}")));
+                notes.extend(error.map(|error| format!("the first error in that log: {error}")));
                 notes.push(format!("log: {}", log.display()));
             }
             if !alike.is_empty() {
-                notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.into_iter())));
+                notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.iter().copied())));
+            }
+            if daemon.is_none() && self.setup.launch.real.is_some() {
+                notes.extend(self.other_last_lines(&alike, lines));
+                notes.push("log: the servers' own output is in nodes/NODE.PROCESS.log".to_owned());
+            }
+        }
+        notes
+    }
+
+    /// The last lines of these nodes' adapters that have not been shown. The same trouble may have different causes.
+    fn other_last_lines(&self, names: &[&str], mut shown: Vec<String>) -> Vec<String> {
+        let mut notes = Vec::new();
+        for name in names.iter().take(LOG_LINES) {
+            if let Some(line) =
+                last_lines(&self.setup.folder.stderr(name), 1).pop().filter(|line| !shown.contains(line))
+            {
+                notes.push(format!("{name} stderr: {line}"));
+                shown.push(line);
             }
         }
         notes

@@ -14,7 +14,8 @@ pub(crate) use self::masking::wording;
 use crate::runner::expected::{OF_SERVICE, sort};
 use crate::runner::trial::Failure;
 use crate::store::crashes::{Crash, crash_behind, is_crash};
-use crate::store::ranking::{Violation, violations};
+use crate::store::error_line::SEGFAULT;
+use crate::store::ranking::{Violation, is_outage, violations};
 use crate::store::record::RunRecord;
 use crate::systems::System;
 use crate::systems::daemons::ASSERTIONS_HOLD;
@@ -125,7 +126,9 @@ impl Cause {
     /// Compares a violation of another run with this failure. Every command decides by this whether a failure has returned.
     pub(crate) fn compare(&self, now: &Self) -> Likeness {
         if let (Some(error), Some(its)) = (self.crash(), now.crash()) {
-            return if error == its { Likeness::Same } else { Likeness::Different };
+            // A failure that was saved without a function may be any of them.
+            let is_refined = error == SEGFAULT && its.starts_with(SEGFAULT);
+            return if error == its || is_refined { Likeness::Same } else { Likeness::Different };
         }
         // Which fields one bug leaves different, and whether a replica gets stuck over it, depends on the requests that came after it.
         if self.property == copies::PROPERTY && now.property == self.property && self.shares_a_field(now) {
@@ -186,7 +189,7 @@ fn crash(violation: Violation<'_>, run: &RunRecord) -> Option<Crash> {
     crash_behind(violation, run.path(), || run.events().ok())
 }
 
-/// The failures among the ranked violations of a run: the first one, and each other crash.
+/// The failures among the ranked violations of a run: the first one, each other crash, and the first anomaly.
 pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause> {
     let mut all = Vec::<Cause>::new();
     let mut seen: Vec<(&Option<String>, Crash)> = Vec::new();
@@ -213,7 +216,22 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
     if all.len() > 1 && OF_SERVICE.contains(&&*all[0].property) && !(all[0].crash().is_some() && has_ended) {
         all.remove(0);
     }
+    if all.iter().all(|cause| is_outage(&cause.property)) {
+        let anomaly = violations.iter().find(|violation| is_anomaly(**violation, run));
+        all.extend(anomaly.map(|violation| Cause::of(*violation, run)));
+    }
     all
+}
+
+/// Whether a violation is about wrong or lost data, which a node that is merely down would not cause.
+fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
+    let property = judged.property.as_str();
+    let may_need_all_nodes = property == TESTS_PASS || property == copies::PROPERTY && witness.shape != "diverged";
+    !is_outage(property)
+        && !OF_SERVICE.contains(&property)
+        && !may_need_all_nodes
+        && witness.consequence_of.is_none()
+        && !run.judged.down.properties.contains(&judged.property)
 }
 
 /// The failures of a whole run, without those that the user expects.

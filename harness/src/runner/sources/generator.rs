@@ -280,7 +280,11 @@ pub fn read(system: &System, wishes: &WishArgs, path: &Path) -> Result<Plan> {
         let (algorithm, over) = (system.algorithm().to_owned(), system.selection_for(&plan));
         if plan.over != over || Path::new(&plan.algorithm).file_name() != Path::new(&algorithm).file_name() {
             let variant = plan.over.map_or(String::new(), |variant| format!(" {variant}"));
-            note(&format!("the plan is from {}{variant}; it runs on {}", plan.algorithm, system.name()));
+            note(&format!(
+                "the plan is from {}{variant}; it runs on {} (see --variant)",
+                plan.algorithm,
+                system.name()
+            ));
         }
         (plan.algorithm, plan.over) = (algorithm, over);
     }

@@ -75,6 +75,13 @@ impl Example {
         Self::new(&["ids-unique"], &[], [pause(), generate("ok", 1..3), vec![exit], end(1)])
     }
 
+    /// A node that logs a crash, and then hands out an id for the second time.
+    pub fn of_crash_and_anomaly() -> Self {
+        let value = json!({ "process": "db", "text": "panic", "lines": ["panic: oops"] });
+        let crash = vec![(json!("n1"), "info", "forbidden-line", value)];
+        Self::new(&["ids-unique"], &[], [pause(), generate("ok", 1..3), crash, generate("ok", 1..2), end(1)])
+    }
+
     /// A drained run of three nodes, of which one may be faulty. `ok` is what their acknowledgements mean.
     pub fn of_three_nodes(promises: &[&str], ok: &str, ops: Vec<Op>) -> Self {
         Self::of_nodes(&["n1", "n2", "n3"], promises, json!({ "ok": ok }), [ops, drained(json!({}))].concat())

@@ -241,7 +241,7 @@ impl RetryPolicy {
                 situations::keep_latest(folder, &name, &tried.plan)?;
                 // Later tries of that plan need only the faults that had an effect in this run.
                 if let Some(run) = &self.run {
-                    progress.learn_idle_faults(&tried.plan, run);
+                    progress.learn_from_run(&tried.plan, run);
                 }
             }
             return progress.save(folder, &name);

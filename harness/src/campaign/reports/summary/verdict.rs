@@ -148,7 +148,12 @@ impl Summary {
                 .filter(move |(name, _)| {
                     beside.clone().all(|reached| reached.faults.get(*name).is_none_or(|count| *count == 0))
                 })
-                .map(|(name, _)| format!("`{name}` never had an effect on {}", cell.system))
+                .map(|(name, _)| {
+                    format!(
+                        "`{name}` never had an effect on {} (it missed, or time ran out before its turn)",
+                        cell.system
+                    )
+                })
         })
     }
 }

@@ -91,3 +91,17 @@ fn an_error_that_an_earlier_release_cut_out_of_a_case_name_is_corrected() {
     assert_eq!(error("assert row was lost"), "assert row was lost");
     assert_eq!(error("another error"), "another error");
 }
+
+#[test]
+fn an_anomaly_after_a_crash_is_a_failure_of_its_own() {
+    let Example { record, .. } = &Example::of_crash_and_anomaly();
+    let found = causes(&violations(record.verdict()), record);
+    assert_eq!(Vec::from_iter(found.iter().map(|cause| &cause.property)), ["survives", "ids-unique"]);
+}
+
+#[test]
+fn segfaults_differ_by_their_functions_unless_one_was_saved_without() {
+    let segfault = |place: &str| plain("survives", "exit", Some(&format!("Segmentation fault{place}")));
+    assert_eq!(segfault(" in wake").compare(&segfault(" in rotate")), Different);
+    assert_eq!(segfault("").compare(&segfault(" in rotate")), Same);
+}

@@ -153,7 +153,7 @@ impl Worker<'_, '_> {
         }
         let call = good.call();
         if call.progress.ended < bad.call().progress.ended {
-            return Ok(Some("a reply came before its write".to_owned()));
+            return Ok(Some("a reply came before its write, or recovery drops it".to_owned()));
         }
         Ok(Some(format!("a crash after {} {}", call.call.name(), call.pattern)))
     }
