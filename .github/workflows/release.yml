@@ -44,9 +44,9 @@ jobs:
     permissions:
       contents: read
       packages: write
-    env:
-      IMAGE: ghcr.io/${{ github.repository }}:${{ github.ref_name }}-${{ matrix.name }}
     steps:
+      # An image's name has no capitals, and its tag no slash.
+      - run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME//\//-}-${{ matrix.name }}" >>"$GITHUB_ENV"
       - uses: actions/checkout@v7
       - uses: actions/download-artifact@v8
         with:
@@ -73,9 +73,8 @@ jobs:
     timeout-minutes: 10
     permissions:
       packages: write
-    env:
-      IMAGE: ghcr.io/${{ github.repository }}:${{ github.ref_name }}
     steps:
+      - run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME//\//-}" >>"$GITHUB_ENV"
       - env:
           TOKEN: ${{ github.token }}
         run: |
