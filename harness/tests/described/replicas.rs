@@ -285,17 +285,19 @@ fn refused_kind() {
     temblor.run("regressions add results/latest").expect(0);
     edit(&temblor, "state={number}", "state=1");
     edit(&temblor, "echo ok", "echo failed");
-    let verify = "regressions verify --new-plans 1";
+    let verify = "regressions verify --trust --new-plans 1";
     assert_says(&temblor.run(verify).expect(3), "the background request `touch` no longer succeeds");
     edit(&temblor, "echo failed", "echo ok");
     assert_says(&temblor.run(verify).expect(0), "fixed");
 }
 
 fn final_writes() {
-    let repair = "test = [{ name = 'repair', when = 'after', unseen = true, command = ['true'] }]";
+    let check = "test = [{ name = 't', when = 'after', unseen = true, command = ['sh', '-c', ':'] }]";
+    let repair = &check.replace(':', "cp {here}/n1/* {here}/n2");
     for (position, more, code, said) in [
-        ("1", repair, 1, "n2 has diverged from n1"),
+        ("1", check, 1, "n2 has diverged from n1"),
         ("null", "", 1, "is stuck"),
+        ("null", check, 1, "is stuck"),
         ("null", repair, 0, "replicas-agree held (1 check)"),
         ("$count", "", 0, "replicas-agree held (1 check)"),
     ] {

@@ -124,7 +124,7 @@ fn crashes() {
         ("kill -ABRT $$", "", 0, "t: signal 6"),
         ("echo Error: it is gone; sleep 99", "fail-on = ['is gone'], limit = '6s',", 1, "it is gone"),
         ("echo Error: it is gone; sleep 99", "fail-on = ['is gone'], until-end = true,", 1, "it is gone"),
-        ("echo a: passed; sleep 99", "fail-on = ['a:'], limit = '6s',", 0, "OK"),
+        ("echo a: passed; sleep 99", "fail-on = ['a:', 'a'], limit = '6s',", 0, "OK"),
         ("sleep 99", "judges = true, limit = '3s',", 1, "did not end within its limit"),
         (&endless, "judges = true, until-end = true, limit = '1s',", 0, "held (2 checks"),
     ] {

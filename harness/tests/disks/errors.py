@@ -31,7 +31,7 @@ ENDS = {
 }
 if way == "caught-earlier" and os.fstat(log).st_size == 0:
     print("Traceback (most recent call last):\nAttributeError: 'NoneType' object has no attribute 'a'", file=sys.stderr)
-if way in ENDS:
+if way in (*ENDS, "goes-on", "swallows"):
     # A full disk may have left a part of a record.
     os.ftruncate(log, os.fstat(log).st_size // RECORD * RECORD)
     os.lseek(log, 0, os.SEEK_END)

@@ -131,6 +131,7 @@ pub(crate) fn follow_up(
     // Crashes may have used up the time for replays, so anomalies also get theirs before they are shrunk.
     if stage == Stage::Replay || stage == Stage::ShrinkAnomalies && until.is_some() {
         let (replayed, mut new): (Vec<_>, Vec<_>) = all.into_iter().partition(|open| open.state.is_replayed);
+        new.sort_by_key(|open| is_outage(&open.cause.property));
         in_turns(&mut new, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
         all = replayed.into_iter().chain(new).collect();
     }

@@ -38,9 +38,7 @@ impl Results {
     pub fn decide(&mut self, of: &Execution, (status, output): (&str, &str), value: &mut Value) -> Type {
         let none = Junit::default();
         let (test, junit) = (&of.test, of.junit.as_ref().unwrap_or(&none));
-        // Load may report its finding and then hang, or go on in other threads. A case's name is printed when it passes too.
-        let messages = test.fail_on.iter().filter(|text| !text.trim_end().ends_with(':'));
-        let has_reported = of.junit.is_none() && matching_line(messages, output).is_some();
+        let has_reported = of.junit.is_none() && has_reported_failure(test, output);
         let is_clean = status == "code 0" || status == RUNNING && !has_reported;
         let has_failed_case = junit.failed().next().is_some();
         let signal = signal(status, output);
@@ -195,6 +193,15 @@ impl Results {
             });
         }
     }
+}
+
+/// Whether load that has not exited has printed a message of `fail-on`. It may hang afterwards, or go on in other threads.
+fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
+    // A single word may be the name of a case, which runners also print when it passes.
+    let is_message = |text: &&String| text.trim().contains(' ') && !text.trim().ends_with(':');
+    let mut assertions = output.lines().filter(|line| line.starts_with("AssertionError"));
+    matching_line(test.fail_on.iter().filter(is_message), output).is_some()
+        || assertions.any(|line| matching_line(test.fail_on.iter(), line).is_some())
 }
 
 /// The last line of an output that has one of these texts, and is not quoted source code.

@@ -95,13 +95,24 @@ impl Conductor<'_> {
         self.compare_at_end(conclusion);
     }
 
-    /// Whether the comparison before the final writes has found nothing that they could hide.
+    /// Whether the comparison before the final writes leaves the verdict to the last one.
     fn may_postpone_verdict(&self) -> bool {
         let Replicas { comparison, is_before_rewrite, .. } = &self.phases.replicas;
         // A final test may be the operator's repair, which a stuck node is entitled to.
         let is_violated =
             if self.has_final_tests() { comparison.has_diverged() } else { comparison.has_violation_without_lag() };
         *is_before_rewrite && !is_violated
+    }
+
+    /// Goes on with the final writes, or without them if they would hide a difference from the last comparison.
+    fn postpone_verdict(&mut self, conclusion: Conclusion) {
+        self.phases.replicas.is_before_rewrite = false;
+        if self.phases.replicas.comparison.has_violation_without_lag() {
+            self.report.notes.push("the keys were not written again, because the replicas still differed".to_owned());
+            self.conclude_run(conclusion)
+        } else {
+            self.enter_rewrite(conclusion)
+        }
     }
 
     fn leave_final_comparison(&mut self, conclusion: Conclusion) {
@@ -170,7 +181,7 @@ impl Conductor<'_> {
             let Replicas { comparison, extra_until_ns, .. } = &self.phases.replicas;
             let is_decided = comparison.is_decided();
             if let Some(conclusion) = conclusion.take_if(|_| is_decided && self.may_postpone_verdict()) {
-                return self.leave_final_comparison(conclusion);
+                return self.postpone_verdict(conclusion);
             }
             if is_decided && comparison.obstacle().is_none() {
                 return self.end_comparison(conclusion, None);

@@ -126,9 +126,15 @@ impl Cause {
     /// Compares a violation of another run with this failure. Every command decides by this whether a failure has returned.
     pub(crate) fn compare(&self, now: &Self) -> Likeness {
         if let (Some(error), Some(its)) = (self.crash(), now.crash()) {
-            // A failure that was saved without a function may be any of them.
-            let is_refined = error == SEGFAULT && its.starts_with(SEGFAULT);
-            return if error == its || is_refined { Likeness::Same } else { Likeness::Different };
+            let are_segfaults = error.starts_with(SEGFAULT) && its.starts_with(SEGFAULT);
+            return match error {
+                _ if error == its => Likeness::Same,
+                // A failure that was saved without a function may be any of them.
+                SEGFAULT if are_segfaults => Likeness::Same,
+                // A corrupt heap shows in another function each time.
+                _ if are_segfaults => Likeness::Similar,
+                _ => Likeness::Different,
+            };
         }
         // Which fields one bug leaves different, and whether a replica gets stuck over it, depends on the requests that came after it.
         if self.property == copies::PROPERTY && now.property == self.property && self.shares_a_field(now) {

@@ -196,6 +196,9 @@ impl RetryPolicy {
             Some(then) => format!("0 of {runs} failed, {} of {} before", then.failed, then.of),
             None => format!("0 of {runs} failed, its earlier rate is unknown"),
         }];
+        if let Some(saved) = self.saved.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
+            parts.push(format!("only new plans are evidence, because in its own, {}", saved.doubt));
+        }
         if self.saved.len() > 1 {
             parts
                 .push(format!("{} passed too", counted(self.saved.len() - 1, "other saved plan", "other saved plans")));
