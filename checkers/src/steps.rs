@@ -18,6 +18,8 @@ pub struct TypedVerdict {
     pub(crate) reasons: Vec<Reason>,
     /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
     pub outages: Option<Vec<Outage>>,
+    /// How many ops record the effect of a fault, by its class and name.
+    pub effects: BTreeMap<(String, String), u64>,
     /// Whether an op changes the members, or names a node's version. Otherwise the first line says all about the nodes.
     pub has_changing_nodes: bool,
     /// The nodes that stayed down although they had to be up.

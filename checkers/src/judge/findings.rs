@@ -1,5 +1,7 @@
 //! Findings: the result of one reading. It has the verdict, except for earlier ops that the witnesses mention.
 
+use std::collections::BTreeMap;
+
 use super::classification::classification;
 use super::coverage::shortfall;
 use super::down_nodes::down_nodes;
@@ -35,6 +37,7 @@ pub struct Findings {
     /// The property of the verdict that each proof belongs to.
     owners: Vec<usize>,
     faults: Vec<RecordedFault>,
+    effects: BTreeMap<(String, String), u64>,
     search: PointSearch,
     /// The members in the end.
     members: Members,
@@ -82,6 +85,7 @@ impl Findings {
             steps,
             reasons: self.reasons,
             outages: self.outages,
+            effects: self.effects,
             has_changing_nodes: true,
             down: self.down,
             checker_error: self.checker_error,
@@ -169,6 +173,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
+    let effects = ledger.faults.effects.clone();
     let (search, faults, members) = (PointSearch::of(&proofs, held.longest), ledger.faults.into_all(), ledger.members);
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
     Findings {
@@ -177,6 +182,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         proofs,
         owners,
         faults,
+        effects,
         search,
         members,
         members_so_far,

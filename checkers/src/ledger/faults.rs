@@ -80,6 +80,8 @@ pub struct FaultLedger {
     pub has_dropped: bool,
     /// How many faults had an effect, by class (`link`, `kill`, ...).
     pub bites: BTreeMap<String, u64>,
+    /// How many of the ops that say so there are, by class and name.
+    pub effects: BTreeMap<(String, String), u64>,
     /// The classes and names of faults that had an effect (`link` and `loss`), also with their aims (`loss:db/dcs`).
     bitten: BTreeSet<String>,
     /// The faults that are counted, by their ids; `true` if that is only because they have killed a node.
@@ -289,6 +291,9 @@ impl FaultLedger {
         }
         if !is_part {
             self.count(class, value);
+        }
+        if !is_part && value.get("class").is_some() {
+            *self.effects.entry((class.to_owned(), f.to_owned())).or_default() += 1;
         }
         self.bitten.extend(names_of(f, value));
     }

@@ -40,7 +40,7 @@ pub(crate) fn markdown(
     );
     section(&mut text, "Expected behaviour", &wrap(&promise, 0));
     section(&mut text, "What happened", &in_full(folder, history, violation, style)?);
-    let figures = summary::figures(&summary::with_named_faults(verdict, history));
+    let figures = summary::figures(&summary::with_named_faults(verdict, &history.effects()));
     let lines = settings(&record, &plan).into_iter().chain(started.iter().cloned()).chain(figures);
     section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
     let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&record, &replays));

@@ -1,5 +1,6 @@
 //! Formats a verdict for people: at most 80 columns, one line per property, then the violations.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use temblor_checkers::copies;
@@ -14,9 +15,7 @@ use temblor_workloads::faults::{FAULTS, FaultEntry};
 use crate::host::text::{counted, listed, wrap};
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::text::{Charset, Colours, Style};
-use crate::store::history::History;
 use crate::store::ranking::{broken, names};
-use crate::store::record::events::{self, Stage};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
@@ -217,21 +216,16 @@ fn happened(counts: &Counts) -> String {
 
 /// The verdict for display. Its file counts faults by class. Those that `--nemesis CLASS` leaves out, or whose class says
 /// little about what happened, get their own counts.
-pub(crate) fn with_named_faults(verdict: &Verdict, history: &History) -> Verdict {
+pub(crate) fn with_named_faults(verdict: &Verdict, effects: &BTreeMap<(String, String), u64>) -> Verdict {
     let mut shown = verdict.clone();
     let bites = &mut shown.counts.bites;
     let has_own_count =
         |fault: &&FaultEntry| fault.is_added() || ["disk", "kill", "io", "clock"].contains(&fault.class);
-    let named = Vec::from_iter(FAULTS.iter().filter(has_own_count).filter(|fault| bites.contains_key(fault.class)));
-    if named.is_empty() {
-        return shown;
-    }
-    let Ok(events) = events::read(history) else { return shown };
-    for event in events::faults(&events).filter(|event| event.stage == Stage::TookEffect) {
-        let is_it = |name: &str, class: &str| event.name == name && event.class.as_deref() == Some(class);
-        if let Some(fault) = named.iter().find(|fault| is_it(fault.name, fault.class)) {
-            bites.entry(fault.class.to_owned()).and_modify(|count| *count = count.saturating_sub(1));
-            *bites.entry(fault.name.to_owned()).or_default() += 1;
+    for fault in FAULTS.iter().filter(has_own_count).filter(|fault| fault.name != fault.class) {
+        let own = effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
+        if let Some((own, of_class)) = own.zip(bites.get_mut(fault.class)) {
+            *of_class = of_class.saturating_sub(*own);
+            *bites.entry(fault.name.to_owned()).or_default() += own;
         }
     }
     bites.retain(|_, count| *count > 0);

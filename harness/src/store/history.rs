@@ -1,5 +1,6 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -156,6 +157,12 @@ impl History {
             self.judge(&Options::default())?;
         }
         Ok(judged().as_ref().and_then(|typed| typed.steps_of(witness)).cloned().unwrap_or_default())
+    }
+
+    /// The effects of its faults, by class and name. It is judged first, unless it has been.
+    pub(crate) fn effects(&self) -> BTreeMap<(String, String), u64> {
+        let known = || Some(self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.effects.clone());
+        known().or_else(|| self.judge(&Options::default()).ok().and_then(|_| known())).unwrap_or_default()
     }
 
     /// The outages that its latest verdict has found, the longest first; `None` unless it is of a real system.

@@ -58,7 +58,10 @@ pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
             let quotes = reading::quoted_lines(&history, &verdict);
             answer(&format!(
                 "{title}{reading}{nodes}{quotes}{}",
-                summary::verdict_with(&summary::with_named_faults(&verdict, &history), history.outages().as_deref())
+                summary::verdict_with(
+                    &summary::with_named_faults(&verdict, &history.effects()),
+                    history.outages().as_deref()
+                )
             ))?;
         }
     }

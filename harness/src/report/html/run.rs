@@ -79,7 +79,7 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
         (packed(history, shown), latency.join().expect("reading does not panic"))
     });
     let (packed, latency) = (packed?, latency?);
-    let verdict = &summary::with_named_faults(verdict, history);
+    let verdict = &summary::with_named_faults(verdict, &history.effects());
     let page =
         Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &latency, trace: &packed };
     Ok(page.html_with(

@@ -44,7 +44,6 @@ pub(crate) struct FaultEvent {
     pub stage: Stage,
     /// The id of the fault in the plan.
     pub id: Option<u64>,
-    pub class: Option<String>,
     /// The node that it acts on, if that is a single one.
     pub node: Option<String>,
     /// The id of the fault that this action undoes.
@@ -130,7 +129,6 @@ fn event(op: &Value) -> Option<Event> {
             name: name.to_owned(),
             stage: stage(op),
             id: value["id"].as_u64(),
-            class: text(&value["class"]),
             node: text(&value["node"]),
             undoes: value["of"].as_u64(),
             has_killed: value["kills"].as_u64() > Some(0),

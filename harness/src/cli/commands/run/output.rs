@@ -64,8 +64,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
         // The verdict matters more than these lines.
         let history = History::open(folder.path()).ok();
         let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
-        let shown = history.map(|history| summary::with_named_faults(verdict, &history));
-        let verdict = shown.as_ref().unwrap_or(verdict);
+        let verdict = &summary::with_named_faults(verdict, &record.judged.effects);
         answer(&format!(
             "{nodes}{}",
             summary::of_run(verdict, record.facts().outages.as_deref(), run.promising.as_deref())
