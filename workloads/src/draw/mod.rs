@@ -380,16 +380,6 @@ impl<'a> Draft<'a> {
         self.send_to_adapters();
     }
 
-    /// Each dequeue without a reply excuses a lost element. So in a third of the plans with faults, only the drain dequeues.
-    fn maybe_postpone_dequeues(&mut self) {
-        let plan = &mut self.plan;
-        if plan.surroundings.keeps_evidence && !plan.faults.is_empty() && plan.seed.is_multiple_of(3) {
-            for operation in plan.operations.iter_mut().filter(|operation| operation.ask == Ask::Dequeue) {
-                operation.ask = Ask::Enqueue;
-            }
-        }
-    }
-
     fn has_no_requests(&self) -> bool {
         self.workload.requests.is_empty() && self.setting.asks == Ask::Own && self.setting.features.requests.is_empty()
     }

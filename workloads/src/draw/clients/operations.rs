@@ -36,6 +36,16 @@ impl Draft<'_> {
         }
     }
 
+    /// Each dequeue without a reply excuses a lost element. So in a third of the plans with faults, only the drain dequeues.
+    pub(in crate::draw) fn maybe_postpone_dequeues(&mut self) {
+        let plan = &mut self.plan;
+        if plan.surroundings.keeps_evidence && !plan.faults.is_empty() && plan.seed.is_multiple_of(3) {
+            for operation in plan.operations.iter_mut().filter(|operation| operation.ask == Ask::Dequeue) {
+                operation.ask = Ask::Enqueue;
+            }
+        }
+    }
+
     /// Random nodes at a steady rate: one request in each interval, at a random moment of it.
     fn draw_steady(&mut self, count: u64, any: fn(&mut Self) -> String) {
         for at in 0..count {
