@@ -131,8 +131,8 @@ impl Probe<'_> {
             Needed::AnyFault if missed.len() < self.plan.faults.len() => missed.clear(),
             Needed::AnyFault => {}
         }
-        let change = self.changed_test(run).or_else(|| self.failing_background(run));
-        if let Some(why) = change.filter(|_| outcome != RunOutcome::Failed) {
+        let change = self.changed_test(run).filter(|_| outcome != RunOutcome::Failed);
+        if let Some(why) = change.or_else(|| self.failing_background(run)) {
             return Ok(TryResult::Undecided(why));
         }
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {

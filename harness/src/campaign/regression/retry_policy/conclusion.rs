@@ -197,7 +197,7 @@ impl RetryPolicy {
             None => format!("0 of {runs} failed, its earlier rate is unknown"),
         }];
         if let Some(saved) = self.saved.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
-            parts.push(format!("only new plans are evidence, because in its own, {}", saved.doubt));
+            parts.push(format!("this rests on new plans, because the saved one proved nothing ({})", saved.doubt));
         }
         if self.saved.len() > 1 {
             parts
