@@ -31,6 +31,11 @@ pub(crate) enum Input {
     Offered(Vec<String>),
     /// The adapter of a node has read its log again, or can't.
     Reread(usize),
+    /// The node whose exit comes next never read these requests: each has its client and its `msg_id`.
+    Unread {
+        node: usize,
+        requests: Vec<(u32, u64)>,
+    },
     /// The executor is about to take the commands.
     Dispatch,
     /// The executor is a new one, on which no process runs yet.
@@ -219,6 +224,7 @@ impl Conductor<'_> {
             Input::LastError { node, error } => self.set_error(node, error),
             Input::SdkLine { node, process, line } => self.sdk_wrote(now_ns, node, &process, &line),
             Input::DiskCalls { node, call, path, times } => self.called(now_ns, node, (call, &path), times),
+            Input::Unread { node, requests } => self.nodes[node].unread = requests,
             Input::ExitCause { node, daemon } => self.blame_daemon(node, daemon),
             Input::DaemonExited { node, exit } => self.daemon_exited(now_ns, node, exit),
             Input::DaemonRestarted { node, daemon } => self.daemon_restarted(now_ns, node, daemon),

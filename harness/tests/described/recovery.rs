@@ -31,6 +31,7 @@ pub fn trials() -> Vec<Trial> {
         trial("a key that is gone has a witness with its last success, the fault and the errors", witness),
         trial("keys are written again only after all final reads", order),
         trial("a fault that kills a node counts once", counted_once),
+        trial("a request that a crashed node never read has failed", unread),
     ]
 }
 
@@ -109,4 +110,20 @@ fn counted_once() {
     let temblor = registers("none");
     super::plan_with(&temblor, "restart");
     assert_says(&temblor.run_in_time(RUN, 0), "faults that took effect: restart 1 ");
+}
+
+fn unread() {
+    let temblor = store("echo", "echoes-exact", "none");
+    // The adapter reads one request after `init`, and then exits with more in its input.
+    let script = r#"read -r init
+        echo '{"src":"n1","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}'
+        until [[ $line == *'"echo"'* ]]; do read -r line; done
+        until read -t 0; do sleep 0.01; done"#;
+    temblor.write("once.sh", script);
+    describe(&temblor, "nodes = 1\nadapter.command = ['bash', '{here}/once.sh']");
+    temblor.run("run store.toml --nemesis none --time-limit 2s --rate 50 --seed 1").expect(1);
+    let history = temblor.json_lines("results/latest/history.jsonl");
+    let count = |kind: &str, why: &str| history.iter().filter(|op| op["type"] == kind && op["error"][1] == why).count();
+    assert_eq!(count("info", "the node exited before it answered"), 1);
+    assert!(count("fail", "the node exited before it read the request") > 0);
 }

@@ -43,7 +43,8 @@ fn restarted() {
         // The requests have to last for longer than the second in which a node can show that it takes writes.
         super::plan(&temblor, &of_n1("disk-full"));
         temblor.write("plan.json", temblor.read("plan.json").replace("1800000", "500000"));
-        temblor.run_in_time("run store.toml --plan plan.json", 0);
+        let ended = temblor.run_in_time("run store.toml --plan plan.json", 0);
+        assert_eq!((ended.out + &ended.err).contains("n1 never restarted after disk-full #1"), starts == 1);
         let history = temblor.json_lines("results/latest/history.jsonl");
         assert_eq!(history.iter().filter(|op| op["f"] == "start").count(), starts, "{way}");
     }

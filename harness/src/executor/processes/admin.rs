@@ -5,7 +5,6 @@ use std::io;
 use temblor_workloads::plan::CloseBy;
 
 use super::ProcessExecutor;
-use super::child::NodeProcess;
 use crate::host::relay::flush_logs;
 use crate::run::inputs::Input;
 use crate::run::order::{Admin, Outcome};
@@ -114,7 +113,7 @@ impl ProcessExecutor<'_> {
         let (job, outcome) = match response {
             Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
             Response::Closing if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin) => {
-                return self.node_handles[node].life.iter().for_each(NodeProcess::close_input);
+                return self.node_handles[node].life.iter().for_each(|life| life.input.close());
             }
             Response::Closing => return,
             Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),

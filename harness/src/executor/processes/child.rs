@@ -11,13 +11,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use nix::unistd::Pid;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::events::ControllerEvent;
+use super::input::InputPipe;
 use super::output::OutputPipe;
 use super::sandbox::Sandbox;
 use super::signals;
@@ -33,8 +34,6 @@ pub const LINE_MAX: usize = 64 << 20;
 const LOG_MAX: u64 = 16 << 20;
 /// The longest piece of a log's line to show, in bytes.
 const SHOWN_MAX: usize = 4 << 10;
-/// The most requests that may wait for a node that does not read; further ones are never sent.
-const INBOX_MAX: usize = 8 << 10;
 /// How long to read the output of a dead process if another process holds its end open.
 const LINGER: Duration = Duration::from_millis(500);
 
@@ -63,11 +62,10 @@ pub struct NodeProcess {
     pub pid: Pid,
     /// Its output.
     pub output: Rc<OutputPipe>,
-    inbox: mpsc::Sender<Vec<u8>>,
-    /// The task that owns its stdin.
-    writer: JoinHandle<()>,
+    /// Its stdin.
+    pub input: InputPipe,
     /// The lines for its machine, if it is a node of a real system.
-    control: Option<mpsc::Sender<Vec<u8>>>,
+    control: Option<InputPipe>,
 }
 
 impl NodeProcess {
@@ -93,8 +91,7 @@ impl NodeProcess {
         let pid = Pid::from_raw(i32::try_from(raw).expect("pids fit in an i32"));
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let stderr = child.stderr.take().expect("stderr was asked to be a pipe");
-        let (inbox, requests) = mpsc::channel(INBOX_MAX);
-        let writer = tokio::task::spawn_local(write(stdin.expect("stdin was asked to be a pipe"), requests));
+        let input = InputPipe::open(stdin.expect("stdin was asked to be a pipe").into_owned_fd()?)?;
         let shown = launch.log_stderr.then(|| place.name());
         let logged = tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
         // The exit of a real system's node is judged by its responses and its log.
@@ -102,29 +99,13 @@ impl NodeProcess {
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let listener = Listener { node: place.node, output: Rc::clone(&output), events };
         tokio::task::spawn_local(watch(child, family, listener, readers));
-        Ok(Self { pid, output, inbox, writer, control })
-    }
-
-    /// A sender for the node's stdin, for others than the controller.
-    pub fn inbox(&self) -> mpsc::Sender<Vec<u8>> {
-        self.inbox.clone()
-    }
-
-    /// Ends its stdin.
-    pub fn close_input(&self) {
-        self.writer.abort();
-    }
-
-    /// Queues a line for the node's stdin; `false` if that failed, so the line is never sent.
-    #[must_use]
-    pub fn send(&self, line: Vec<u8>) -> bool {
-        self.inbox.try_send(line).is_ok()
+        Ok(Self { pid, output, input, control })
     }
 
     /// Queues a request for its machine; `false` if that failed.
     #[must_use]
     pub fn request(&self, request: &Request) -> bool {
-        self.control.as_ref().is_some_and(|control| control.try_send(control::line(request)).is_ok())
+        self.control.as_ref().is_some_and(|control| control.send(control::line(request)))
     }
 }
 
@@ -154,10 +135,9 @@ fn connect(
     channel: Channel,
     node: usize,
     events: mpsc::Sender<ControllerEvent>,
-) -> io::Result<(mpsc::Sender<Vec<u8>>, JoinHandle<()>)> {
-    let (control, requests) = mpsc::channel(INBOX_MAX);
+) -> io::Result<(InputPipe, JoinHandle<()>)> {
+    let control = InputPipe::open(channel.output)?;
     let mut lines = BufReader::new(pipe::Receiver::from_owned_fd(channel.input)?).lines();
-    tokio::task::spawn_local(write(pipe::Sender::from_owned_fd(channel.output)?, requests));
     let responses = tokio::task::spawn_local(async move {
         while let Ok(Some(line)) = lines.next_line().await {
             // A kill may have cut the line short, and there is no receiver after the end of the run.
@@ -167,18 +147,6 @@ fn connect(
         }
     });
     Ok((control, responses))
-}
-
-/// Writes the queued lines to the node, many at once, until the queue or the node is closed.
-async fn write(mut stdin: impl AsyncWrite + Unpin, mut requests: mpsc::Receiver<Vec<u8>>) {
-    let mut lines = Vec::new();
-    while requests.recv_many(&mut lines, 256).await > 0 {
-        let bytes = lines.concat();
-        lines.clear();
-        if stdin.write_all(&bytes).await.is_err() {
-            return;
-        }
-    }
 }
 
 /// Shows a log during the run, line by line.

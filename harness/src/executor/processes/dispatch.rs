@@ -55,7 +55,10 @@ impl ProcessExecutor<'_> {
                 self.heed_disks();
                 self.finish_logs(node);
                 self.disks.of(node).inspect(|disk| disk.end_life());
-                (self.node_handles[node].life, self.node_handles[node].shim) = (None, None);
+                if let Some(life) = self.node_handles[node].life.take() {
+                    self.apply(Input::Unread { node, requests: life.input.unread_requests() });
+                }
+                self.node_handles[node].shim = None;
                 self.network.down(node);
                 // The machine passes a daemon's status on as well as an exit code can.
                 let of_daemon = self.node_handles[node].ended_daemon.clone().filter(|_| status.code().is_some());
@@ -216,7 +219,7 @@ impl ProcessExecutor<'_> {
             self.troubles.push((node, trouble.to_owned()));
             return None;
         }
-        let inbox = self.node_handles[node].life.as_ref()?.inbox();
+        let inbox = self.node_handles[node].life.as_ref()?.input.sender();
         match Shim::open(&self.network, node, plan.nodes.len(), inbox) {
             Ok(shim) => {
                 let listen = shim.listen;

@@ -15,6 +15,7 @@ mod disks;
 mod dispatch;
 mod event_logs;
 mod events;
+mod input;
 mod interrupts;
 mod lag_monitor;
 mod layers;

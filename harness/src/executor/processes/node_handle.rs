@@ -69,6 +69,6 @@ impl NodeHandle {
 
     /// Queues a line for the node; `false` if that failed, so the line is never sent.
     pub fn send(&self, line: Vec<u8>) -> bool {
-        self.life.as_ref().is_some_and(|life| life.send(line))
+        self.life.as_ref().is_some_and(|life| life.input.send(line))
     }
 }

@@ -234,8 +234,9 @@ impl<'a> ProcessExecutor<'a> {
         if let Network::Packets(network) = &self.network {
             network.begin_operation(request.asked.f());
         }
-        let client = request.client;
-        if !self.node_handles[node].send(request_line(self.setup.plan, node, request)) {
+        let OutgoingRequest { client, msg_id, .. } = request;
+        let line = request_line(self.setup.plan, node, request);
+        if !self.node_handles[node].life.as_ref().is_some_and(|life| life.input.send_request(client, msg_id, line)) {
             self.notify(order::Event::Unsent { client, why: "the node does not read its input" });
         }
     }

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::child::LINE_MAX;
+use super::input::Line;
 use super::network::Network;
 
 /// The most frames that may wait for a peer that does not read; further ones are lost, as on a full link.
@@ -41,7 +42,7 @@ impl Shim {
     ///
     /// # Errors
     /// No port is left to listen on.
-    pub fn open(network: &Network, node: usize, nodes: usize, inbox: mpsc::Sender<Vec<u8>>) -> io::Result<Self> {
+    pub fn open(network: &Network, node: usize, nodes: usize, inbox: mpsc::Sender<Line>) -> io::Result<Self> {
         let listener = network.listener(node)?;
         listener.set_nonblocking(true)?;
         let listen = listener.local_addr()?;
@@ -66,7 +67,7 @@ impl Shim {
 }
 
 /// Accepts connections from the proxies, and forwards their frames.
-async fn accept(listener: TcpListener, inbox: mpsc::Sender<Vec<u8>>) {
+async fn accept(listener: TcpListener, inbox: mpsc::Sender<Line>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -81,7 +82,7 @@ async fn accept(listener: TcpListener, inbox: mpsc::Sender<Vec<u8>>) {
 }
 
 /// Forwards complete lines. An incomplete line from a broken connection is lost, as on a real one.
-async fn receive(connection: TcpStream, inbox: mpsc::Sender<Vec<u8>>) {
+async fn receive(connection: TcpStream, inbox: mpsc::Sender<Line>) {
     let mut reader = BufReader::new(connection);
     loop {
         let mut line = Vec::new();
@@ -89,7 +90,7 @@ async fn receive(connection: TcpStream, inbox: mpsc::Sender<Vec<u8>>) {
             Ok(1..) if line.ends_with(b"\n") && line.len() <= LINE_MAX => {}
             _ => return,
         }
-        if inbox.send(line).await.is_err() {
+        if inbox.send(line.into()).await.is_err() {
             return;
         }
     }

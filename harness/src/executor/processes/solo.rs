@@ -145,7 +145,8 @@ impl<'a> Solo<'a> {
         let recovery = Recovery { pages_read: disk.pages_read(), ..Recovery::default() };
         let process = NodeProcess::start(launch, &place, Some(sandbox), self.sender.clone())?;
         // The queue of a new process is empty.
-        let _ = process.send(introduction(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
+        let _ =
+            process.input.send(introduction(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
         Ok((process, Watch { recovery, logs, active: Instant::now(), sample: None, calls: 0, has_exited: false }))
     }
 

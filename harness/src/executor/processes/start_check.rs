@@ -60,7 +60,7 @@ async fn answer(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>
     let extensions = Extensions { incarnation: 1, seed: 1, observe: OBSERVE, transport };
     let init =
         Init { r#type: "init", msg_id: 1, node_id: NODE, node_ids: &[NODE.to_owned()], extensions: Some(extensions) };
-    if !life.send(envelope::line(CONTROLLER, NODE, &init)) {
+    if !life.input.send(envelope::line(CONTROLLER, NODE, &init)) {
         return Err("it did not accept a request".to_owned());
     }
     let listen = async {

@@ -82,6 +82,9 @@ impl Conductor<'_> {
             is_single.then(|| self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id)));
         }
         (self.nodes[node].impaired_by, self.nodes[node].restored_ns) = (Some(id), None);
+        if self.planned(id).is_some_and(|of| matches!(of.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {
+            self.nodes[node].failed_write = Some(id);
+        }
         self.note_disruption();
         self.recorder.nemesis(Type::Info, "impaired", &json!({ "of": id, "node": self.name(node) }));
     }
@@ -117,6 +120,20 @@ impl Conductor<'_> {
         let is_due = is_first || restored_ns.is_some();
         if is_error && is_due && !is_awaited && is_in_time && self.task.header.crashes == Crashes::Recover {
             self.restart_stopped(cause, f, node);
+        }
+    }
+
+    /// Names the nodes that may be serving from memory what their disks have refused.
+    pub(in crate::run) fn note_untested_durability(&mut self) {
+        for node in 0..self.nodes.len() {
+            let failed_write = self.nodes[node].failed_write.filter(|_| self.nodes[node].is_up());
+            if let Some(fault) = failed_write.and_then(|id| self.planned(id)) {
+                let (name, f, id) = (self.name(node), name_of(&fault.fault), fault.id);
+                let note = format!(
+                    "{name} never restarted after {f} #{id}, so this run can't show whether its disk lacks data"
+                );
+                self.report.notes.push(note);
+            }
         }
     }
 

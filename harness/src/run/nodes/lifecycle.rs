@@ -89,6 +89,7 @@ impl Conductor<'_> {
         if self.task.header.crashes == Crashes::Stop {
             self.obligations.crashed(node);
         }
+        self.fail_unread(node);
         self.abandon(Some(node), ("crashed", "the node exited before it answered"));
         self.ended_early(node, killed_by.is_some());
         if let Some(id) = killed_by {

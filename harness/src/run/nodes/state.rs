@@ -28,6 +28,8 @@ pub struct ClusterNode {
     pub stopped_by: Option<u32>,
     /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file.
     pub impaired_by: Option<u32>,
+    /// The fault that has made a write or a sync of this life fail.
+    pub(in crate::run) failed_write: Option<u32>,
     /// Whether a fault has damaged one of its files.
     pub(in crate::run) has_damaged_files: bool,
     /// Whether this life has had a memory error that is a violation.
@@ -67,6 +69,8 @@ pub struct ClusterNode {
     pub(in crate::run) timed_out: BTreeMap<u64, TimedOut>,
     /// When it last served one of them, in ns.
     pub served_late_ns: Option<u64>,
+    /// The client and `msg_id` of each request that was still in its input when it exited.
+    pub(in crate::run) unread: Vec<(u32, u64)>,
     /// The number of the newest request, of any client, when the node last replied.
     pub answered: u64,
     /// The types of replies that it sent in the wrong form.
@@ -115,6 +119,7 @@ impl ClusterNode {
         (self.refusal, self.error, self.forbidden_lines) = (None, None, [0; 2]);
         (self.failed_check, self.logged_crash, self.has_memory_error) = (None, None, false);
         self.dereference = None;
+        self.failed_write = None;
         self.supervised.values_mut().for_each(|daemon| daemon.begin(now_ns));
         self.ignored.clear();
         self.timed_out.clear();

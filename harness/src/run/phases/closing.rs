@@ -40,6 +40,7 @@ impl Conductor<'_> {
         }
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
         self.note_errors();
+        self.note_untested_durability();
         let unmet = self.obligations.unmet();
         let (kind, mut value) = match (met, is_late) {
             (true, _) => (Type::Ok, json!({})),

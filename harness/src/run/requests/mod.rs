@@ -241,6 +241,17 @@ impl Conductor<'_> {
         }
     }
 
+    /// Ends the open requests that a node had not read when it exited.
+    pub(super) fn fail_unread(&mut self, node: usize) {
+        for (client, msg_id) in std::mem::take(&mut self.nodes[node].unread) {
+            let clients = &self.requests.clients;
+            let pending = clients.replied_to(client, msg_id).and_then(|msg_id| clients.open(client, msg_id));
+            if pending.is_some_and(|pending| pending.node == node) {
+                self.unsent(client, "the node exited before it read the request");
+            }
+        }
+    }
+
     /// Ends a request that never left, and so had no effect.
     pub(super) fn unsent(&mut self, client: u32, why: &str) {
         if let Some(pending) = self.requests.clients.open_of(client) {
