@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use temblor_workloads::chance::mix;
 
-use super::results::{RUNNING, Results};
+use super::results::{RUNNING, Results, has_reported_failure};
 use super::turns::Slot;
 use super::{Context, OwnTests};
 use crate::host::text::seconds;
@@ -277,6 +277,7 @@ impl Conductor<'_> {
         if of.test.until_end && status == "timeout" && !self.is_in_a_hurry() {
             // One that hangs is still running too.
             match self.is_unseen(&of)
+                || of.junit.is_none() && has_reported_failure(&of.test, output)
                 || of.contact_ns.map(|(_, last_ns)| last_ns) >= self.own_tests.executions.disturbed_ns
             {
                 true => status = RUNNING,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::executions::Execution;
-use crate::host::pattern::contains;
+use crate::host::pattern::{contains, is_quoted_source};
 use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures};
@@ -196,7 +196,7 @@ impl Results {
 }
 
 /// Whether load that has not exited has printed a message of `fail-on`. It may hang afterwards, or go on in other threads.
-fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
+pub(super) fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
     // A single word may be the name of a case, which runners also print when it passes.
     let is_message = |text: &&String| text.trim().contains(' ') && !text.trim().ends_with(':');
     let mut assertions = output.lines().filter(|line| line.starts_with("AssertionError"));
@@ -207,7 +207,7 @@ fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
 /// The last line of an output that has one of these texts, and is not quoted source code.
 fn matching_line<'a, 't>(texts: impl Iterator<Item = &'t String>, output: &'a str) -> Option<&'a str> {
     let texts = Vec::from_iter(texts.filter(|text| !contains("", text)));
-    output.lines().rfind(|line| !line.starts_with([' ', '>']) && texts.iter().any(|text| contains(line, text)))
+    output.lines().rfind(|line| !is_quoted_source(line) && texts.iter().any(|text| contains(line, text)))
 }
 
 /// Whether `fail-on` names a failure. A case alone does not name its broken connections, which a correct system causes too.

@@ -25,7 +25,7 @@ use super::{Description, MemberView, Membership, Real};
 use crate::config::diagnostic::Mistake;
 use crate::host::programs;
 use crate::systems::launch::Launch;
-use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE};
+use crate::testbed::machines::control::{CONTROL_INSIDE, FAIL_ON_VARIABLE, SOCKET, SOCKET_VARIABLE};
 use crate::testbed::machines::{Program, address, seen_inside};
 
 /// The property that a failed test violates.
@@ -422,6 +422,9 @@ impl Real {
         if test.when == When::Script {
             // A script's command runs as it was typed, without replacing placeholders.
             program.command.clone_from(&test.command);
+        }
+        if !test.fail_on.is_empty() {
+            program.environment.insert(FAIL_ON_VARIABLE.to_owned(), serde_json::to_string(&test.fail_on)?);
         }
         if let Some(template) = &test.template {
             program.command.splice(..0, ["/bin/sh", "-c", ENTER_TEMPLATE, template].map(str::to_owned));

@@ -1,5 +1,6 @@
 //! The commands that a machine runs beside its daemons: those of an operator, and tests.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::process::CommandExt as _;
@@ -9,10 +10,11 @@ use std::process::ExitStatus;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::control::{FLOODED, JobId, Response, Successes};
+use super::control::{FAIL_ON_VARIABLE, FLOODED, JobId, Response, Successes};
 use super::init::{daemon, logged, spawn};
 use super::machine_spec::{MachineSpec, Program};
 use crate::host::containment::{begin_session, status_text};
+use crate::host::pattern::{contains, is_quoted_source};
 use crate::testbed::clock::keep_true_clock;
 
 /// The end of its output that counts as its evidence, in bytes, and the same for a test.
@@ -38,6 +40,8 @@ pub(super) struct Action {
     /// Its stdout, if that is data and so is kept apart.
     data: Option<File>,
     is_test: bool,
+    /// The texts that make a failure of this test count.
+    fail_on: Vec<String>,
     has_flooded: bool,
 }
 
@@ -63,6 +67,8 @@ impl Action {
         if let Some(data) = &data {
             command.stdout(data.try_clone().map_err(failed)?);
         }
+        command.env_remove(FAIL_ON_VARIABLE);
+        let fail_on = program.environment.get(FAIL_ON_VARIABLE).and_then(|texts| serde_json::from_str(texts).ok());
         let pid = spawn(program, keep_true_clock(command))?;
         Ok(Self {
             job,
@@ -71,6 +77,7 @@ impl Action {
             output,
             data,
             is_test: folder.is_some(),
+            fail_on: fail_on.unwrap_or_default(),
             has_flooded: false,
         })
     }
@@ -124,7 +131,7 @@ impl Action {
         Response::Ran { job: self.job, status: Some(status), output }
     }
 
-    /// Appends the output to the log, and returns its end.
+    /// Appends the output to the log, and returns its end, after the earlier lines that `fail-on` may match.
     fn keep_output(&self, mut output: &File, has_failed: bool) -> io::Result<String> {
         let mut bytes = Vec::new();
         let (length, evidence) = (output.metadata()?.len(), if self.is_test { EVIDENCE_OF_TEST } else { EVIDENCE });
@@ -133,10 +140,32 @@ impl Action {
         output.seek(SeekFrom::Start(length - kept))?;
         io::copy(&mut output.take(kept), &mut log)?;
         let evidence = if self.is_test && has_failed { SEARCHED } else { evidence };
-        output.seek(SeekFrom::Start(length.saturating_sub(evidence)))?;
+        let skipped = length.saturating_sub(evidence);
+        if has_failed && !self.fail_on.is_empty() {
+            bytes = matching_lines(output, skipped, &self.fail_on)?.into_bytes();
+        }
+        output.seek(SeekFrom::Start(skipped))?;
         output.take(evidence).read_to_end(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
     }
+}
+
+/// For each of these texts, the last line that has it and begins before `end`, and the last such failed assertion.
+fn matching_lines(mut output: &File, end: u64, texts: &[String]) -> io::Result<String> {
+    output.rewind()?;
+    let mut reader = BufReader::new(output);
+    let mut latest = BTreeMap::new();
+    let mut bytes = Vec::new();
+    let mut offset = 0;
+    while offset < end && reader.read_until(b'\n', &mut bytes)? > 0 {
+        let line = String::from_utf8_lossy(&bytes[..bytes.len().min(SEARCHED as usize)]);
+        for text in texts.iter().filter(|text| !is_quoted_source(&line) && contains(&line, text)) {
+            latest.insert((text, line.starts_with("AssertionError")), (offset, format!("{}\n", line.trim_end())));
+        }
+        offset += bytes.len() as u64;
+        bytes.clear();
+    }
+    Ok(BTreeMap::from_iter(latest.into_values()).into_values().collect())
 }
 
 fn read_copy(mut data: &File) -> io::Result<String> {

@@ -27,6 +27,8 @@ pub(crate) const SOCKET_VARIABLE: &str = "TEMBLOR_SOCKET";
 pub(crate) const STOP_FAULTS: &str = "stop-faults";
 /// The variable with the beginning of the name of a program's folder for the Antithesis SDK.
 pub(crate) const SDK_VARIABLE: &str = "TEMBLOR_SDK";
+/// The variable with the `fail-on` texts of a test, in JSON. The test itself does not get it.
+pub(crate) const FAIL_ON_VARIABLE: &str = "TEMBLOR_FAIL_ON";
 /// The variable that gives the stdout of a daemon a log of its own, and the ending of that file.
 pub(crate) const STDOUT_VARIABLE: &str = "TEMBLOR_SEPARATE_STDOUT";
 pub(crate) const STDOUT_LOG: &str = "stdout.log";
