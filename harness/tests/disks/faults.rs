@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use super::{assert_says, link, plan, run, store, value};
 use crate::command::Temblor;
 
-pub const CASES: [(&str, fn()); 11] = [
+pub const CASES: [(&str, fn()); 12] = [
+    ("a wiped first node joins the others, unless it is a fixed primary", rejoins),
     ("the end of a slow disk ends its delays", lifted),
     ("a node that is down loses its power too", crashed_first),
     ("a crash comes before or after its call, which the evidence names", crash_points),
@@ -89,6 +90,19 @@ fn configured() {
         assert_eq!(temblor.read("results/latest/nodes/n1.d.log"), "wholewhole\n".repeat(2), "{name}");
         let evidence = value(&temblor, "ok", name).to_string();
         assert!(evidence.contains("\"log\"") && !evidence.contains("conf"), "{evidence}");
+    }
+}
+
+fn rejoins() {
+    for (key, again) in [("", "joins n2"), ("fixed-primary = true", "founds")] {
+        let prepare = "prepare = [{ first = ['echo', 'founds'], others = ['echo', 'joins', '{first.name}'] }]";
+        let temblor = store("fsync", &format!("{key}\n{prepare}"));
+        temblor.write("store.toml", temblor.read("store.toml").replace("nodes = 1", "nodes = 3"));
+        plan(&temblor, &[json!({ "wipe": { "node": "n1" } })]);
+        // The nodes share no data, so the verdict is of no interest.
+        temblor.run("run store.toml --plan plan.json");
+        assert_eq!(temblor.read("results/latest/nodes/n1.prepare-1.log"), format!("founds\n{again}\n"));
+        assert_eq!(temblor.read("results/latest/nodes/n2.prepare-1.log"), "joins n1\n");
     }
 }
 

@@ -246,9 +246,13 @@ impl Conductor<'_> {
     /// Handles the damage to a killed node's files.
     pub(in crate::run) fn damaged(&mut self, id: u32, node: usize, mut files: Vec<Value>) {
         let name = self.name(node);
+        let is_founded = !self.is_in_first_start();
         let Some(Active { what: What::Reboot(reboot), .. }) = self.faults.get_mut(&id) else { return };
         if matches!(reboot.kind, Kind::PowerFailure { .. }) {
             files.iter_mut().for_each(|file| file["node"] = json!(name));
+        }
+        if is_founded && matches!(reboot.kind, Kind::Wipe { .. }) {
+            self.view.wiped.insert(node);
         }
         let reports = |node: &ClusterNode| node.reports_syncs || !node.synced.is_empty();
         let is_blind = self.task.header.disk.is_none() && !self.nodes.iter().any(reports);

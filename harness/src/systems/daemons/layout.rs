@@ -99,6 +99,8 @@ pub(crate) struct MemberView {
     pub absent: BTreeSet<usize>,
     /// The nodes that have begun to join, each with the number of machines that have had its name.
     pub joined: BTreeMap<usize, u32>,
+    /// The nodes that have lost all their files after the cluster was founded.
+    pub wiped: BTreeSet<usize>,
 }
 
 impl MemberView {

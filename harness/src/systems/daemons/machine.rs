@@ -127,11 +127,33 @@ impl Real {
         }
         daemons.extend(self.companion(&site, names)?);
         let first_daemon = processes.first().map_or("", |process| &process.name);
-        let preparations = self.preparations(&site, first_daemon, &environment())?;
+        let joining_words = self
+            .view_for_rejoining(cluster, view)
+            .map(|view| self.words(cluster, &view, &seen_inside(&logs, &data), &seen_inside(&logs, &here)));
+        let joining_site = joining_words.as_ref().map(|words| Site { words, is_first: false, ..site });
+        let preparations = self.preparations(joining_site.as_ref().unwrap_or(&site), first_daemon, &environment())?;
         let adapter =
             self.adapter_program(&site, cluster, with_first(self.environment_of(role), renamed.as_deref()))?;
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
         Ok(MachineSpec { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
+    }
+
+    /// The view in which a wiped first node is prepared like the others. Its own preparation would found a second cluster.
+    fn view_for_rejoining(
+        &self,
+        Membership { names, node, .. }: Membership<'_>,
+        view: &MemberView,
+    ) -> Option<MemberView> {
+        let role = self.role(&names[node]);
+        let members = self.members(role, names, view, node);
+        let has_successor = members.len() > 1 && members[0] == node && !self.description.fixed_primary;
+        let can_join = self.description.prepare.iter().any(|of| of.role == role.name && !of.others.is_empty());
+        if !view.wiped.contains(&node) || !has_successor || !can_join {
+            return None;
+        }
+        let mut joining = view.clone();
+        joining.joined.insert(node, view.generation(node));
+        Some(joining)
     }
 
     /// The program of one daemon. `joined` has the extra arguments of a node that joins a running cluster.
