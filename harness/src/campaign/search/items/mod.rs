@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Result;
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 
+use self::results::Miss;
 use super::learned::Progress;
 use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
@@ -295,7 +296,7 @@ impl Source for Worklist {
                 results.tries(&entry.key, &self.context)
             };
             let Some(mut drawn) = self.planner.draw(&items, round, turn.seed) else {
-                self.record(known, &items[0], goal.as_ref(), Outcome::NotMet);
+                self.record_miss(known, &items[0], goal.as_ref(), Miss::NoPlan);
                 continue;
             };
             let mut plan = std::mem::take(&mut drawn.plan);
@@ -395,6 +396,7 @@ impl Source for Worklist {
                 item: item.text.clone(),
                 outcome,
                 old,
+                reason: results.reason(&entry.key).filter(|_| outcome == Outcome::NotMet),
             }
         };
         self.items.iter().map(row).collect()

@@ -12,6 +12,36 @@ use crate::campaign::settings::cells::Cell;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::worklist::Outcome;
 
+/// Why an item was not met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Miss {
+    NoPlan,
+    NoSituation,
+    NoEffect,
+    OtherState,
+    NoEnding,
+    HardlyTested,
+    NoVerdict,
+    OtherCall,
+    UnreadWrites,
+}
+
+impl Miss {
+    fn in_words(self) -> &'static str {
+        match self {
+            Self::NoPlan => "no plan for it fits the model and the selected faults",
+            Self::NoSituation => "its situation did not come about; check the patterns for leaders and events",
+            Self::NoEffect => "its fault had no effect, or its step never happened",
+            Self::OtherState => "its fault did not leave the crash state that screening had found",
+            Self::NoEnding => "the nodes that had to serve after the fault did not do so in time",
+            Self::HardlyTested => "its run tested too little",
+            Self::NoVerdict => "its run had no verdict",
+            Self::OtherCall => "its fault may have hit another call",
+            Self::UnreadWrites => "some writes from before its fault were never read",
+        }
+    }
+}
+
 impl Worklist {
     /// Records what became of each item of a run, and keeps its recording.
     pub(super) fn record_run(
@@ -26,41 +56,56 @@ impl Worklist {
         let goal = chosen.goal.as_ref();
         for (at, item) in items.iter().enumerate() {
             let mut outcome = Self::outcome(chosen, at, line.mark, observed);
-            let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
+            let shows_steps = outcome.is_ok() || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(known, item, drawn, observed);
                 if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {
                     self.screener.add(recording, &self.planner);
                 }
                 if item.is_of_calls() {
-                    outcome = outcome.max(Outcome::Held);
+                    outcome = Ok(outcome.unwrap_or(Outcome::Held).max(Outcome::Held));
                 }
-                if outcome == Outcome::Held && !is_met {
-                    outcome = Outcome::NotMet;
+                if outcome == Ok(Outcome::Held) && !is_met {
+                    outcome = Err(Miss::NoSituation);
                 }
             }
             if let Some(step) = item.step() {
-                known.memory(cell).count_aim(&step.event, outcome >= Outcome::Held);
+                known.memory(cell).count_aim(&step.event, outcome.is_ok_and(|of| of >= Outcome::Held));
             }
             let is_blocked = line.item().is_some_and(|item| item.is_blocked);
-            self.record(known, item, goal, if is_blocked { Outcome::Blocked } else { outcome });
+            match outcome {
+                _ if is_blocked => self.record(known, item, goal, Outcome::Blocked),
+                Ok(outcome) => self.record(known, item, goal, outcome),
+                Err(miss) => self.record_miss(known, item, goal, miss),
+            }
         }
     }
 
     /// What became of the item at this position in a run.
-    fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Outcome {
+    fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Result<Outcome, Miss> {
         let (items, drawn) = chosen.items.as_ref().expect("the run has items");
         let has_effect = |id: &u32| {
             observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
         let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
         match mark {
-            _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
-            RunMark::Violation => Outcome::Failed,
-            _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
-            RunMark::Held if has_ending && !drawn.is_approximate && !observed.has_unread_writes => Outcome::Held,
-            _ => Outcome::NotMet,
+            _ if !drawn.faults[at].iter().all(has_effect) => Err(Miss::NoEffect),
+            _ if chosen.has_met_goal == Some(false) => Err(Miss::OtherState),
+            RunMark::Violation => Ok(Outcome::Failed),
+            _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Ok(Outcome::NotTried),
+            RunMark::Held if !has_ending => Err(Miss::NoEnding),
+            RunMark::Held if drawn.is_approximate => Err(Miss::OtherCall),
+            RunMark::Held if observed.has_unread_writes => Err(Miss::UnreadWrites),
+            RunMark::Held => Ok(Outcome::Held),
+            RunMark::Idle => Err(Miss::HardlyTested),
+            _ => Err(Miss::NoVerdict),
         }
+    }
+
+    /// Records that an item was not met.
+    pub(super) fn record_miss(&self, known: &mut Knowledge, item: &Item, goal: Option<&Goal>, miss: Miss) {
+        self.record(known, item, goal, Outcome::NotMet);
+        self.progress(known).results.set_reason(&key_for(item, goal), &self.context, miss.in_words());
     }
 
     /// Records what became of an item.
@@ -99,7 +144,7 @@ mod tests {
     use temblor_workloads::draw::Wishes;
     use temblor_workloads::draw::items::ItemPlanner;
 
-    use super::{Chosen, Observed, Outcome, RunMark, Worklist};
+    use super::{Chosen, Miss, Observed, Outcome, RunMark, Worklist};
     use crate::config::options::SystemArgs;
     use crate::runner::sources::feedback::Choice;
     use crate::systems::System;
@@ -117,9 +162,9 @@ mod tests {
             Observed { effective: drawn.faults[0].clone(), scenes: drawn.plan.scenes.len(), ..Observed::default() };
         let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
         let chosen = Chosen { items: Some((items, drawn)), ..chosen };
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::Held);
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
         observed.has_unread_writes = true;
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Outcome::NotMet);
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Err(Miss::UnreadWrites));
     }
 
     #[test]

@@ -90,6 +90,9 @@ struct Tried {
     /// How many tries in a row were blocked. Their outcome is stored as `NotMet`, which earlier releases know.
     #[serde(default, skip_serializing_if = "is_zero")]
     blocked: u32,
+    /// Why the item was not met, for the user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -165,7 +168,21 @@ impl Results {
             outcome => (outcome, 0),
         };
         let (build, search) = (context.build.clone(), context.search.clone());
-        *tried = Tried { outcome, build, search, tries, at, cut, blocked };
+        let reason = tried.reason.take().filter(|_| is_weaker);
+        *tried = Tried { outcome, build, search, tries, at, cut, blocked, reason };
+    }
+
+    /// Adds to the latest result of an item why it was not met.
+    pub fn set_reason(&mut self, key: &str, context: &Context, reason: &str) {
+        let tried = self.0.get_mut(key).and_then(|all| all.get_mut(&context.workload));
+        if let Some(tried) = tried.filter(|tried| tried.outcome() == Outcome::NotMet) {
+            tried.reason = Some(reason.to_owned());
+        }
+    }
+
+    /// Why the latest try of an item was not met.
+    pub fn reason(&self, key: &str) -> Option<String> {
+        self.0.get(key)?.values().filter(|tried| tried.reason.is_some()).max_by_key(|tried| tried.at)?.reason.clone()
     }
 
     /// The outcome of an item under any workload, and whether that is from another build.

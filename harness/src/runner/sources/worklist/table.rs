@@ -25,6 +25,9 @@ pub(crate) struct Row {
     pub outcome: Outcome,
     /// Whether that is from another build.
     pub old: bool,
+    /// Why it was not met.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// How many items have each outcome. Results of other builds count only as `old`.

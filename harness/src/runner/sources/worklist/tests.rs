@@ -62,3 +62,16 @@ fn a_blocked_item_gets_a_second_try_and_is_stored_as_not_met() {
     assert_eq!(after(&[Outcome::Blocked, Outcome::Failed]), (Outcome::Failed, None));
     assert!(serde_json::to_string(&with(&[Outcome::Blocked])).unwrap().contains(r#""outcome":"not-met""#));
 }
+
+#[test]
+fn an_item_keeps_its_reason_until_it_is_met() {
+    let (mut results, context) = (Results::default(), context("v1", "monday"));
+    results.record("a", &context, Outcome::NotMet, 1);
+    results.set_reason("a", &context, "no effect");
+    results.record("a", &context, Outcome::NotTried, 2);
+    assert_eq!(results.reason("a").as_deref(), Some("no effect"));
+    results.record("a", &context, Outcome::Held, 3);
+    results.record("a", &context, Outcome::NotMet, 4);
+    results.set_reason("a", &context, "no effect");
+    assert_eq!(results.reason("a"), None);
+}
