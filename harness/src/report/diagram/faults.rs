@@ -17,6 +17,7 @@ const KEPT: usize = 4096;
 
 /// One fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Default))]
 pub struct FaultSpan {
     /// What it was: `kill`, `partition`, ...
     pub f: String,

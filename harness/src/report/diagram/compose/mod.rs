@@ -160,7 +160,7 @@ fn annotated(material: Material<'_>, blamed: &[usize], only: Option<&[usize]>) -
     let Material { witness, evidence, traffic, .. } = material;
     let suspects = match only {
         Some(faults) => faults.iter().map(|at| &evidence.faults[*at]).collect(),
-        None => machines::suspects(witness, &evidence.faults),
+        None => machines::suspects(witness, &evidence.faults, &evidence.nodes),
     };
     let is_blamed = |at: &usize| blamed.contains(at) || suspects.iter().any(|of| of.id == evidence.faults[*at].id);
     let mut diagram = arrange(material, &Vec::from_iter((0..evidence.faults.len()).filter(is_blamed))).into_diagram();
@@ -179,7 +179,8 @@ fn annotated(material: Material<'_>, blamed: &[usize], only: Option<&[usize]>) -
 /// The ids of the faults that may have caused a violation.
 pub(crate) fn blamed(material: Material<'_>) -> BTreeSet<u64> {
     let (scene, faults) = (arrange(material, &[]), &material.evidence.faults);
-    let of_machines = machines::suspects(material.witness, faults).into_iter().map(|fault| fault.id);
+    let of_machines =
+        machines::suspects(material.witness, faults, &material.evidence.nodes).into_iter().map(|fault| fault.id);
     let ids = BTreeSet::from_iter(
         scene
             .drawn_faults()

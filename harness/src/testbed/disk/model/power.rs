@@ -75,6 +75,8 @@ fn evidence(before: &BTreeMap<PathBuf, (Ino, Contents)>, after: &BTreeMap<PathBu
         others.range::<PathBuf, _>(path..).next().is_some_and(|(other, _)| other != path && other.starts_with(path))
     };
     let paths: BTreeSet<&PathBuf> = before.keys().chain(after.keys()).collect();
+    let restored = after.iter().filter(|(path, _)| !before.contains_key(*path));
+    let restored = BTreeMap::from_iter(restored.map(|(path, (inode, _))| (inode, path)));
     let change = |path: &PathBuf| {
         let (old, new) = (before.get(path), after.get(path));
         let [was, is] = [old, new].map(|leaf| leaf.map_or(&nothing, |(_, contents)| contents));
@@ -88,6 +90,11 @@ fn evidence(before: &BTreeMap<PathBuf, (Ino, Contents)>, after: &BTreeMap<PathBu
         let mut shown = json!({ "file": path.display().to_string(), "bytes": [was.size, is.size], "differ": differ });
         if let Some(name) = name {
             shown["name"] = json!(name);
+        }
+        if let (Some((inode, _)), None) = (old, new)
+            && let Some(earlier) = restored.get(inode)
+        {
+            shown["renamed_from"] = json!(earlier.display().to_string());
         }
         (name.is_some() || differ > 0 || was.size != is.size).then_some((differ, shown))
     };
