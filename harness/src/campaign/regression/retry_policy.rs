@@ -313,7 +313,8 @@ impl RetryPolicy {
         let plan = drawn.map_err(|error| self.new.error = Some(format!("{error:#}"))).ok()?;
         self.new.begun += 1;
         self.new.running += 1;
-        Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed: Needed::AnyFault })
+        let needed = Needed::in_place_of(self.saved.iter().map(|saved| &*saved.template.plan));
+        Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed })
     }
 
     /// If a failure once needed its faults and now comes without them, another bug breaks the same promise.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::draw::items::Step;
-use temblor_workloads::plan::{Anchor, Fault, Kind, Plan, Seen, When};
+use temblor_workloads::plan::{Anchor, Ask, Fault, Kind, Plan, Seen, When};
 
 use crate::campaign::records::identity::Symptom;
 use crate::config::options::Executor;
@@ -70,6 +70,23 @@ pub(in crate::campaign) enum Needed {
     },
     /// For a random plan, some of whose faults always miss.
     AnyFault,
+    /// The same, in place of a plan with dequeues. Some random plans leave all dequeues to the drain.
+    AnyFaultWithDequeues,
+}
+
+impl Needed {
+    /// What a random plan needs to stand in for these saved ones.
+    pub fn in_place_of<'a>(mut saved: impl Iterator<Item = &'a Plan>) -> Self {
+        if saved.any(has_dequeues) { Self::AnyFaultWithDequeues } else { Self::AnyFault }
+    }
+
+    fn lacks_requests(&self, plan: &Plan) -> bool {
+        matches!(self, Self::AnyFaultWithDequeues) && !has_dequeues(plan)
+    }
+}
+
+fn has_dequeues(plan: &Plan) -> bool {
+    plan.operations.iter().any(|operation| operation.ask == Ask::Dequeue)
 }
 
 /// A run that looks for a saved failure.
@@ -128,8 +145,8 @@ impl Probe<'_> {
         let mut missed = effects.missed(self.plan);
         match self.needed {
             Needed::AsBefore { idle_faults, .. } => missed.retain(|fault| !idle_faults.contains(&fault.id)),
-            Needed::AnyFault if missed.len() < self.plan.faults.len() => missed.clear(),
-            Needed::AnyFault => {}
+            _ if missed.len() < self.plan.faults.len() => missed.clear(),
+            _ => {}
         }
         let change = self.changed_test(run).filter(|_| outcome != RunOutcome::Failed);
         if let Some(why) = change.or_else(|| self.failing_background(run)) {
@@ -149,6 +166,9 @@ impl Probe<'_> {
             _ if !has_served && outcome == RunOutcome::Failed => TryResult::Untested("no request succeeded".to_owned()),
             _ if !has_served => TryResult::Untested(reason(verdict)),
             Some(fault) => TryResult::Untested(miss_in_words(fault)),
+            None if self.needed.lacks_requests(self.plan) => {
+                TryResult::Untested("no client dequeued during the faults".to_owned())
+            }
             None if run.record.judged.down.properties.contains(property) => {
                 TryResult::Untested("a node stayed down after another failure".to_owned())
             }
@@ -284,4 +304,27 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
         );
     }
     [Step::of_events(events.into_iter()), observed.calls.steps(&scenes)].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use temblor_workloads::draw::{Wishes, draw};
+
+    use super::Needed;
+    use crate::config::options::SystemArgs;
+    use crate::systems::System;
+
+    #[test]
+    fn a_plan_without_dequeues_cannot_stand_in_for_one_with_them() {
+        let args = SystemArgs { algorithm: "queue".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let setting = system.setting(system.node_names(3));
+        let [with, without] = [1, 3].map(|seed| {
+            let wishes = Wishes { workload: "queue".to_owned(), nemesis: vec!["kill".to_owned()], ..Wishes::default() };
+            draw(&setting, &wishes, seed).unwrap()
+        });
+        let lacks = |saved, new| Needed::in_place_of([saved].into_iter()).lacks_requests(new);
+        assert!(lacks(&with, &without));
+        assert!(!lacks(&with, &with) && !lacks(&without, &without) && !lacks(&without, &with));
+    }
 }
