@@ -37,11 +37,6 @@ pub(crate) fn template_of_path(path: &str) -> String {
     template(&Vec::from_iter(path.split('/').map(template)).join("/"))
 }
 
-/// Whether a line of a test's output may be source code that a traceback quotes.
-pub(crate) fn is_quoted_source(line: &str) -> bool {
-    line.starts_with([' ', '>'])
-}
-
 fn masked(text: &str) -> String {
     let (mut template, mut at, is_id) = (String::new(), 0, ids::with_signs(text));
     // Where the last `*` ends, while no word has followed it.

@@ -162,6 +162,18 @@ pub(crate) fn crash(signal: Option<u32>, text: &str) -> Option<&'static str> {
     CRASHES.into_iter().find(is_it).map(|(_, name)| name)
 }
 
+/// Whether a runner says in this line that a case has begun, passed or been skipped: unittest, libtest, pytest, Go or TAP.
+pub(crate) fn is_progress(line: &str) -> bool {
+    let is_of_pytest = line.contains("::") && line.split(' ').take(2).any(|word| ["PASSED", "SKIPPED"].contains(&word));
+    let is_of_tap = line.strip_prefix("ok ").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    let starts = ["=== RUN", "=== PAUSE", "=== CONT", "--- PASS", "--- SKIP", "# Subtest:"];
+    is_of_pytest
+        || is_of_tap
+        || starts.iter().any(|start| line.starts_with(start))
+        || line.ends_with(" ... ok")
+        || [" ... skipped", " ... ignored"].iter().any(|result| line.contains(result))
+}
+
 fn is_trailer(line: &str) -> bool {
     let line = line.to_lowercase();
     let mut words = line.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
@@ -173,6 +185,18 @@ fn is_trailer(line: &str) -> bool {
 mod tests {
     use super::{DIRECT_CAUSE, cause, crash, kind_with_causes, messages, signal};
     use crate::store::failure_kinds::FailureKind::{self, Assertion, Connection, Error};
+
+    #[test]
+    fn a_line_about_a_case_that_did_not_fail_is_progress() {
+        for line in ["test_a (T.test_a) ... ok", "t.py::test_a PASSED [ 50%]", "=== RUN   TestA", "ok 1 - a"] {
+            assert!(super::is_progress(line), "{line}");
+        }
+        for line in
+            ["test a ... FAILED", "FAILED t.py::test_a - not PASSED", "not ok 1 - a", "lost a write that was ok"]
+        {
+            assert!(!super::is_progress(line), "{line}");
+        }
+    }
 
     #[test]
     fn the_cause_is_found_above_summaries_and_stacks() {

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::executions::Execution;
-use crate::host::pattern::{contains, is_quoted_source};
+use crate::host::pattern::contains;
 use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures};
 use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
-use crate::store::test_output::{TEXT_MAX, crash, first_line, kind_with_causes, messages, signal};
+use crate::store::test_output::{TEXT_MAX, crash, first_line, is_progress, kind_with_causes, messages, signal};
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
 /// The status of a workload that was still running in the end, as it should be.
@@ -204,10 +204,12 @@ pub(super) fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
         || assertions.any(|line| matching_line(test.fail_on.iter(), line).is_some())
 }
 
-/// The last line of an output that has one of these texts, and is not quoted source code.
+/// The last line of an output that has one of these texts, and is neither quoted source code nor a runner's progress.
 fn matching_line<'a, 't>(texts: impl Iterator<Item = &'t String>, output: &'a str) -> Option<&'a str> {
     let texts = Vec::from_iter(texts.filter(|text| !contains("", text)));
-    output.lines().rfind(|line| !is_quoted_source(line) && texts.iter().any(|text| contains(line, text)))
+    output.lines().rfind(|line| {
+        !line.starts_with([' ', '>']) && !is_progress(line) && texts.iter().any(|text| contains(line, text))
+    })
 }
 
 /// Whether `fail-on` names a failure. A case alone does not name its broken connections, which a correct system causes too.

@@ -1,6 +1,5 @@
 //! The commands that a machine runs beside its daemons: those of an operator, and tests.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::os::unix::process::CommandExt as _;
@@ -14,7 +13,8 @@ use super::control::{FAIL_ON_VARIABLE, FLOODED, JobId, Response, Successes};
 use super::init::{daemon, logged, spawn};
 use super::machine_spec::{MachineSpec, Program};
 use crate::host::containment::{begin_session, status_text};
-use crate::host::pattern::{contains, is_quoted_source};
+use crate::host::pattern::contains;
+use crate::store::event_logs::reader::without_colours;
 use crate::testbed::clock::keep_true_clock;
 
 /// The end of its output that counts as its evidence, in bytes, and the same for a test.
@@ -131,7 +131,7 @@ impl Action {
         Response::Ran { job: self.job, status: Some(status), output }
     }
 
-    /// Appends the output to the log, and returns its end, after the earlier lines that `fail-on` may match.
+    /// Appends the output to the log, and returns its end, or all of it if `fail-on` may match.
     fn keep_output(&self, mut output: &File, has_failed: bool) -> io::Result<String> {
         let mut bytes = Vec::new();
         let (length, evidence) = (output.metadata()?.len(), if self.is_test { EVIDENCE_OF_TEST } else { EVIDENCE });
@@ -140,32 +140,26 @@ impl Action {
         output.seek(SeekFrom::Start(length - kept))?;
         io::copy(&mut output.take(kept), &mut log)?;
         let evidence = if self.is_test && has_failed { SEARCHED } else { evidence };
-        let skipped = length.saturating_sub(evidence);
-        if has_failed && !self.fail_on.is_empty() {
-            bytes = matching_lines(output, skipped, &self.fail_on)?.into_bytes();
-        }
-        output.seek(SeekFrom::Start(skipped))?;
+        let evidence =
+            if has_failed && length > evidence && has_any(output, &self.fail_on)? { OUTPUT_MAX } else { evidence };
+        output.seek(SeekFrom::Start(length.saturating_sub(evidence)))?;
         output.take(evidence).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+        let text = String::from_utf8_lossy(&bytes);
+        // `fail-on` tells quoted source code by its indentation.
+        Ok(if self.fail_on.is_empty() { text.trim() } else { text.trim_end() }.to_owned())
     }
 }
 
-/// For each of these texts, the last line that has it and begins before `end`, and the last such failed assertion.
-fn matching_lines(mut output: &File, end: u64, texts: &[String]) -> io::Result<String> {
-    output.rewind()?;
-    let mut reader = BufReader::new(output);
-    let mut latest = BTreeMap::new();
-    let mut bytes = Vec::new();
-    let mut offset = 0;
-    while offset < end && reader.read_until(b'\n', &mut bytes)? > 0 {
-        let line = String::from_utf8_lossy(&bytes[..bytes.len().min(SEARCHED as usize)]);
-        for text in texts.iter().filter(|text| !is_quoted_source(&line) && contains(&line, text)) {
-            latest.insert((text, line.starts_with("AssertionError")), (offset, format!("{}\n", line.trim_end())));
-        }
-        offset += bytes.len() as u64;
-        bytes.clear();
+fn has_any(mut output: &File, texts: &[String]) -> io::Result<bool> {
+    if texts.is_empty() {
+        return Ok(false);
     }
-    Ok(BTreeMap::from_iter(latest.into_values()).into_values().collect())
+    let mut bytes = Vec::new();
+    output.rewind()?;
+    output.take(OUTPUT_MAX).read_to_end(&mut bytes)?;
+    let printed = String::from_utf8_lossy(&bytes);
+    let plain = without_colours(&printed);
+    Ok(texts.iter().any(|text| contains(&plain, text)))
 }
 
 fn read_copy(mut data: &File) -> io::Result<String> {
