@@ -95,13 +95,15 @@ fn configured() {
 
 fn rejoins() {
     for (key, again) in [("", "joins n2"), ("fixed-primary = true", "founds")] {
-        let prepare = "prepare = [{ first = ['echo', 'founds'], others = ['echo', 'joins', '{first.name}'] }]";
+        let prepare = "prepare = [{ first = ['echo', 'founds'], others = ['echo', 'joins', '{first.name}'] }, \
+                       { all = ['echo', '{first.name}'] }]";
         let temblor = store("fsync", &format!("{key}\n{prepare}"));
         temblor.write("store.toml", temblor.read("store.toml").replace("nodes = 1", "nodes = 3"));
         plan(&temblor, &[json!({ "wipe": { "node": "n1" } })]);
         // The nodes share no data, so the verdict is of no interest.
         temblor.run("run store.toml --plan plan.json");
         assert_eq!(temblor.read("results/latest/nodes/n1.prepare-1.log"), format!("founds\n{again}\n"));
+        assert_eq!(temblor.read("results/latest/nodes/n1.prepare-2.log"), "n1\nn1\n");
         assert_eq!(temblor.read("results/latest/nodes/n2.prepare-1.log"), "joins n1\n");
     }
 }

@@ -131,7 +131,7 @@ impl Real {
             .view_for_rejoining(cluster, view)
             .map(|view| self.words(cluster, &view, &seen_inside(&logs, &data), &seen_inside(&logs, &here)));
         let joining_site = joining_words.as_ref().map(|words| Site { words, is_first: false, ..site });
-        let preparations = self.preparations(joining_site.as_ref().unwrap_or(&site), first_daemon, &environment())?;
+        let preparations = self.preparations(&site, joining_site.as_ref(), first_daemon, &environment())?;
         let adapter =
             self.adapter_program(&site, cluster, with_first(self.environment_of(role), renamed.as_deref()))?;
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
@@ -208,7 +208,14 @@ impl Real {
     }
 
     /// The programs that run before a node's first start. They share the volumes of `daemon`, the node's first daemon.
-    fn preparations(&self, site: &Site<'_>, daemon: &str, base: &BTreeMap<String, String>) -> io::Result<Vec<Program>> {
+    /// With `joining`, the node runs `others` with those placeholders.
+    fn preparations(
+        &self,
+        site: &Site<'_>,
+        joining: Option<&Site<'_>>,
+        daemon: &str,
+        base: &BTreeMap<String, String>,
+    ) -> io::Result<Vec<Program>> {
         let role = self.role(site.node);
         if !site.is_new {
             return Ok(Vec::new());
@@ -217,7 +224,8 @@ impl Real {
         let mut programs = Vec::new();
         for (at, prepare) in preparations.enumerate() {
             let name = format!("prepare-{}", at + 1);
-            for command in prepare.commands(site.is_first) {
+            for command in prepare.commands(joining.unwrap_or(site).is_first) {
+                let site = joining.filter(|_| *command == prepare.others).unwrap_or(site);
                 let written = Written {
                     name: &name,
                     command,
