@@ -82,6 +82,7 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         self.recorder.node(self.name(node), "process-start", &json!({ "process": daemon }));
         self.note_disruption();
+        self.nodes[node].failed_write = None;
         let state = self.nodes[node].supervised.entry(daemon).or_default();
         // A line of the new life may have been read already.
         (state.started_ns, state.is_down) = (now_ns, false);
