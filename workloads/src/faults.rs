@@ -49,7 +49,7 @@ impl FaultEntry {
     }
 
     /// Whether it ends the lives of nodes.
-    pub(crate) fn ends_lives(&self) -> bool {
+    pub fn ends_lives(&self) -> bool {
         self.has(CRASHES)
     }
 

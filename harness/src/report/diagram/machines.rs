@@ -41,7 +41,7 @@ pub(super) fn suspects<'a>(witness: &Witness, faults: &'a [FaultSpan], nodes: &[
     let failed = only_node(witness, nodes);
     let hits_it =
         |fault: &FaultSpan| failed.is_some_and(|node| fault.node == Some(node) || fault.nodes.contains(&node));
-    let is_crash = |fault: &FaultSpan| temblor_workloads::faults::find(&fault.f).is_some_and(|of| of.class == "kill");
+    let is_crash = |fault: &FaultSpan| temblor_workloads::faults::find(&fault.f).is_some_and(|of| of.ends_lives());
     let own = faults.iter().rfind(|fault| is_crash(fault) && hits_it(fault) && effect_ns(fault) <= last);
     let lasting = lasting.map(|fault| own.filter(|own| !hits_it(fault) && own.began > fault.began).unwrap_or(fault));
     let earlier = FAULTS_MAX.saturating_sub(during.len()).min(1);
@@ -211,6 +211,7 @@ impl Loss<'_> {
         let ([before, after], name) = (self.lengths(), self.name());
         match self.file["name"].as_str() {
             Some("lost") => match self.file["renamed_from"].as_str() {
+                Some(from) if base_name(from) == name => format!("the rename that moved {name} to its directory"),
                 Some(from) => format!("the rename of {} to {name}", base_name(from)),
                 None => format!("the file {name}"),
             },

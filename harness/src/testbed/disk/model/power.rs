@@ -75,7 +75,7 @@ fn evidence(before: &BTreeMap<PathBuf, (Ino, Contents)>, after: &BTreeMap<PathBu
         others.range::<PathBuf, _>(path..).next().is_some_and(|(other, _)| other != path && other.starts_with(path))
     };
     let paths: BTreeSet<&PathBuf> = before.keys().chain(after.keys()).collect();
-    let restored = after.iter().filter(|(path, _)| !before.contains_key(*path));
+    let restored = after.iter().filter(|(path, (inode, _))| before.get(*path).is_none_or(|(old, _)| old != inode));
     let restored = BTreeMap::from_iter(restored.map(|(path, (inode, _))| (inode, path)));
     let change = |path: &PathBuf| {
         let (old, new) = (before.get(path), after.get(path));
