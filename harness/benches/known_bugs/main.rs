@@ -177,6 +177,10 @@ fn control(bug: &Bug, program: &Path, failed: &Path, out: &Path) -> Result<Findi
             .context("a plan has operations")?
             .retain(|op| op["when"]["after"]["seen"]["fault"].is_null());
         (plan["requested"], plan["faulty"]) = (json!([]), json!([]));
+        if let Some(over) = plan["over"].as_str() {
+            plan["over"] =
+                Vec::from_iter(over.split('+').map(|choice| without_actions(choice, stays))).join("+").into();
+        }
     }
     if let Control::NothingLost = bug.control {
         let faults = plan["faults"].as_array_mut().context("a plan has faults")?;
@@ -189,6 +193,13 @@ fn control(bug: &Bug, program: &Path, failed: &Path, out: &Path) -> Result<Findi
     let variant = if let Control::Variant(variant) = bug.control { Some(variant) } else { plan["over"].as_str() };
     let words = [plan["algorithm"].as_str().unwrap_or_default(), "--variant", variant.unwrap_or("default"), "--plan"];
     run(bug, words.into_iter().chain(path.to_str()), program, &out.join("control"))
+}
+
+/// Removes from a choice of background requests those that do the same as a removed action, such as `compact`.
+fn without_actions(choice: &str, stays: fn(&Value) -> bool) -> String {
+    let Some(kinds) = choice.strip_prefix("background=") else { return choice.to_owned() };
+    let kinds = Vec::from_iter(kinds.split(',').filter(|kind| stays(&json!({ "action": { "name": kind } }))));
+    format!("background={}", if kinds.is_empty() { "none".to_owned() } else { kinds.join(",") })
 }
 
 fn run<'a>(bug: &Bug, words: impl Iterator<Item = &'a str>, program: &Path, out: &Path) -> Result<Finding> {
