@@ -89,8 +89,7 @@ var Observer nodeObserver
 type nodeObserver struct {
 	reporting, sending sync.Mutex
 	kinds              []string
-	node               string
-	early              []Body // nothing may come before init_ok
+	node               string // empty until init; temblor knows a node by its pipe
 }
 
 // Broadcast reports a message, which send puts on the node's one ordered channel. Calls run one at a time, so messages leave
@@ -153,31 +152,29 @@ func (o *nodeObserver) Report(kind string, fields Body) {
 	}
 	o.reporting.Lock()
 	defer o.reporting.Unlock()
-	if o.node == "" {
-		o.early = append(o.early, body)
-	} else {
-		writeEnvelope(envelope{o.node, "observer", body})
-	}
+	// Even before init_ok: a kill would destroy a report that waits.
+	writeEnvelope(envelope{o.node, "observer", body})
+}
+
+func (o *nodeObserver) setNode(node string) {
+	o.reporting.Lock()
+	defer o.reporting.Unlock()
+	o.node = node
 }
 
 func (o *nodeObserver) answerInit(request envelope) {
-	o.reporting.Lock()
-	defer o.reporting.Unlock()
 	body := Body{}
 	if len(o.kinds) > 0 {
 		body["observe"] = o.kinds
 	}
 	reply(request, "init_ok", body)
-	for _, early := range o.early {
-		writeEnvelope(envelope{request.Dest, "observer", early})
-	}
-	o.node, o.early = request.Dest, nil
 }
 
 func handle(request envelope, ready func([]string) error, answer func(string, Body) (Body, error)) {
 	kind, _ := request.Body["type"].(string)
 	switch kind {
 	case "init":
+		Observer.setNode(request.Dest)
 		var nodes []string
 		for _, node := range request.Body["node_ids"].([]any) {
 			nodes = append(nodes, node.(string))

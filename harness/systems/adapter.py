@@ -459,9 +459,8 @@ class Observer:
 
     def __init__(self) -> None:
         self.kinds: list[str] = []
-        self.node: str | None = None
-        self.early: list[dict[str, object]] = []  # nothing may come before `init_ok`
-        self.reporting, self.sending = threading.Lock(), threading.Lock()
+        self.node: str | None = None  # unknown until `init`; temblor knows a node by its pipe
+        self.sending = threading.Lock()
 
     @contextmanager
     def broadcasting(self, message: int) -> Iterator[None]:
@@ -511,20 +510,9 @@ class Observer:
     def steps_down(self, term: int | None = None, group: str | None = None) -> None:
         self._report("steps-down", term=term, group=group)
 
-    def _begin(self, node: str) -> None:
-        with self.reporting:
-            self.node = node
-            for body in self.early:
-                write(node, "observer", body)
-            self.early.clear()
-
     def _report(self, kind: str, **fields: object) -> None:
         body = {"type": kind, **{name: value for name, value in fields.items() if value is not None}}
-        with self.reporting:
-            if self.node:
-                write(self.node, "observer", body)
-            else:
-                self.early.append(body)
+        write(self.node or "", "observer", body)  # even before `init_ok`: a kill would destroy a report that waits
 
 
 observer = Observer()
@@ -603,9 +591,7 @@ def start(request, ready, log):
             print("not ready:", repr(error)[:200], file=sys.stderr, flush=True)
         time.sleep(0.1)
     observed = [kind for kind in request["body"].get("observe", []) if kind in observer.kinds or (log and kind == "deliver")]
-    with observer.sending:  # the report of a first broadcast must not wait while its message leaves
-        reply(request, "init_ok", observe=observed + (["reread"] if log and "deliver" in observed else []))
-        observer._begin(request["dest"])
+    reply(request, "init_ok", observe=observed + (["reread"] if log and "deliver" in observed else []))
     if log and "deliver" in observed:
         report(request["dest"], log)
 
@@ -714,6 +700,7 @@ def serve(ready, requests, log=None, watch=None, reports=(), close=None):
         request = json.loads(line)
         body = request["body"]
         if body["type"] == "init":
+            observer.node = request["dest"]
             workers.run(start, request, ready, log)
         elif body["type"] == "topology":
             workers.run(reply, request, "topology_ok")

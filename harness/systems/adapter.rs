@@ -52,6 +52,7 @@ pub fn serve_and_close(
         let kind = body["type"].as_str().unwrap_or_default();
         let (said, mut reply) = match kind {
             "init" => {
+                observer::set_node(request["dest"].as_str().unwrap_or_default());
                 while !ready(&body["node_ids"]) {
                     thread::sleep(Duration::from_millis(100));
                 }
@@ -97,13 +98,12 @@ pub mod observer {
 
     struct State {
         kinds: &'static [&'static str],
-        node: Option<Value>,
-        /// Nothing may come before `init_ok`.
-        early: Vec<Value>,
+        /// The node's name. It is empty until `init`; temblor knows a node by its pipe.
+        node: String,
     }
 
     fn state() -> MutexGuard<'static, State> {
-        static STATE: Mutex<State> = Mutex::new(State { kinds: &[], node: None, early: Vec::new() });
+        static STATE: Mutex<State> = Mutex::new(State { kinds: &[], node: String::new() });
         STATE.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -173,22 +173,21 @@ pub mod observer {
 
     /// For reports with further fields, such as `pos` or `group`.
     pub fn report(body: Value) {
-        let mut state = state();
-        match &state.node {
-            Some(node) => write(node, &json!("observer"), &body),
-            None => state.early.push(body),
-        }
+        // Even before `init_ok`: a kill would destroy a report that waits.
+        write(&json!(state().node), &json!("observer"), &body);
+    }
+
+    pub(super) fn set_node(node: &str) {
+        node.clone_into(&mut state().node);
     }
 
     pub(super) fn answer_init(request: &Value) {
-        let (mut state, node) = (state(), &request["dest"]);
+        let kinds = state().kinds;
         let mut reply = json!({ "type": "init_ok", "in_reply_to": request["body"]["msg_id"] });
-        if !state.kinds.is_empty() {
-            reply["observe"] = json!(state.kinds);
+        if !kinds.is_empty() {
+            reply["observe"] = json!(kinds);
         }
-        write(node, &request["src"], &reply);
-        state.early.drain(..).for_each(|body| write(node, &json!("observer"), &body));
-        state.node = Some(node.clone());
+        write(&request["dest"], &request["src"], &reply);
     }
 }
 

@@ -71,15 +71,20 @@ pub fn are_in_order(language: &str, build: &[&str], adapter: &str) {
     let mut stdin = child.stdin.as_ref().unwrap();
     let mut ask = |body: Value| writeln!(stdin, "{}", json!({ "src": "c1", "dest": "n1", "body": body })).unwrap();
 
-    ask(json!({ "type": "init", "msg_id": 0, "node_ids": ["n1"], "observe": ["broadcast", "deliver", "synced"] }));
+    // These reports don't wait for `init`, so no kill can destroy them.
     let expected = [
-        json!({ "type": "init_ok", "in_reply_to": 0, "observe": ["broadcast", "deliver"] }),
         json!({ "type": "vote", "term": 1, "for": "n1" }),
         json!({ "type": "leader", "term": 1 }),
         json!({ "type": "steps-down" }),
         json!({ "type": "follows", "term": 2, "leader": "n2" }),
     ];
     assert_eq!(Vec::from_iter(bodies.by_ref().take(expected.len())), expected);
+
+    ask(json!({ "type": "init", "msg_id": 0, "node_ids": ["n1"], "observe": ["broadcast", "deliver", "synced"] }));
+    assert_eq!(
+        bodies.next(),
+        Some(json!({ "type": "init_ok", "in_reply_to": 0, "observe": ["broadcast", "deliver"] }))
+    );
 
     (1..=5).for_each(|number| ask(json!({ "type": "broadcast", "msg_id": number, "message": number })));
     let (replies, reports): (Vec<Value>, _) = bodies.take(15).partition(|body| body["type"] == "error");
