@@ -5,6 +5,7 @@
 //! `judge/outcome.rs` compares the findings with the promises. If there is a violation, a second reading finds the earlier ops
 //! that its witness mentions.
 
+mod absence;
 mod applied;
 mod classification;
 mod coverage;
@@ -81,6 +82,7 @@ pub struct Judge {
     wanted: requests::Wanted,
     /// The program that judges all requests, if there is one.
     own: Option<own::Own>,
+    absence: absence::Absence,
     counts: Counts,
     /// Requests that have completed in any way.
     completed: u64,
@@ -142,6 +144,7 @@ impl Judge {
             follows: header.as_ref().is_some_and(|header| header.settle_us.is_some()),
             quotes_errors: false,
             error: None,
+            absence: Default::default(),
             own: header.as_ref().and_then(|header| header.checker.clone()).map(own::Own::new),
             header,
             promises,

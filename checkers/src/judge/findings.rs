@@ -141,12 +141,15 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let mut reasons = reasons(&judge, processes);
     let (checkers, own) = (std::mem::take(&mut judge.checkers), judge.own.take());
     let own_shape = own.as_ref().and_then(Own::shape);
+    let absence = std::mem::take(&mut judge.absence);
+    let violated_before_return = absence.violated();
     let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
         let (end, header) = (evidence.end, evidence.header);
         let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| weighed(checker, state, evidence));
         let of_own =
             |own: Own| judged(&own.checker.property.clone(), PropertyKind::Safety, own.finish(end), header, end);
-        let judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
+        let mut judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
+        absence.merge_into(&mut judged);
         reasons.extend(judged.iter().find_map(unrecovered).filter(|_| end.settle_us.is_some()));
         let conclusion = match conclude(&judged, &judge.counts, reasons.clone(), judge.conducted, evidence) {
             Conclusion::Nothing(_) if judge.starved => Conclusion::Inconclusive(reasons),
@@ -167,7 +170,8 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let classification = if levels.is_empty() { classification } else { levels };
     let statistics = statistics(&judge.ledger, names);
     // This changes which nodes are faulty, so it comes after all that depends on them.
-    let down = down_nodes(&mut judge, &properties, processes, names);
+    let mut down = down_nodes(&mut judge, &properties, processes, names);
+    down.properties.retain(|property| !violated_before_return.contains(property));
     let Judge { header, ledger, counts, held, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
@@ -233,7 +237,7 @@ fn missing_line(judge: &Judge) -> Option<String> {
 
 /// The reasons why the run is inconclusive, whatever the checkers found.
 fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
-    let mut reasons = Vec::new();
+    let mut reasons = Vec::from_iter(judge.absence.reason());
     if judge.counts.cut_short {
         let why = format!("the history is cut short{}", missing_line(judge).unwrap_or_default());
         reasons.push(Reason::CutShort { why });

@@ -4,6 +4,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::Judge;
+use super::absence::RETURN;
 use crate::copies;
 use crate::ledger::contact::CONTACT;
 use crate::ledger::members::Transition;
@@ -32,6 +33,7 @@ impl Judge {
                 self.ledger.copies.restart_final_rounds();
                 return self.ledger.parts.rewrite = Some(self.last);
             }
+            (RETURN, Kind::Info) if self.follows && self.conducted => return self.take_return(&other.value, names),
             ("first-start", Kind::Info) if self.follows => {
                 return self.ledger.service.is_first_start = other.value["complete"] == false;
             }
@@ -84,7 +86,7 @@ impl Judge {
         }
     }
 
-    fn drained(&mut self, close: Close, value: &Value, names: &Names) {
+    pub(super) fn drained(&mut self, close: Close, value: &Value, names: &Names) {
         for (name, error) in value["errors"].as_object().into_iter().flatten() {
             if let Some((node, error)) = names.find(name).filter(|node| node.at() < MAX_NODES).zip(error.as_str()) {
                 self.ledger.nodes.get_mut(node).error = Some(quoted(error));
@@ -117,7 +119,9 @@ impl Judge {
     fn heal(&mut self, value: &Value, names: &Names) {
         self.ledger.logs.named_at_heal = Some(self.ledger.messages.len());
         (self.conducted, self.quotes_errors) = (true, self.follows);
-        self.ledger.service.planned_faults = value["planned_faults"].as_u64().unwrap_or(0);
+        if let Some(count) = value["planned_faults"].as_u64() {
+            self.ledger.service.planned_faults = count;
+        }
         let left = value["faulty"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names));
         left.for_each(|node| self.ledger.nodes.get_mut(node).unhealed = true);
         self.ledger.applied.heal = Some(self.last.index);
@@ -204,7 +208,7 @@ impl Judge {
 }
 
 /// The node with this name, if the judge supports it.
-fn node_in(name: &Value, names: &Names) -> Option<Node> {
+pub(super) fn node_in(name: &Value, names: &Names) -> Option<Node> {
     names.find(name.as_str()?).filter(|node| node.at() < MAX_NODES)
 }
 

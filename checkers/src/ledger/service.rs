@@ -91,6 +91,8 @@ pub enum Period {
 pub struct Service {
     /// The line of the heal.
     pub healed: Option<Moment>,
+    /// If nodes that the heal left out have come back: the line of their `return`, and later that of the second heal.
+    pub returned: Option<Moment>,
     /// Whether faults may come during the first start, and that is not complete.
     pub is_first_start: bool,
     /// The first and the last line in which a request from after the heal ended without success.
@@ -156,6 +158,14 @@ impl Service {
     pub fn heal(&mut self, at: Moment) {
         self.healed.get_or_insert(at);
         self.now = Period::Healed;
+        if self.returned.is_some() {
+            self.returned = Some(at);
+        }
+    }
+
+    /// The heal at which the latest time to settle began.
+    pub fn last_heal(&self) -> Option<Moment> {
+        self.returned.or(self.healed)
     }
 
     /// A client sends a request that is not of a kind that every history may have.

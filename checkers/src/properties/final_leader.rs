@@ -113,7 +113,7 @@ impl OneLeaderInTheEnd {
 fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     let logs = &end.ledger.logs;
     let has_time = logs.stopped.is_none_or(|line| claim.at.index < line);
-    let since_ns = end.ledger.service.healed.map_or(0, |at| at.time).max(if has_time { claim.at.time } else { 0 });
+    let since_ns = end.ledger.service.last_heal().map_or(0, |at| at.time).max(if has_time { claim.at.time } else { 0 });
     if logs.declares_at("leader", node) && !logs.declares_at("steps-down", node) && !logs.declares_at("follows", node) {
         Some("the log has no `steps-down` pattern")
     } else if logs.get(node).is_some_and(|log| log.is_unflushed) {

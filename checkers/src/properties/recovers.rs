@@ -46,10 +46,11 @@ impl Property for Recovers {
             let unknown = end.promises.contains_key(NAME).then(|| why.to_owned());
             return Finding::of_safety(tally, 0).or_unknown(unknown);
         };
+        let last_heal = service.last_heal().unwrap_or(healed);
         for node in end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)) {
             match (&end.ledger.nodes.get(node).gave_up, service.unready.get(&node)) {
                 (Some((at, status)), _) => tally.add(None, Rank::First, at.index, || gave_up(node, *at, status, end)),
-                (None, Some(at)) => tally.add(None, Rank::First, at.index, || never_ready(node, *at, healed, end)),
+                (None, Some(at)) => tally.add(None, Rank::First, at.index, || never_ready(node, *at, last_heal, end)),
                 (None, None) => {}
             }
         }
@@ -61,7 +62,7 @@ impl Property for Recovers {
         }
         let settle_ns = settle_us.saturating_mul(1_000);
         let doubt_of_parts = unserved(healed, settle_ns, &mut tally, end);
-        let doubt_of_exits = self.exits.judge(healed, settle_ns, &mut tally, end);
+        let doubt_of_exits = self.exits.judge(last_heal, settle_ns, &mut tally, end);
         let has_violation = tally.count(|_| true) > 0;
         if service.is_first_start {
             // Many correct systems don't survive a fault in their first start. One shape lets users expect all such failures.

@@ -96,7 +96,7 @@ pub(super) fn shown(change: &Change, sighting: &Sighting, end: &Ending<'_>) -> P
 
 /// A change for which a watcher on a correct node has waited in vain, for half of the time to settle and after the heal.
 fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a Sighting)> {
-    let (healed, next) = (end.ledger.service.healed?, watcher.next.filter(|_| !end.ledger.faulty(watcher.node))?);
+    let (healed, next) = (end.ledger.service.last_heal()?, watcher.next.filter(|_| !end.ledger.faulty(watcher.node))?);
     let latest_ns = watcher.replied.time.checked_sub(end.settle_us?.saturating_mul(500))?;
     let since_ns = healed.time.max(watcher.quiet_ns);
     end.ledger.watches.changes.since(next).find(|(_, sighting)| sighting.at.time.max(since_ns) < latest_ns)

@@ -367,6 +367,7 @@ impl<'a> Draft<'a> {
         self.plan.surroundings.keeps_evidence = may_hide_losses && !self.is_like_maelstrom();
         self.maybe_postpone_dequeues();
         self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
+        self.plan.surroundings.faulty_return = setting.is_real();
         self.add_tears();
         self.draw_disk();
         if self.has_no_requests() {

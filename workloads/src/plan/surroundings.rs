@@ -58,6 +58,9 @@ pub struct Surroundings {
     /// Whether some adds of `g-set` repeat an earlier element.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub repeats_elements: bool,
+    /// Whether the plan's `faulty` nodes of a real system return once the others have been checked, and are then checked too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub faulty_return: bool,
 }
 
 /// What tells an adapter to close its store.

@@ -11,6 +11,10 @@ pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         let what = format!("from_first_start needs a real system, and {} is not one", setting.algorithm);
         return Err(Place::Whole("surroundings").flaw(what));
     }
+    if plan.surroundings.faulty_return && !plan.faulty.is_empty() && !setting.is_real() {
+        let what = format!("faulty_return needs a real system, and {} is not one", setting.algorithm);
+        return Err(Place::Whole("surroundings").flaw(what));
+    }
     if plan.surroundings.closed_loop && (!setting.is_real() || !plan.scenes.is_empty()) {
         return Err(Place::Whole("surroundings").flaw("closed_loop needs a real system, and a plan without scenes"));
     }

@@ -91,7 +91,7 @@ fn doubt(audits: &[Audit<'_>], record: &Record, end: &Ending<'_>) -> Option<Stri
     if record.lacks_transfer {
         return record.unreadable.clone();
     }
-    let Some(healed) = end.ledger.service.healed else {
+    let Some(healed) = end.ledger.service.last_heal() else {
         return Some("without a heal the last read may be stale".to_owned());
     };
     let (fitting, others): (Vec<_>, Vec<_>) = audits.iter().partition(|audit| audit.misfit().is_none());

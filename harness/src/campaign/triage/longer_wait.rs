@@ -118,7 +118,10 @@ fn wait_in(events: &[Event], cause: &Cause) -> Result<(Duration, Duration)> {
     for event in events {
         match event {
             Event::Heal { time_ns } if !awaits_restart => {
-                open.insert((None, None), *time_ns);
+                // A second heal follows the return of a node that was left out.
+                if let Some(begun_ns) = open.insert((None, None), *time_ns) {
+                    waits.push(wait(begun_ns, *time_ns));
+                }
             }
             Event::Fault(restart) if awaits_restart && restart.name == "restart" => {
                 let key = (restart.node.as_deref(), restart.undoes);

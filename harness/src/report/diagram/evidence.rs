@@ -248,7 +248,7 @@ impl Reading {
             (Process::Nemesis, Event::Other(other)) => {
                 self.faults.take(op, other, names);
                 self.start_anew(op, other, names);
-                let drained = other.f == "drained" && self.steps.contains(&op.index);
+                let drained = matches!(&*other.f, "drained" | "return") && self.steps.contains(&op.index);
                 if drained {
                     self.see(op, None, OpMeaning::Drained);
                 }

@@ -175,7 +175,7 @@ impl Conductor<'_> {
     }
 
     /// The affected links, now that the leader is known; each only once.
-    fn links_of(&self, kind: &Kind) -> Result<Places, String> {
+    pub(in crate::run) fn links_of(&self, kind: &Kind) -> Result<Places, String> {
         let plan = self.task.plan;
         let links = match kind {
             Kind::Partition { around_leader: Some(group), .. } => {

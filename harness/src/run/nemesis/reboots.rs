@@ -91,10 +91,16 @@ impl Conductor<'_> {
     }
 
     /// Restarts a node that has stopped because of a fault, whose op has ended.
-    pub(super) fn restart_stopped(&mut self, id: u32, f: &'static str, node: usize) {
+    pub(in crate::run) fn restart_stopped(&mut self, id: u32, f: &'static str, node: usize) {
         let mut reboot = Reboot::new(&Kind::Kill { node: self.name(node).to_owned() }, VecDeque::new(), true);
-        (reboot.down, reboot.is_lifted, reboot.is_told) = ([node].into(), true, true);
-        self.faults.entry(id).or_insert(Active { f, value: Value::Null, what: What::Reboot(reboot) });
+        reboot.is_lifted = true;
+        reboot.is_told = true;
+
+        // The fault may be restarting another node already.
+        let active = self.faults.entry(id).or_insert(Active { f, value: Value::Null, what: What::Reboot(reboot) });
+        if let What::Reboot(reboot) = &mut active.what {
+            reboot.down.insert(node);
+        }
         self.go_on(id);
     }
 
@@ -311,6 +317,9 @@ impl Conductor<'_> {
 
     /// Takes the fault that restarted a node and waits for it.
     fn is_started_by(&mut self, node: usize) -> Option<u32> {
+        if let Some(id) = self.phases.faulty_nodes().end_restart(node) {
+            return Some(id);
+        }
         self.faults.iter_mut().find_map(|(id, active)| match &mut active.what {
             What::Reboot(reboot) => reboot.starting.remove(&node).then_some(*id),
             _ => None,
@@ -341,14 +350,22 @@ impl Conductor<'_> {
             reboot.is_lifted |= self.task.plan.surroundings.closed_loop && reboot.returns;
         }
         if is_quiet && reboot.is_lifted {
-            let down = std::mem::take(&mut reboot.down).into_iter();
-            let returning: Vec<usize> = down.filter(|node| !self.stays_faulty(*node)).collect();
-            returning.into_iter().for_each(|node| self.start_again(id, node, reboot));
+            for node in std::mem::take(&mut reboot.down) {
+                if self.stays_faulty(node) {
+                    self.phases.faulty_nodes().keep_down(node, id, active.f);
+                } else {
+                    self.start_again(id, node, reboot);
+                }
+            }
         }
         // A real node that is cut off for good may never get ready, and nobody needs it to.
         let cut_off = reboot.starting.iter().copied().filter(|node| self.task.is_real && self.stays_faulty(*node));
         for node in cut_off.collect::<Vec<_>>() {
             reboot.starting.remove(&node);
+            if self.task.plan.surroundings.faulty_return {
+                self.phases.faulty_nodes().adopt_restart(node, id);
+                continue;
+            }
             let value = json!({ "of": id, "node": self.name(node), "reason": "cut off for good before it was ready" });
             self.recorder.nemesis(Type::Info, "restart", &value);
         }

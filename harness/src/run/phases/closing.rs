@@ -18,8 +18,8 @@ pub(in crate::run) struct Conclusion {
     /// Whether nothing is owed.
     met: bool,
     /// The type and the value of the last line.
-    kind: Type,
-    value: Value,
+    pub(super) kind: Type,
+    pub(super) value: Value,
 }
 
 impl Conductor<'_> {
@@ -39,8 +39,11 @@ impl Conductor<'_> {
             self.report_silence();
         }
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
-        self.note_errors();
-        self.note_untested_durability();
+        if !self.phases.has_request_notes {
+            self.phases.has_request_notes = true;
+            self.note_errors();
+            self.note_untested_durability();
+        }
         let unmet = self.obligations.unmet();
         let (kind, mut value) = match (met, is_late) {
             (true, _) => (Type::Ok, json!({})),
@@ -57,6 +60,7 @@ impl Conductor<'_> {
         };
         self.record_overdue(&mut value);
         let conclusion = Conclusion { met, kind, value };
+        self.decide_return(&conclusion);
         if kind == Type::Ok && self.begin_rewrite() {
             self.compare_and_rewrite(conclusion);
         } else {
@@ -80,6 +84,15 @@ impl Conductor<'_> {
         }
     }
 
+    /// Ends the run after its last check, unless it needs another drain.
+    pub(super) fn end_checks(&mut self, conclusion: Conclusion) {
+        if self.is_return_due() {
+            self.bring_back(conclusion);
+        } else {
+            self.drained(conclusion);
+        }
+    }
+
     /// Ends the run, with notes about everything that is still open.
     pub(in crate::run) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
@@ -87,6 +100,7 @@ impl Conductor<'_> {
         self.note_skipped_faults();
         self.note_forced_scenes();
         self.note_versions();
+        self.note_faulty();
         self.note_idle_background();
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
         // The others may serve without it. If they don't, that is the worse finding, which this must not hide.

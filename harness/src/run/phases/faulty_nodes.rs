@@ -1,40 +1,222 @@
 //! The end of a run for the nodes that the heal does not reach.
 //!
 //! The plan's faulty nodes are not restarted, and those that are running are cut off from all others. The run does not wait for
-//! their messages or replies.
+//! their messages or replies. If the plan has `faulty_return`, they come back once the others have been read and compared, and the
+//! run is healed, drained and read a second time. The final writes wait until then, because they would repair a damaged copy.
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use temblor_checkers::header::Crashes;
 use temblor_workloads::plan::{Kind, PartitionMode, Plan};
 
+use super::Phase;
+use super::closing::Conclusion;
+use super::final_reads::FinalReads;
 use crate::run::conductor::Conductor;
 use crate::run::nemesis::fault_ids;
+use crate::run::nodes::state::Stage;
+use crate::run::order::Order;
+use crate::run::recorder::Type;
+use crate::store::event_logs::judges;
+
+/// The state of the plan's faulty nodes after the main phase.
+#[derive(Debug, Default)]
+pub(in crate::run) struct FaultyNodes {
+    absence: Absence,
+    /// Whether a partition separates them from the others.
+    is_cut: bool,
+    /// The nodes that a fault would have restarted, each with the id and the name of that fault.
+    kept_down: BTreeMap<usize, (u32, &'static str)>,
+    /// The nodes that were cut off during a restart and are not ready yet, each with the id of its fault.
+    starting: BTreeMap<usize, u32>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Absence {
+    /// The other nodes have not been read yet.
+    #[default]
+    Undecided,
+    /// The faulty nodes stay out, for this reason.
+    Final(&'static str),
+    /// The faulty nodes return, unless the remaining checks of the others fail.
+    Ending,
+    /// The faulty nodes have returned.
+    Over,
+}
+
+impl FaultyNodes {
+    /// Notes that a fault has ended without restarting a node.
+    pub fn keep_down(&mut self, node: usize, fault: u32, f: &'static str) {
+        self.kept_down.insert(node, (fault, f));
+    }
+
+    /// Takes over a restart that its fault no longer waits for.
+    pub fn adopt_restart(&mut self, node: usize, fault: u32) {
+        self.starting.insert(node, fault);
+    }
+
+    /// Ends the adopted restart of a node. Returns the id of its fault.
+    pub fn end_restart(&mut self, node: usize) -> Option<u32> {
+        self.starting.remove(&node)
+    }
+
+    pub fn have_returned(&self) -> bool {
+        self.absence == Absence::Over
+    }
+}
 
 impl Conductor<'_> {
     /// Ends the main phase: from now on, nothing reaches the plan's faulty nodes.
     pub(super) fn leave_faulty(&mut self) {
         self.phases.heals = true;
-        if (0..self.nodes.len()).any(|node| self.stays_faulty(node) && self.nodes[node].is_up()) {
+        if self.absent_nodes().iter().any(|node| self.nodes[*node].is_up()) {
             let (id, kind) = cut_off(self.task.plan);
-            // It never ends, so it need not be stored.
+            // The heal must not lift it, so it is not among the faults in force.
             let begun = self.disturb(id, &kind);
             assert!(begun.is_ok(), "its links are named");
             self.faults.remove(&id);
+            self.phases.faulty.is_cut = true;
         }
     }
 
-    /// Stops waiting for these nodes. Returns the value for the history.
+    /// Stops waiting for the faulty nodes. Returns the value for the history.
     pub(super) fn forget_faulty(&mut self) -> Value {
-        for node in (0..self.nodes.len()).filter(|node| self.stays_faulty(*node)).collect::<Vec<_>>() {
-            self.obligations.crashed(node);
+        let absent = self.absent_nodes();
+        for node in absent.iter().copied() {
+            if self.task.plan.surroundings.faulty_return {
+                self.obligations.suspend(node);
+            } else {
+                self.obligations.crashed(node);
+            }
             self.abandon(Some(node), ("cut-off", "the node is down or cut off for good"));
         }
-        let faulty = &self.task.plan.faulty;
-        if faulty.is_empty() { json!({}) } else { json!({ "faulty": faulty }) }
+        if absent.is_empty() { json!({}) } else { json!({ "faulty": self.task.plan.faulty }) }
     }
 
-    /// Whether the heal does not reach a node.
+    /// Decides whether the faulty nodes return, now that the others have been read.
+    pub(super) fn decide_return(&mut self, conclusion: &Conclusion) {
+        if !self.absent_nodes().is_empty() {
+            self.phases.faulty.absence = self.obstacle_to_return(conclusion).map_or(Absence::Ending, Absence::Final);
+        }
+    }
+
+    fn obstacle_to_return(&self, conclusion: &Conclusion) -> Option<&'static str> {
+        if !self.task.plan.surroundings.faulty_return {
+            return Some("the plan has `faulty` without `faulty_return`");
+        }
+        if self.task.header.checker.is_some() || !self.layout.tests.is_empty() {
+            return Some("your own checks expect a single ending");
+        }
+        if self.phases.is_interrupted {
+            return Some("the run was interrupted");
+        }
+        if conclusion.kind != Type::Ok {
+            return Some("the host or a node was overloaded");
+        }
+
+        let are_ready = self.is_nemesis_idle() && self.unready().is_empty() && self.phases.unready_daemon.is_none();
+        if !are_ready || self.phases.recovery.owes_write {
+            return Some("the other nodes did not recover");
+        }
+        if self.lacks_logged_leader() {
+            return Some("the other nodes showed no leader");
+        }
+        self.absent_nodes().into_iter().find_map(|node| self.obstacle_at(node))
+    }
+
+    /// Why a faulty node would not count as correct after its return.
+    fn obstacle_at(&self, node: usize) -> Option<&'static str> {
+        let state = &self.nodes[node];
+        if self.task.header.crashes == Crashes::Stop && (!state.is_up() || state.incarnation > 1) {
+            return Some("the model allows no restart");
+        }
+        if state.impaired_by.is_some() {
+            return Some("a node may stop after a fault of its disk");
+        }
+        if !state.is_up() && !self.phases.faulty.kept_down.contains_key(&node) {
+            return Some("a node that exits by itself is not restarted");
+        }
+        if state.stage == Stage::Starting && state.incarnation == 1 {
+            return Some("the first start was not complete");
+        }
+        None
+    }
+
+    /// Whether logs have to show a leader, and show none among the other nodes. The judge reads logs only at the very end, so an
+    /// election after the return would hide that.
+    fn lacks_logged_leader(&self) -> bool {
+        if !judges(self.task.header, "eventual-leadership") || !self.guarantees.logs.contains_key("leader") {
+            return false;
+        }
+        self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.is_reached(*leader))
+    }
+
+    /// Whether the faulty nodes are going to return.
+    pub(in crate::run) fn is_return_due(&self) -> bool {
+        let has_failed = self.phases.replicas.is_closed || self.phases.rewrite.has_given_up;
+        self.phases.faulty.absence == Absence::Ending && !has_failed
+    }
+
+    /// Reconnects and restarts the faulty nodes, and begins the second heal.
+    pub(super) fn bring_back(&mut self, conclusion: Conclusion) {
+        assert!(self.is_return_due(), "nodes return once");
+        let mut value = conclusion.value;
+        value["nodes"] = json!(self.task.plan.faulty);
+        self.recorder.nemesis(Type::Info, "return", &value);
+
+        for node in self.absent_nodes() {
+            self.obligations.resume(node);
+            // It owed no replies while it was away.
+            self.nodes[node].ignored.clear();
+        }
+        self.phases.faulty.absence = Absence::Over;
+        self.phases.finals = FinalReads::default();
+        self.phases.probe_rounds += 1;
+
+        if self.phases.faulty.is_cut {
+            // The partition's op gets no completion, which would count as the effect of a requested fault.
+            let (id, kind) = cut_off(self.task.plan);
+            let links = self.links_of(&kind).expect("its links are named");
+            self.orders.push(Order::Calm { fault: id, links });
+        }
+        for (node, (id, f)) in std::mem::take(&mut self.phases.faulty.kept_down) {
+            self.restart_stopped(id, f, node);
+        }
+
+        self.orders.push(Order::Watch);
+        self.phases.current = Phase::Healing { until_ns: self.now_ns + self.ready_ns(), again: false };
+    }
+
+    /// Whether a node that has returned is not ready yet.
+    pub(super) fn awaits_returned_node(&self) -> bool {
+        self.phases.faulty.have_returned() && self.awaits_restart()
+    }
+
+    /// Tells the user what became of the faulty nodes of a real system.
+    pub(super) fn note_faulty(&mut self) {
+        if !self.task.is_real {
+            return;
+        }
+        let fate = match self.phases.faulty.absence {
+            Absence::Undecided => return,
+            Absence::Final(why) => format!("was not checked in the end: {why}"),
+            Absence::Ending => "was not checked in the end: the other nodes did not pass their checks".to_owned(),
+            Absence::Over => "returned after the other nodes had been checked without it".to_owned(),
+        };
+        for name in &self.task.plan.faulty {
+            self.report.notes.push(format!("{name} was left out of the heal, and {fate}"));
+        }
+    }
+
+    fn absent_nodes(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|node| self.stays_faulty(*node)).collect()
+    }
+
+    /// Whether the heal has left a node out, and it has not returned.
     pub(in crate::run) fn stays_faulty(&self, node: usize) -> bool {
-        self.phases.heals && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
+        let is_absence = self.phases.heals && !self.phases.faulty.have_returned();
+        is_absence && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
     }
 
     /// Whether a node is a running member, and not cut off for good.

@@ -157,7 +157,9 @@ impl Conductor<'_> {
             Phase::Starting(until_ns) => {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
-            Phase::Healing { until_ns, .. } => (self.is_nemesis_idle() && !self.awaits_first_start(), *until_ns),
+            Phase::Healing { until_ns, .. } => {
+                (self.is_nemesis_idle() && !self.awaits_first_start() && !self.awaits_returned_node(), *until_ns)
+            }
             Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
             // The last attempt to be served gets its time too.
             Phase::Reading(until_ns, _) if self.awaits_recovery() => {
@@ -209,6 +211,9 @@ impl Conductor<'_> {
             Phase::Reading(_, met) => {
                 self.orders.push(Order::Weigh);
                 self.phases.current = Phase::Closing(met);
+            }
+            Phase::Rewriting(_, conclusion) if self.is_return_due() && self.is_rewrite_idle() => {
+                self.bring_back(conclusion)
             }
             Phase::Rewriting(_, conclusion) if self.look_at_rewrite() => {
                 self.orders.push(Order::Weigh);

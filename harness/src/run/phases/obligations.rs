@@ -17,6 +17,8 @@ pub struct Obligations {
     live: NodeSet,
     /// The nodes that owe no messages, but whose logs show when they lead.
     candidates: NodeSet,
+    /// The nodes that owe nothing now, but will again. A message stays open until they have it too.
+    suspended: NodeSet,
     open: BTreeMap<u64, Open>,
     closed: RunSet,
     /// Whether a node must deliver what it broadcast, also if no client got a reply.
@@ -182,7 +184,7 @@ impl Obligations {
         }
         let open = self.open.entry(message).or_default();
         open.delivered.insert(node);
-        if open.delivered.covers(&self.live) {
+        if open.delivered.covers(&self.live) && open.delivered.covers(&self.suspended) {
             self.close(message);
         }
     }
@@ -246,9 +248,33 @@ impl Obligations {
         self.candidates.remove(node);
         self.exited(node);
         self.open.values_mut().for_each(|open| open.broadcast_by.remove(node));
-        let complete: Vec<u64> =
-            self.open.iter().filter(|(_, open)| open.delivered.covers(&self.live)).map(|(m, _)| *m).collect();
-        complete.into_iter().for_each(|message| self.close(message));
+        self.suspended.remove(node);
+
+        let complete = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.delivered.covers(&self.live) && open.delivered.covers(&self.suspended));
+        for message in Vec::from_iter(complete.map(|(message, _)| *message)) {
+            self.close(message);
+        }
+    }
+
+    /// Stops waiting for `node` until it resumes.
+    pub(crate) fn suspend(&mut self, node: usize) {
+        if self.live.contains(node) {
+            self.live.remove(node);
+            self.suspended.insert(node);
+        }
+        self.candidates.remove(node);
+        self.exited(node);
+    }
+
+    /// Lets a suspended node owe all that it has missed.
+    pub(crate) fn resume(&mut self, node: usize) {
+        if self.suspended.contains(node) {
+            self.suspended.remove(node);
+            self.live.insert(node);
+        }
     }
 
     /// Records that `node` begins anew, with an empty disk: it owes all that the others have.

@@ -31,7 +31,7 @@ const UNWRITTEN_MAX: u64 = 20;
 pub(in crate::run) struct Recovery {
     /// The number of the last request before the heal.
     pub since: u64,
-    owes_write: bool,
+    pub owes_write: bool,
     /// The nodes that have served a read.
     readers: BTreeSet<usize>,
     /// Whether each node has to serve a read of a key, because each did before the heal.
@@ -116,7 +116,11 @@ impl Conductor<'_> {
         if plan.operations.is_empty() {
             return;
         }
-        self.begin_final_tasks();
+        // The tasks of the first heal go on, and those of a returning node have been waiting for it.
+        let is_second_heal = self.phases.faulty.have_returned();
+        if !is_second_heal {
+            self.begin_final_tasks();
+        }
         if !self.awaits_recovery() {
             return;
         }
@@ -125,7 +129,11 @@ impl Conductor<'_> {
         }
         let is_in_doubt = !plan.faults.is_empty()
             || self.phases.recovery.last_write + UNWRITTEN_MAX < self.requests.clients().latest();
-        let is_symmetric = self.serving().iter().all(|node| self.phases.recovery.readers.contains(node));
+        let is_symmetric = if is_second_heal {
+            self.phases.recovery.owes_every_node
+        } else {
+            self.serving().iter().all(|node| self.phases.recovery.readers.contains(node))
+        };
         self.phases.recovery = Recovery {
             since: self.requests.clients().latest(),
             owes_write: self.is_probed_at_heal() || is_in_doubt && self.may_look(),

@@ -52,7 +52,7 @@ pub(in crate::run) struct Replicas {
     /// Whether the final writes wait for the current comparison.
     pub is_before_rewrite: bool,
     /// Whether the final comparison is over. A violation ends it before those writes.
-    is_closed: bool,
+    pub is_closed: bool,
     /// Whether the copies never agreed before any load.
     pub has_mistake: bool,
     pub facts: CopyFacts,
@@ -88,7 +88,8 @@ impl Conductor<'_> {
 
     /// Begins the final writes. If they replace the keys' values, they would repair a wrong copy, so a comparison comes first.
     pub(super) fn compare_and_rewrite(&mut self, conclusion: Conclusion) {
-        if !self.compares_at_end() || !self.rewrite_may_overwrite() {
+        let may_be_repaired = self.rewrite_may_overwrite() || self.is_return_due();
+        if !self.compares_at_end() || !may_be_repaired {
             return self.enter_rewrite(conclusion);
         }
         self.phases.replicas.is_before_rewrite = true;
@@ -119,14 +120,14 @@ impl Conductor<'_> {
         if std::mem::take(&mut self.phases.replicas.is_before_rewrite) {
             self.enter_rewrite(conclusion)
         } else {
-            self.drained(conclusion)
+            self.end_checks(conclusion)
         }
     }
 
     /// Begins the comparison at the end of the run, or else ends the run.
     pub(super) fn compare_at_end(&mut self, conclusion: Conclusion) {
         if !self.compares_at_end() {
-            return self.drained(conclusion);
+            return self.end_checks(conclusion);
         }
         self.begin_comparison(Occasion::End);
         self.look_at_replicas(Some(conclusion));
@@ -184,7 +185,11 @@ impl Conductor<'_> {
                 return self.postpone_verdict(conclusion);
             }
             if is_decided && comparison.obstacle().is_none() {
-                return self.end_comparison(conclusion, None);
+                return match conclusion {
+                    // The comparison stays open for the nodes that return.
+                    Some(conclusion) if self.is_return_due() => self.end_checks(conclusion),
+                    _ => self.end_comparison(conclusion, None),
+                };
             }
             if is_decided && extra_until_ns.is_none_or(|until_ns| self.now_ns >= until_ns) {
                 self.orders.push(Order::Weigh);

@@ -73,11 +73,10 @@ impl Conductor<'_> {
 
     /// Sends the requests that are due. Returns whether the phase is over.
     pub(super) fn look_at_rewrite(&mut self) -> bool {
-        let is_idle = |this: &Self| this.requests.clients().awaited().next().is_none();
         if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.takes_requests(node)) {
-            return is_idle(self);
+            return self.requests.clients().awaited().next().is_none();
         }
-        if self.phases.rewrite.waiting.is_empty() && self.phases.rewrite.tried.is_empty() && is_idle(self) {
+        if self.is_rewrite_idle() {
             if self.phases.rewrite.is_writing {
                 return true;
             }
@@ -93,6 +92,12 @@ impl Conductor<'_> {
         let due: Vec<u64> = self.phases.rewrite.tried.iter().filter(is_due).map(|of| of.key).collect();
         due.into_iter().for_each(|key| self.try_key(key));
         false
+    }
+
+    /// Whether the polls, or the writes after them, are all done.
+    pub(super) fn is_rewrite_idle(&self) -> bool {
+        let Rewrite { waiting, tried, .. } = &self.phases.rewrite;
+        waiting.is_empty() && tried.is_empty() && self.requests.clients().awaited().next().is_none()
     }
 
     /// Takes the end of any request.

@@ -3,6 +3,7 @@
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::Workload;
 
+use super::faulty_nodes::FaultyNodes;
 use super::final_reads::FinalReads;
 use super::first_start::FirstStart;
 use super::lateness::Samples;
@@ -29,6 +30,8 @@ pub(in crate::run) struct Phases {
     pub(super) is_hasty: bool,
     /// How many more times nodes get their time again, since the machine was busy.
     pub(super) patience: u32,
+    /// Whether the report has its notes about the requests. A run may have several rounds of final reads.
+    pub(super) has_request_notes: bool,
     pub(super) startup: Startup,
     pub(super) first_start: FirstStart,
     pub(super) scenes: Scenes,
@@ -39,6 +42,7 @@ pub(in crate::run) struct Phases {
     /// How often the nodes have been probed before; each time has numbers of its own.
     pub(super) probe_rounds: u64,
     pub(super) recovery: Recovery,
+    pub(super) faulty: FaultyNodes,
     pub(super) finals: FinalReads,
     pub(super) rewrite: Rewrite,
     pub(super) replicas: Replicas,
@@ -58,6 +62,7 @@ impl Phases {
             is_interrupted: false,
             is_hasty: false,
             patience: PATIENCE,
+            has_request_notes: false,
             startup: Startup::default(),
             first_start: FirstStart::default(),
             scenes: Scenes::default(),
@@ -67,6 +72,7 @@ impl Phases {
             extent: Extent::of(plan, workload),
             probe_rounds: 0,
             recovery: Recovery::default(),
+            faulty: FaultyNodes::default(),
             finals: FinalReads::default(),
             rewrite: Rewrite::default(),
             replicas: Replicas::default(),
@@ -112,6 +118,10 @@ impl Phases {
     /// Notes that an adapter has read its log again, or can't.
     pub fn note_reread(&mut self, node: usize) {
         self.finals.rereading.remove(&node);
+    }
+
+    pub fn faulty_nodes(&mut self) -> &mut FaultyNodes {
+        &mut self.faulty
     }
 
     pub fn is_interrupted(&self) -> bool {

@@ -89,6 +89,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn wake_task(&mut self, task: u64) {
         let step = match self.phases.current() {
             Phase::Reading(..) | Phase::Closing(_) | Phase::Rewriting(..) => Step::Pause(CLOSING_NS),
+            phase if phase.is_after_workload() && self.is_return_due() => Step::Pause(CLOSING_NS),
             phase if phase.is_after_workload() => Step::End,
             _ => self.consult(|clients, run| clients.wake(task, run)),
         };

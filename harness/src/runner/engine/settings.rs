@@ -136,8 +136,14 @@ pub(crate) fn patience(system: &System, init_timeout_us: u64, plan: &Plan) -> Du
     let start = Duration::from_micros(init_timeout_us.max(system.ready_us()));
     // The replicas get up to three times their time to agree: before the load, and before and after the final writes.
     let agreement_us = system.real().map_or(0, |real| real.description.agreement_us(system.bound_ms(plan) * 1_000));
+    // A node that was left out has to start, catch up and be compared when the others are done.
+    let mut for_return = Duration::ZERO;
+    if plan.surroundings.faulty_return && !plan.faulty.is_empty() {
+        for_return = start + 2 * settle + 3 * Duration::from_micros(agreement_us);
+    }
     // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host was busy.
     2 * Duration::from_micros(plan.length_us)
         + 4 * (start + 2 * settle + limits.sum::<Duration>())
         + 9 * Duration::from_micros(agreement_us)
+        + for_return
 }
