@@ -23,6 +23,11 @@ const SERIES_MAX: u64 = 10;
 /// The most final requests of a description's own workload that a node gets at a time.
 const FINALS_AT_ONCE: usize = 32;
 
+/// The pause before a refused final read is repeated, in ns.
+const REPEAT_NS: u64 = 100_000_000;
+/// How often such a read is repeated even if the drain has used up the time to settle, as that of a counter may.
+const REPEATS_MIN: u32 = 3;
+
 /// The final requests that name a part of the system, which no other request makes up for.
 #[derive(Debug, Default)]
 pub(in crate::run) struct FinalReads {
@@ -38,6 +43,11 @@ pub(in crate::run) struct FinalReads {
     answering: BTreeSet<usize>,
     /// The nodes whose adapters are reading their logs again.
     pub rereading: BTreeSet<usize>,
+    /// The nodes that have refused their latest final read of all that they have.
+    refusing: BTreeSet<usize>,
+    /// When those nodes are read again, in ns, and how often they have been.
+    pub repeat_ns: Option<u64>,
+    repeats: u32,
 }
 
 impl FinalReads {
@@ -145,7 +155,35 @@ impl Conductor<'_> {
         !next.is_empty()
     }
 
-    /// The first of them that no node has answered, in words.
+    /// Notes that a node has refused a request. If that was its final read, nothing shows what the node has in the end.
+    pub(in crate::run) fn note_refusal(&mut self, node: usize, asked: Asked) {
+        let reads_all = matches!(self.workload.finals, Finals::Content(all) if all == asked);
+        let is_final = reads_all && self.task.is_real && self.phases.finals.have_begun();
+        if is_final && !self.requests.unsupported_types().contains(&asked.f()) {
+            self.phases.finals.refusing.insert(node);
+        }
+    }
+
+    /// Repeats the refused final reads, or begins the pause before that. Returns whether it did either.
+    pub(super) fn repeat_refused_reads(&mut self) -> bool {
+        let Finals::Content(asked) = self.workload.finals else { return false };
+        if self.phases.finals.repeat_ns.take().is_some() {
+            for node in std::mem::take(&mut self.phases.finals.refusing) {
+                self.read_soon(node, asked);
+            }
+            return true;
+        }
+
+        let has_time = self.has_time_to_settle() || self.phases.finals.repeats < REPEATS_MIN;
+        if self.phases.finals.refusing.is_empty() || !has_time || self.phases.is_hasty {
+            return false;
+        }
+        self.phases.finals.repeats += 1;
+        self.phases.finals.repeat_ns = Some(self.now_ns + REPEAT_NS);
+        true
+    }
+
+    /// The first final request that no node has answered, in words.
     pub(super) fn unanswered_final(&self) -> Option<String> {
         let (_, asked) =
             self.phases.finals.asked.iter().find(|(part, _)| !self.phases.finals.answered.contains(part))?;

@@ -161,6 +161,7 @@ impl Conductor<'_> {
                 (self.is_nemesis_idle() && !self.awaits_first_start() && !self.awaits_returned_node(), *until_ns)
             }
             Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
+            Phase::Reading(until_ns, _) if self.phases.finals.repeat_ns.is_some() => return *until_ns,
             // The last attempt to be served gets its time too.
             Phase::Reading(until_ns, _) if self.awaits_recovery() => {
                 (self.requests.clients().unanswered(None).is_empty(), *until_ns)
@@ -205,8 +206,9 @@ impl Conductor<'_> {
             }
             Phase::Healing { .. } => self.drain(),
             Phase::Draining(drain) => self.look_at_drain(drain),
-            Phase::Reading(_, met) if self.read_next_finals() => {
-                self.phases.current = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met)
+            Phase::Reading(_, met) if self.read_next_finals() || self.repeat_refused_reads() => {
+                let until_ns = self.phases.finals.repeat_ns.unwrap_or(self.now_ns + self.longest_timeout_ns());
+                self.phases.current = Phase::Reading(until_ns, met);
             }
             Phase::Reading(_, met) => {
                 self.orders.push(Order::Weigh);

@@ -31,6 +31,9 @@ impl Conductor<'_> {
         let completion = Completion::new(client, pending.node, pending.asked, outcome);
         let reaction = self.consult(|clients, run| clients.completed(&completion, run));
         self.rewritten(client, pending.node, outcome);
+        if matches!(outcome, Outcome::Refused) {
+            self.note_refusal(pending.node, pending.asked);
+        }
         // Nobody reads what is written after the final reads.
         let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.follows_polls());
         if are_followed && matches!(outcome, Outcome::Done(_)) && self.is_settling_read(pending.asked) {
