@@ -28,7 +28,10 @@ pub(crate) enum Input {
     /// The harness or a node waited this long for a core, in ns.
     Delayed(u64),
     /// A node has answered `init` with these reports under `observe`.
-    Offered(Vec<String>),
+    Offered {
+        node: usize,
+        reports: Vec<String>,
+    },
     /// The adapter of a node has read its log again, or can't.
     Reread(usize),
     /// The node whose exit comes next never read these requests: each has its client and its `msg_id`.
@@ -204,7 +207,7 @@ impl Conductor<'_> {
             }
             Input::Delayed(delay_ns) => self.phases.note_delay(delay_ns),
             Input::Reread(node) => self.phases.note_reread(node),
-            Input::Offered(reports) => self.offers.add(reports),
+            Input::Offered { node, reports } => self.offers.add(node, reports),
             Input::Dispatch => self.with_own_tests(|tests, cx| tests.excuse_executions(cx)),
             Input::NewExecutor => self.start_the_others(),
             Input::NodeStep { node, count } => {

@@ -178,7 +178,7 @@ impl ProcessExecutor<'_> {
         if let Some(listen) = listen.or_else(|| self.open_shim(node)) {
             self.network.target(node, listen);
         }
-        self.apply(Input::Offered(body.observe.clone().unwrap_or_default()));
+        self.apply(Input::Offered { node, reports: body.observe.clone().unwrap_or_default() });
         let reports_syncs = body.observe.iter().flatten().any(|f| f == "synced");
         if listen.is_none() && self.place(node) {
             self.node_handles[node].placing = Some(reports_syncs);
@@ -192,6 +192,10 @@ impl ProcessExecutor<'_> {
     fn place(&mut self, node: usize) -> bool {
         let plan = self.setup.plan;
         let Some(body) = envelope::topology(plan) else { return false };
+        if !self.conductor.has_adapter(node) {
+            return false;
+        }
+
         let events = self.sender.clone();
         let used_us = self.clock.now_ns().saturating_sub(self.node_handles[node].begun_ns) / 1_000;
         let left_us = self.setup.init_timeout_us.saturating_sub(used_us);

@@ -41,7 +41,10 @@ impl<C: Cluster> World<'_, C> {
         let is_ready = answer.end.is_none();
         self.react(node, answer);
         if is_ready {
-            self.conductor.apply(self.now_ns, crate::run::inputs::Input::Offered(self.cluster.offers(node).to_vec()));
+            self.conductor.apply(
+                self.now_ns,
+                crate::run::inputs::Input::Offered { node, reports: self.cluster.offers(node).to_vec() },
+            );
             let reports_syncs = self.cluster.reports_syncs(node);
             self.notify(order::Event::Ready { node, reports_syncs });
         }

@@ -65,7 +65,12 @@ impl Conductor<'_> {
 
     /// Whether a node is a member, and has an adapter.
     pub(in crate::run) fn serves(&self, node: usize) -> bool {
-        self.is_member(node) && self.layout.roles[self.layout.role_of(node)].serves
+        self.is_member(node) && self.has_adapter(node)
+    }
+
+    /// Whether a program on a node answers requests. Other nodes only answer `init`.
+    pub(crate) fn has_adapter(&self, node: usize) -> bool {
+        self.layout.roles[self.layout.role_of(node)].serves
     }
 
     /// Whether tests make all the load.

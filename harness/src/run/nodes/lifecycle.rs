@@ -86,6 +86,9 @@ impl Conductor<'_> {
         }
         self.recorder.node(self.name(node), "exit", &value);
         self.obligations.exited(node);
+        if self.task.is_real {
+            self.obligations.excuse_unacknowledged(node);
+        }
         if self.task.header.crashes == Crashes::Stop {
             self.obligations.crashed(node);
         }

@@ -6,5 +6,6 @@ mod excuses;
 mod lifecycle;
 pub(super) mod offers;
 mod outputs;
+mod publishers;
 pub(crate) mod restarts;
 pub(super) mod state;

@@ -1,6 +1,6 @@
 //! The reports that nodes have offered. What a bundled model promises about a report is only owed if they have.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_checkers::header::Header;
 use temblor_checkers::table::find;
@@ -11,11 +11,19 @@ use crate::run::node_output::Indication;
 pub(in crate::run) struct Offers {
     offered: BTreeSet<String>,
     made: BTreeSet<String>,
+    /// For each node that has answered `init`: whether it has offered to report deliveries.
+    delivering: BTreeMap<usize, bool>,
 }
 
 impl Offers {
-    pub fn add(&mut self, reports: Vec<String>) {
+    pub fn add(&mut self, node: usize, reports: Vec<String>) {
+        *self.delivering.entry(node).or_default() |= reports.iter().any(|report| report == "deliver");
         self.offered.extend(reports);
+    }
+
+    /// Whether a node has offered to report deliveries; `None` if it has never been ready.
+    pub fn has_deliveries(&self, node: usize) -> Option<bool> {
+        self.delivering.get(&node).copied()
     }
 
     pub fn take(&mut self, indication: &Indication) {

@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 use temblor_workloads::plan::Plan;
 
 use super::Phase;
+use super::drain::Drain;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 use crate::run::order::{Lateness, Order};
@@ -59,6 +60,10 @@ impl Conductor<'_> {
             }
         };
         self.record_overdue(&mut value);
+        let publishers = Vec::from_iter(self.publishers().into_iter().map(|node| self.name(node)));
+        if !publishers.is_empty() {
+            value["senders_only"] = json!(publishers);
+        }
         let conclusion = Conclusion { met, kind, value };
         self.decide_return(&conclusion);
         if kind == Type::Ok && self.begin_rewrite() {
@@ -86,7 +91,11 @@ impl Conductor<'_> {
 
     /// Ends the run after its last check, unless it needs another drain.
     pub(super) fn end_checks(&mut self, conclusion: Conclusion) {
-        if self.is_return_due() {
+        if self.obligations.take_surprise() && !self.obligations.met() {
+            // A message has reached its first node since the drain, and may be on its way to the others.
+            self.orders.push(Order::Watch);
+            self.phases.current = Phase::Draining(Drain::begin(self.now_ns, false));
+        } else if self.is_return_due() {
             self.bring_back(conclusion);
         } else {
             self.drained(conclusion);

@@ -56,6 +56,7 @@ impl Conductor<'_> {
         (0..self.nodes.len()).for_each(|node| self.end_probation_of(node));
         let kind = if self.is_nemesis_idle() { Type::Ok } else { Type::Info };
         self.give_up_change();
+        self.excuse_publishers();
         let mut value = self.forget_faulty();
         let lacking = self.requests.unsupported_types();
         if self.task.is_real && !lacking.is_empty() {
@@ -106,6 +107,10 @@ impl Conductor<'_> {
         let is_answered = self.requests.clients().awaited().next().is_none();
         self.follow_overdue(is_answered);
         let is_met = is_answered && self.obligations.met() && self.has_recovered();
+        if self.obligations.take_surprise() {
+            // The other nodes get their whole time for a message that nobody had to expect.
+            self.phases.restart_settling(now_ns);
+        }
         drain.begun_ns = drain.begun_ns.max(self.phases.recovery.written_ns);
         if self.task.is_real && self.follows_polls() && self.obligations.unmet() < drain.unmet {
             // Long logs take their time to read, and the write that follows needs its own. A slow replica gets none.

@@ -39,6 +39,8 @@ pub struct Obligations {
     has_positions: bool,
     /// Whether a read has lacked what its node had shown before. Then a complete read does not show that the node has settled.
     pub(super) has_gone_back: bool,
+    /// Whether a message that nobody owed has been delivered after all, since this was last taken.
+    has_surprise: bool,
 }
 
 /// A decision on one of the proposed values.
@@ -66,6 +68,8 @@ struct Open {
     broadcast_by: NodeSet,
     /// Whether it is owed whatever becomes of these nodes.
     is_owed: bool,
+    /// Whether its request ended without an answer, and no node has delivered it since.
+    is_in_doubt: bool,
     position: Option<u64>,
 }
 
@@ -138,6 +142,32 @@ impl Obligations {
         }
     }
 
+    /// Lets `node` owe none of its broadcasts so far, unless it acknowledges them or some node delivers them.
+    pub(crate) fn excuse_unacknowledged(&mut self, node: usize) {
+        for open in self.open.values_mut() {
+            open.broadcast_by.remove(node);
+        }
+    }
+
+    /// Records that nobody knows whether `message` was sent. It may still arrive at any time.
+    pub(crate) fn doubt(&mut self, message: u64) {
+        if !self.closed.contains(message) {
+            let open = self.open.entry(message).or_default();
+            open.is_in_doubt = open.delivered.is_empty();
+        }
+    }
+
+    /// Records that `node` delivers nothing. The others still owe what it acknowledges.
+    pub(crate) fn only_sends(&mut self, node: usize) {
+        self.live.remove(node);
+        self.candidates.insert(node);
+    }
+
+    /// Whether a message that nobody owed has been delivered since the last call. All nodes owe it now.
+    pub(crate) fn take_surprise(&mut self) -> bool {
+        std::mem::take(&mut self.has_surprise)
+    }
+
     /// Records that `node` acknowledged `message`.
     pub fn acknowledged(&mut self, node: usize, message: u64) {
         if let Some(decision) = &mut self.decision {
@@ -183,6 +213,9 @@ impl Obligations {
             return;
         }
         let open = self.open.entry(message).or_default();
+        if std::mem::take(&mut open.is_in_doubt) && open.owed(&self.live) == 0 {
+            self.has_surprise = true;
+        }
         open.delivered.insert(node);
         if open.delivered.covers(&self.live) && open.delivered.covers(&self.suspended) {
             self.close(message);

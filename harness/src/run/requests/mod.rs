@@ -9,7 +9,7 @@ mod replies;
 mod tasks;
 mod waiting;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use temblor_workloads::plan::Operation;
@@ -65,6 +65,8 @@ pub(super) struct Requests {
     error_note: Option<String>,
     /// By request: how many ended, how many of them as not supported, and the last such error.
     unsupported: BTreeMap<&'static str, (u64, u64, String)>,
+    /// The positions of the roles that have refused a broadcast as not supported, and leave that to other roles.
+    subscribing_roles: BTreeSet<usize>,
 }
 
 impl Requests {
@@ -83,6 +85,7 @@ impl Requests {
             errors: BTreeMap::new(),
             error_note: None,
             unsupported: BTreeMap::new(),
+            subscribing_roles: BTreeSet::new(),
         }
     }
 
@@ -111,6 +114,11 @@ impl Requests {
     /// Ends the pause of a client whose node was down.
     pub fn end_rest(&mut self) {
         self.clients.wake();
+    }
+
+    /// Whether the role at this position takes no broadcasts.
+    pub fn is_of_subscribers(&self, role: usize) -> bool {
+        self.subscribing_roles.contains(&role)
     }
 
     /// The types of request that a node has refused as not supported.
@@ -179,8 +187,11 @@ impl Conductor<'_> {
         self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 
-    /// The node that gets a request that was meant for this one, if the description names a role for it.
+    /// The node that gets a request that was meant for this one, if only some roles take it.
     pub(super) fn of_its_role(&self, node: usize, asked: Asked) -> usize {
+        if matches!(asked, Asked::Broadcast(_)) {
+            return self.sender_for(node);
+        }
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
         let members = self.members_beside(self.layout.roles[role].nodes[0]);
@@ -388,6 +399,13 @@ impl Conductor<'_> {
             state.written = state.written.max(if error.is_none() { msg_id } else { 0 });
             state.unwritten = state.unwritten.max(if is_answer { 0 } else { msg_id });
         }
+
+        let is_unsupported = error.is_some_and(|(code, _)| code == NOT_SUPPORTED);
+        if is_unsupported && matches!(asked, Asked::Broadcast(_)) && !self.senders_beside(node).is_empty() {
+            self.requests.subscribing_roles.insert(self.layout.role_of(node));
+            return;
+        }
+
         let (ended, refused, latest) = self.requests.unsupported.entry(asked.f()).or_default();
         *ended += 1;
         if let Some((_, text)) = error.filter(|(code, _)| *code == NOT_SUPPORTED) {

@@ -4,6 +4,7 @@ use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::clients::{Clients, Completion, Fact, Next, Outcome, RunState, Step};
 
 use super::clients::Pending;
+use crate::run::client_op::Asked;
 use crate::run::conductor::Conductor;
 use crate::run::phases::Phase;
 use crate::run::schedule::ScheduleEntry;
@@ -33,6 +34,12 @@ impl Conductor<'_> {
         self.rewritten(client, pending.node, outcome);
         if matches!(outcome, Outcome::Refused) {
             self.note_refusal(pending.node, pending.asked);
+        }
+        if let Asked::Broadcast(message) = pending.asked
+            && self.task.is_real
+            && !outcome.is_known()
+        {
+            self.obligations.doubt(message);
         }
         // Nobody reads what is written after the final reads.
         let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.follows_polls());

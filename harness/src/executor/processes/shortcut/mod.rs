@@ -99,7 +99,7 @@ fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Stor
                     conductor.react(now_ns, Event::Started(node));
                     let offers = store.open(life)?;
                     let reports_syncs = offers.iter().any(|offer| offer == "synced");
-                    conductor.apply(now_ns, Input::Offered(offers));
+                    conductor.apply(now_ns, Input::Offered { node, reports: offers });
                     Event::Ready { node, reports_syncs }
                 }
                 Order::Ask { node, request } => {
