@@ -19,7 +19,7 @@ use clap::error::ErrorKind;
 use crate::command::Temblor;
 use crate::runner::Need;
 
-const RELEASES: [&str; 6] = ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef"];
+const RELEASES: [&str; 7] = ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef", "8d9be70c"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
@@ -115,4 +115,15 @@ fn a_search_goes_on_from_a_worklist_and_retries_its_saved_failure() {
     for words in ["was saved without some settings", "all items: ", "1 known failure"] {
         crate::described::assert_says(&ended, words);
     }
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_saved_plan_leaves_its_faulty_node_out_for_good() {
+    let temblor = copy_of("8d9be70c");
+    temblor.write("adapter.py", temblor.read("adapter.py.txt"));
+    temblor.write("gossip.py", include_str!("../described/gossip.py"));
+
+    let ended = temblor.run_in_time("run set.toml --plan runs/left-out/plan.json", 0);
+    crate::described::assert_says(&ended, "n2 was left out of the heal, and was not checked");
 }
