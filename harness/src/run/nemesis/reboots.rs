@@ -398,7 +398,7 @@ impl Conductor<'_> {
         // An operator waits for each node. Only a plan with scenes has the time for that.
         if matches!(reboot.kind, Kind::RollingRestart { .. })
             && !self.task.plan.scenes.is_empty()
-            && !reboot.starting.is_empty()
+            && reboot.starting.iter().any(|node| !self.stays_faulty(*node))
         {
             return true;
         }
