@@ -5,6 +5,7 @@ mod application;
 mod archives;
 mod calls;
 mod crashes;
+mod endings;
 mod evidence;
 mod keys;
 mod membership;

@@ -434,6 +434,31 @@ mod tests {
     }
 
     #[test]
+    fn a_suspended_node_owes_what_it_has_missed_once_it_resumes() {
+        let mut owed = Obligations::new(2);
+        owed.suspend(1);
+        owed.delivered(0, 7);
+        assert!(owed.met());
+
+        owed.resume(1);
+        assert_eq!(owed.unmet(), 1);
+    }
+
+    #[test]
+    fn an_unacknowledged_message_of_a_killed_sender_is_owed_only_once_it_arrives() {
+        let mut owed = Obligations { owes_own: true, ..Obligations::new(3) };
+        owed.broadcast(0, 7);
+        owed.excuse_unacknowledged(0);
+        owed.doubt(7);
+        assert!(owed.met());
+
+        owed.delivered(1, 7);
+        assert_eq!((owed.take_surprise(), owed.unmet()), (true, 2));
+        owed.delivered(2, 7);
+        assert_eq!((owed.take_surprise(), owed.unmet()), (false, 1));
+    }
+
+    #[test]
     fn a_snapshot_settles_the_messages_in_it() {
         let mut owed = Obligations::new(2);
         owed.acknowledged(0, 7);

@@ -21,6 +21,15 @@ const LATENCY_NS: u64 = 1_000_000;
 
 /// The history of a plan, and what its run has shown to a search.
 pub fn run(system: &System, plan: &Plan, mut store: Store<'_>) -> (Vec<u8>, Observed) {
+    run_on(system, plan, &mut |command, now_ns| obey(command, plan, &mut store, now_ns))
+}
+
+/// Runs a plan on `machines`, which get each command with its time in ns, and return what follows from it.
+pub fn run_on(
+    system: &System,
+    plan: &Plan,
+    machines: &mut dyn FnMut(Command, u64) -> Vec<Input>,
+) -> (Vec<u8>, Observed) {
     let (header, description) = (system.header(plan).unwrap(), &system.real().unwrap().description);
     let recorder = Recorder::begin_with(None, 0, &description.guarantees().header_with_checksum(&header)).unwrap();
     let task =
@@ -32,7 +41,7 @@ pub fn run(system: &System, plan: &Plan, mut store: Store<'_>) -> (Vec<u8>, Obse
     while !conductor.is_over() {
         while conductor.wake(now_ns) {}
         for command in conductor.commands() {
-            let inputs = obey(command, plan, &mut store, now_ns);
+            let inputs = machines(command, now_ns);
             pending.extend(inputs.into_iter().map(|input| (now_ns + LATENCY_NS, input)));
         }
         let next_ns = conductor.next_ns().unwrap_or(u64::MAX).min(conductor.look_ns()).max(now_ns);
@@ -50,7 +59,8 @@ pub fn run(system: &System, plan: &Plan, mut store: Store<'_>) -> (Vec<u8>, Obse
     (conductor.into_parts().0.finish().unwrap(), observed)
 }
 
-fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
+/// Executes a command on a store.
+pub fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
     if let Command::Job { job, .. } = command {
         return vec![Input::JobEnded {
             job,
@@ -73,7 +83,7 @@ fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Ve
             vec![Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to: msg_id, reply }) }]
         }
         Some(Order::Weigh) => vec![Event::Weighed(Lateness::default())],
-        Some(Order::Watch | Order::Explain { .. }) => Vec::new(),
+        Some(Order::Watch | Order::Explain { .. } | Order::Disturb { .. } | Order::Calm { .. }) => Vec::new(),
         other => panic!("these plans never lead to {other:?}"),
     };
     events.into_iter().map(Input::Event).collect()

@@ -1,6 +1,7 @@
 //! The conductor's rules for real systems, in virtual time: under every workload a flawed store is not OK, and a correct one is.
 
 mod executor;
+mod left_out;
 mod promises;
 mod store;
 
