@@ -1,7 +1,6 @@
-//! Checks a history file and returns the verdict.
+//! Checks a history file and returns the verdict. Reads the file at most twice.
 //!
 //! The first reading finds the violations. The second one finds the ops that prove them; a clean history does not need it.
-//! If nodes returned after the heal, one more reading judges the time without them (`judge/absence.rs`).
 //!
 //! **Why does the judge read a file twice when something is wrong?** Otherwise it would have to remember every line, just to
 //! name the few ops that prove a violation. Most histories are clean and are read once.
@@ -11,7 +10,7 @@ use std::io::{self, Read};
 
 use crate::judge::{Judge, JudgeError, Tail};
 use crate::ledger::transactions::micro_ops::TXN;
-use crate::op::{Event, Names, Op};
+use crate::op::{Event, Names};
 use crate::options::Options;
 use crate::own::{Answer, OwnChecker};
 use crate::reader::{ErrorKind, HistoryError, Reader, TransactionLine};
@@ -41,8 +40,8 @@ impl fmt::Display for CheckError {
 
 impl std::error::Error for CheckError {}
 
-/// Judges a history. `open` returns its bytes from the beginning. It is called once, again if there is a violation,
-/// and again if there is a `return` line. It starts no program, so the property of a history's own checker is unknown.
+/// Judges a history. `open` returns its bytes from the beginning. It is called once, and a second time if there is a
+/// violation. It starts no program, so the property of a history's own checker is unknown.
 pub fn check<R: Read>(open: impl FnMut() -> io::Result<R>, options: &Options) -> Result<Verdict, CheckError> {
     Ok(check_typed(open, options)?.verdict)
 }
@@ -80,17 +79,23 @@ fn check_boxed<'a>(
     let mut others = options.clone();
     others.require.iter_mut().for_each(|names| names.retain(|name| own.is_none_or(|own| own.property != *name)));
     Judge::new(None, &others).map_err(CheckError::Judge)?;
+    let is_own = own.is_some();
     let unknown = |error: JudgeError| HistoryError { line: 1, offset: 0, what: ErrorKind::Line(error.to_string()) };
     let judge = Judge::new(reader.header().cloned(), options);
     let mut judge = judge.map_err(|error| CheckError::History(unknown(error)))?;
-    feed(&mut judge, first, &mut reader).map_err(CheckError::History)?;
-    if judge.has_unjudged_absence() {
-        let mut again = Reader::new(open().map_err(CheckError::Reopen)?);
-        let first = again.next().map_err(CheckError::History)?;
-        let mut earlier = Judge::new(reader.header().cloned(), options).map_err(CheckError::Judge)?;
-        earlier.end_at_return();
-        feed(&mut earlier, first, &mut again).map_err(CheckError::History)?;
-        judge.add_absence(earlier, again.names());
+    if let Some(mut op) = first {
+        judge.op(&op, reader.names());
+        let (mut line, mut has_transactions) = (TransactionLine::default(), false);
+        while reader.read(&mut op).map_err(CheckError::History)? {
+            judge.take_error(&op, || reader.last_error());
+            judge.op(&op, reader.names());
+            // Transactions have a fast path of their own. Other histories don't pay for trying it.
+            has_transactions |= !is_own && matches!(&op.event, Event::Other(other) if other.f == TXN);
+            while has_transactions && reader.transaction(&mut line).map_err(CheckError::History)? {
+                judge.take_error(&line.op, || reader.last_error());
+                judge.transaction_line(&line, reader.names());
+            }
+        }
     }
     if let Some(answer) = judge.own_checker().and_then(|checker| ask(checker, reader.lines())) {
         judge.answered(answer);
@@ -107,25 +112,4 @@ fn check_boxed<'a>(
         }
     }
     Ok(TypedVerdict { has_changing_nodes: reader.has_changing_nodes(), ..findings.into_typed(&names) })
-}
-
-/// Gives a judge the first op, and all that the reader has left.
-fn feed(judge: &mut Judge, first: Option<Op>, reader: &mut Reader<Box<dyn Read + '_>>) -> Result<(), HistoryError> {
-    let Some(mut op) = first else { return Ok(()) };
-    let is_own = reader.header().is_some_and(|header| header.checker.is_some());
-    judge.op(&op, reader.names());
-
-    let mut line = TransactionLine::default();
-    let mut has_transactions = false;
-    while reader.read(&mut op)? {
-        judge.take_error(&op, || reader.last_error());
-        judge.op(&op, reader.names());
-        // Transactions have a fast path of their own. Other histories don't pay for trying it.
-        has_transactions |= !is_own && matches!(&op.event, Event::Other(other) if other.f == TXN);
-        while has_transactions && reader.transaction(&mut line)? {
-            judge.take_error(&line.op, || reader.last_error());
-            judge.transaction_line(&line, reader.names());
-        }
-    }
-    Ok(())
 }

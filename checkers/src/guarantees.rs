@@ -12,8 +12,16 @@ use crate::header::Header;
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
 /// The keys below it.
-pub(crate) const KEYS: [&str; 7] =
-    ["survives", "recovers_from", "memory_safe", "serves_within_us", "serves_despite", "logs", "other_workloads"];
+pub(crate) const KEYS: [&str; 8] = [
+    "survives",
+    "recovers_from",
+    "memory_safe",
+    "serves_within_us",
+    "serves_despite",
+    "logs",
+    "other_workloads",
+    "faulty_return",
+];
 
 /// The guarantees of a real system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +49,9 @@ pub struct Guarantees {
     /// The properties that only workloads promise which don't run. Those among the promises are judged if they get events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_workloads: Option<Vec<String>>,
+    /// Whether nodes that the heal leaves out may come back at a `return` line.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub faulty_return: bool,
 }
 
 /// A failure that leaves a node half alive.

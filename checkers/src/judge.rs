@@ -5,7 +5,6 @@
 //! `judge/outcome.rs` compares the findings with the promises. If there is a violation, a second reading finds the earlier ops
 //! that its witness mentions.
 
-mod absence;
 mod applied;
 mod classification;
 mod coverage;
@@ -13,7 +12,9 @@ mod down_nodes;
 mod evidence;
 mod exits;
 mod findings;
+mod first_ending;
 mod hold_back;
+mod log_ends;
 mod logs;
 mod nemesis;
 mod outcome;
@@ -34,6 +35,7 @@ pub use promises::JudgeError;
 use crate::header::{Condition, Crashes, Header};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
+use crate::ledger::logs::events::EventKind;
 use crate::ledger::members::Members;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::nodes::MAX_NODES;
@@ -82,7 +84,7 @@ pub struct Judge {
     wanted: requests::Wanted,
     /// The program that judges all requests, if there is one.
     own: Option<own::Own>,
-    absence: absence::Absence,
+    first_ending: first_ending::FirstEnding,
     counts: Counts,
     /// Requests that have completed in any way.
     completed: u64,
@@ -144,7 +146,7 @@ impl Judge {
             follows: header.as_ref().is_some_and(|header| header.settle_us.is_some()),
             quotes_errors: false,
             error: None,
-            absence: Default::default(),
+            first_ending: Default::default(),
             own: header.as_ref().and_then(|header| header.checker.clone()).map(own::Own::new),
             header,
             promises,
@@ -178,6 +180,13 @@ impl Judge {
         match self.ledger.members.renamed() {
             None => self.take(op, names),
             Some(names) => self.take(&self.ledger.members.translated(op), &names),
+        }
+
+        // The second judge got the first line when it was started, and stops before the `return`.
+        if let Some(earlier) = self.first_ending.judge()
+            && op.index > 0
+        {
+            earlier.op(op, names);
         }
     }
 
@@ -266,7 +275,7 @@ impl Judge {
             Kind::Invoke => {
                 self.counts.invoked += 1;
                 self.ledger.recovery.asked(message, self.last.time);
-                self.ledger.invoked(node, message, self.last.index);
+                self.ledger.invoked(node, message, self.last);
                 self.release(message);
                 return;
             }
@@ -321,6 +330,7 @@ impl Judge {
     fn broadcast(&mut self, node: Node, message: Message) {
         self.counts.broadcasts += 1;
         let Some(id) = self.ledger.broadcast(node, message) else { return };
+        self.ledger.logs.record(node, self.last, EventKind::Broadcast(id));
         if self.held.holds(node) {
             self.held.push(node, WaitingLine::Broadcast(id));
         } else {
@@ -417,15 +427,28 @@ impl Judge {
         }
         let again = !self.ledger.nodes.deliver(node, id);
         let place = self.ledger.place(id);
-        let logs = &mut self.ledger.logs;
-        let lacks_lines = logs.has_deliveries
-            && (logs.delivered((node, at.index), id, sender, again) || logs.is_partial_before(node, at.index));
-        let is_partial = lacks_lines || self.ledger.nodes.get(node).owes_from.is_some();
-        let delivery = Delivery { node, id, place, at, again, is_partial, disturbed, contested };
+        let is_partial = self.ledger.nodes.get(node).owes_from.is_some();
+        let mut delivery =
+            Delivery { node, id, place, at, again, is_partial, follows_cut: false, disturbed, contested };
+        if self.ledger.logs.has_deliveries {
+            self.add_state_of_log(&mut delivery, sender);
+        }
         self.orders.deliver(&self.ledger, &delivery);
         for checker in &self.delivery_checkers {
             self.checkers[*checker].delivered(&self.ledger, &delivery);
         }
+    }
+
+    /// Adds to a delivery what its log may lack before it.
+    fn add_state_of_log(&mut self, delivery: &mut Delivery, sender: Node) {
+        let Delivery { node, id, at, again, .. } = *delivery;
+        let logs = &mut self.ledger.logs;
+        logs.record(node, at, EventKind::Deliver(id));
+
+        let follows_gap = logs.delivered((node, at.index), id, sender, again);
+        delivery.is_partial |= follows_gap || logs.is_ambiguous_before(node, at.index);
+        delivery.follows_cut = logs.is_cut_before(node, at.index);
+        delivery.again |= delivery.follows_cut && logs.lost.excuse(node, id).is_some();
     }
 
     fn restart(&mut self, node: Node) {
@@ -435,7 +458,11 @@ impl Judge {
                 self.ledger.nodes.forget(node);
                 self.checkers.iter_mut().for_each(|checker| checker.restarted(node));
             }
-            Crashes::Recover => self.ledger.nodes.get_mut(node).later_life = true,
+            Crashes::Recover => {
+                let state = self.ledger.nodes.get_mut(node);
+                state.later_life = true;
+                state.judged_restarts += 1;
+            }
         }
     }
 

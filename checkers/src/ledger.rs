@@ -54,6 +54,7 @@ use bits::Bits;
 use counters::Counters;
 use faults::{FaultLedger, Moment};
 use locks::Locks;
+use logs::events::EventKind;
 use majority::Majorities;
 use members::Members;
 use messages::{Id, MessageFlag, Messages};
@@ -301,6 +302,45 @@ impl Ledger {
         entry.is(MessageFlag::Broadcast) || entry.is(MessageFlag::Acknowledged) && binding
     }
 
+    /// Whether the sender of a message crashed without acknowledging it, so that it may never have left.
+    pub fn is_open(&self, id: Id) -> bool {
+        let entry = self.messages.get(id);
+        !entry.outlasts_crash() && self.stream(entry.sender).has_crashed_after(entry.after)
+    }
+
+    /// Marks the broadcast that so many later ones of its sender have followed by now.
+    pub fn mark_resent(&mut self, sender: Node, distance: u32) {
+        let stream = self.stream(sender);
+        if let Some(rank) = (0..stream.len()).nth_back(distance as usize) {
+            let id = stream.at(rank);
+            self.messages.get_mut(id).mark(MessageFlag::Resent);
+        }
+    }
+
+    /// A node has lost what it had not sent yet. The bundled algorithms store a message before they report it, so they lose none.
+    pub fn lose_unsent(&mut self, node: Node) {
+        if self.guarantees.is_some() {
+            let messages = &self.messages;
+            stream_of(&mut self.streams, node).crash(|id| messages.get(id).outlasts_crash());
+        }
+    }
+
+    /// One daemon of a node has ended or started. If it logs the broadcasts, the cut in its log says so instead.
+    pub fn daemon_restarts(&mut self, node: Node) {
+        if !self.logs.declares_at(logs::BROADCAST, node) {
+            self.lose_unsent(node);
+        }
+    }
+
+    /// Whether a node owes deliveries. A publisher does not.
+    pub fn is_receiver(&self, node: Node) -> bool {
+        let state = self.nodes.get(node);
+        if state.has_delivered() {
+            return true;
+        }
+        if self.logs.has_deliveries { self.logs.declares_at(logs::DELIVER, node) } else { !state.only_sends }
+    }
+
     /// Whether a node owes nothing, because it is broken or no member.
     pub fn faulty(&self, node: Node) -> bool {
         !self.members.has(node) || self.is_broken(node)
@@ -333,8 +373,12 @@ impl Ledger {
     }
 
     /// A client asked `node` to broadcast a message.
-    pub fn invoked(&mut self, node: Node, message: Message, line: u64) {
+    pub fn invoked(&mut self, node: Node, message: Message, at: Moment) {
         let id = self.messages.named(message, node);
+        let line = at.index;
+        if !self.messages.get(id).is(MessageFlag::Invoked) {
+            self.logs.record(node, at, EventKind::Request(id));
+        }
         let stream = stream_of(&mut self.streams, node);
         let entry = self.messages.get_mut(id);
         if entry.sender == node && entry.mark(MessageFlag::Invoked) && stream.reporting != Reporting::Reports {
@@ -387,8 +431,9 @@ impl Ledger {
     }
 
     /// The next broadcasts of a node form an order of their own.
-    pub fn begin_sequence(&mut self, node: Node, line: u64) {
-        self.logs.get_mut(node).sequences.push(line);
+    pub fn begin_sequence(&mut self, node: Node, at: Moment) {
+        self.logs.record(node, at, EventKind::NewSequence);
+        self.logs.get_mut(node).sequences.push(at.index);
         stream_of(&mut self.streams, node).restarts();
     }
 
@@ -424,6 +469,7 @@ impl Ledger {
 
     /// A life begins. Returns whether it is a later one. In mode `stop` its broadcasts form an order of their own.
     pub fn started(&mut self, node: Node, at: Moment) -> bool {
+        self.logs.record(node, at, EventKind::Start);
         let state = self.nodes.get_mut(node);
         state.lives += 1;
         (state.lacks_process, state.started, state.gave_up) = (false, at.index, None);
@@ -455,6 +501,7 @@ impl Ledger {
 
     /// A life has ended.
     pub fn exited(&mut self, node: Node, cause: ExitCause) {
+        self.lose_unsent(node);
         let state = self.nodes.get_mut(node);
         state.down = Some(cause);
         match cause {

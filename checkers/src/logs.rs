@@ -38,6 +38,9 @@ pub struct Summary {
     pub unknown_names: BTreeMap<String, String>,
     /// The first id that was broadcast twice.
     pub reused: Option<String>,
+    /// Whether some program never showed that it flushes each line.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_buffered: bool,
     /// Whether the logs had more events than temblor reads.
     pub truncated: bool,
     /// By key: why a line that matches it was not used.
@@ -61,6 +64,12 @@ pub struct Summary {
     /// A node whose numbers seem to begin anew, although its log shows no such restart. It may be in a [`GAP`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unseen_restart: Option<String>,
+    /// A number that a node delivered twice, in lines that name no sender. There may be several senders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeated_number: Option<u64>,
+    /// By property: what the ambiguous deliveries suggest against it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub undecided: BTreeMap<String, String>,
 }
 
 fn is_zero(count: &u64) -> bool {

@@ -29,7 +29,7 @@ pub struct Orders {
     state: State,
     /// Deliveries after another sender's message, at a node that was not the first to deliver both, with a fault in
     /// force. For a real system, all deliveries that were compared with another node's order.
-    pub exercised: u64,
+    exercised: u64,
     /// Whether positions of messages were dropped that a new node would have to be compared with.
     pub has_forgotten: bool,
 }
@@ -121,7 +121,7 @@ impl Orders {
             self.nodes.resize_with(node.at() + 1, Deliveries::default);
         }
         let position = self.nodes[node.at()].length;
-        if delivery.is_partial {
+        if delivery.is_partial || delivery.follows_cut {
             self.nodes[node.at()].partial_from.get_or_insert(position);
         }
         let follows = self.follow(ledger, delivery, position);
@@ -132,6 +132,11 @@ impl Orders {
             State::Inverted(_) => {}
         }
         self.nodes[node.at()].length += 1;
+    }
+
+    /// How many deliveries could have broken the order. None can if only one node delivers.
+    pub fn exercised(&self) -> u64 {
+        if self.nodes.iter().filter(|course| course.length > 0).count() < 2 { 0 } else { self.exercised }
     }
 
     /// Whether the positions of some node mean nothing.
@@ -200,7 +205,7 @@ impl Orders {
             Some(_) => previous.is_some() && has_others,
             None => previous.is_some_and(|previous| previous != sender) && delivery.contested,
         };
-        if course.diverged.is_some() || delivery.is_partial {
+        if course.diverged.is_some() || delivery.is_partial || delivery.follows_cut {
             self.exercised += u64::from(is_check);
             return false;
         }

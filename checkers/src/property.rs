@@ -9,7 +9,7 @@ use crate::header::{Acknowledges, Condition};
 use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::{Unproven, gaps};
+use crate::ledger::logs::absence::Absences;
 use crate::ledger::messages::Id;
 pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 pub use crate::ledger::requests::RecordedRequest;
@@ -145,6 +145,8 @@ pub struct Finding {
 pub enum Remark {
     /// What was excused, if the property held.
     Excused(String),
+    /// What was excused, if that includes missing deliveries. The history then proves no model of broadcast.
+    ExcusedLoss(String),
     /// Why the promise does not cover these violations.
     NotInForce(String),
     /// What would stay open without these violations, since a user may expect them.
@@ -168,17 +170,25 @@ impl Finding {
     }
 
     /// Adds what was not judged, for a property that held.
-    pub fn noting(self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
-        let notes = Vec::from_iter(notes.into_iter().flatten());
-        Finding { remark: (!notes.is_empty()).then(|| Remark::Excused(notes.join("; "))), ..self }
+    pub fn noting(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
+        for note in notes.into_iter().flatten() {
+            match &mut self.remark {
+                Some(Remark::Excused(text) | Remark::ExcusedLoss(text)) => *text += &format!("; {note}"),
+                remark => *remark = Some(Remark::Excused(note)),
+            }
+        }
+        self
     }
 
     /// Adds the deliveries that logs lack without proving a violation.
-    pub fn with_unproven(self, Unproven { explained, undecided, in_gaps }: Unproven) -> Finding {
-        let why = "lines may be unflushed, or messages still on their way; if neither can be, set `settled = true`";
-        let unknown = (undecided > 0).then(|| format!("the logs lack deliveries ({undecided}), but {why}"));
-        self.or_unknown(unknown.or(gaps::unproven(in_gaps, "deliveries"))).noting([(explained > 0)
-            .then(|| format!("missing deliveries that a kill or the end of the run can explain: {explained}"))])
+    fn with_absences(self, absences: &Absences) -> Finding {
+        let mut finding = self.or_unknown(absences.unknown()).noting(absences.notes());
+        if absences.has_excused_loss()
+            && let Some(Remark::Excused(notes)) = finding.remark.take()
+        {
+            finding.remark = Some(Remark::ExcusedLoss(notes));
+        }
+        finding
     }
 }
 
@@ -237,6 +247,11 @@ impl Ending<'_> {
         self.group.iter().copied().filter(|node| !self.ledger.faulty(*node)).collect()
     }
 
+    /// The correct replicas that owe deliveries.
+    pub fn correct_receivers(&self) -> Vec<Node> {
+        self.correct().into_iter().filter(|node| self.ledger.is_receiver(*node)).collect()
+    }
+
     /// Whether an acknowledgement binds for ever.
     pub fn acknowledged_for_ever(&self) -> bool {
         self.ledger.ok == Acknowledges::Delivered
@@ -279,6 +294,12 @@ impl Ending<'_> {
             None
         };
         Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(unknown)
+    }
+
+    /// The finding of a liveness checker that asks for deliveries.
+    pub fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
+        let no_receiver = self.correct_receivers().is_empty().then_some("no node that receives messages is correct");
+        self.finding_of_liveness(tally, exercised).or_unknown(no_receiver).with_absences(absences)
     }
 
     /// The nodes that are faulty because of their disks, each with the fault and its own error.

@@ -4,6 +4,7 @@ use super::Judge;
 use super::hold_back::{WAITING_MAX, WaitingLine};
 use crate::ledger::applied::comparison::Comparison;
 use crate::ledger::applied::holdings::Deliveries;
+use crate::ledger::logs::events::EventKind;
 use crate::op::{Node, Other};
 use crate::property::ReportContent;
 
@@ -30,6 +31,7 @@ impl Judge {
     /// A program says that it has started. It has forgotten that it led, and may apply its log again.
     pub(super) fn program_started(&mut self, node: Node) {
         self.ledger.applied.restart(node, self.last);
+        self.ledger.logs.record(node, self.last, EventKind::ProgramStart);
         self.ledger.nodes.get_mut(node).program_starts += 1;
         self.ledger.replicas.restarted(node);
         if self.ledger.reported.leaders {

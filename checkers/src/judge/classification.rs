@@ -56,5 +56,9 @@ fn level(model: &Model, judged: &[Judged]) -> Judgement {
     let own = model.asks.iter().map(|name| find(name).overall);
     let own = own.chain(model.of_living_senders.iter().map(|name| find(name).of_living_senders));
     let below = MODELS.iter().filter(|below| model.above.contains(&below.name)).map(|below| level(below, judged));
-    own.chain(below).max().unwrap_or(Judgement::Valid)
+    let worst = own.chain(below).max().unwrap_or(Judgement::Valid);
+
+    // An excused loss breaks no promise, but neither does it show that every message arrived.
+    let has_excused_loss = model.asks.iter().chain(model.of_living_senders).any(|name| find(name).has_excused_loss);
+    if has_excused_loss { worst.max(Judgement::Unknown) } else { worst }
 }

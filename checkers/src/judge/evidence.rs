@@ -7,6 +7,8 @@ use crate::header::Header;
 use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
 use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::reads::ReadValue;
+use crate::ledger::streams::Reporting;
+use crate::op::Node;
 use crate::properties::applied_log;
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::table::{Checker, Feed, PropertyKind, find};
@@ -86,6 +88,7 @@ impl Evidence<'_> {
         if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !is_by_index {
             let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
             finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
+            finding = finding.noting([self.assumed_publishers()]);
         }
         finding
     }
@@ -177,22 +180,54 @@ impl Evidence<'_> {
         {
             return Some(self.unreported(BROADCAST));
         }
-        let is_silent = |node: &_| {
-            logs.declares_at(DELIVER, *node)
-                && !end.ledger.nodes.get(*node).has_delivered()
-                && !end.ledger.applied.nodes.contains_key(node)
-        };
-        let silent = Vec::from_iter(end.correct().into_iter().filter(is_silent).map(|node| end.name(node).to_owned()));
+        let mut silent = self.silent_nodes();
+        let receivers = end.processes.iter().filter(|node| self.has_deliveries(**node)).count();
+        if receivers >= if feed == Feed::DeliveryOrder { 2 } else { 1 } {
+            silent.retain(|node| !self.seems_to_only_send(*node));
+        }
+        let silent = Vec::from_iter(silent.into_iter().map(|node| end.name(node).to_owned()));
         if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !silent.is_empty() {
             return Some(format!("the `deliver` pattern matched no known message in the log of {}", listed(silent)));
         }
         logs.unknown_name(if needs_senders { DELIVER } else { feed.report().filter(|_| feed.is_of_elections())? })
     }
 
+    /// The correct nodes whose `deliver` pattern matched no known message.
+    fn silent_nodes(&self) -> Vec<Node> {
+        let mut nodes = self.end.correct();
+        nodes.retain(|node| self.end.ledger.logs.declares_at(DELIVER, *node) && !self.has_deliveries(*node));
+        nodes
+    }
+
+    fn has_deliveries(&self, node: Node) -> bool {
+        let ledger = self.end.ledger;
+        ledger.nodes.get(node).has_delivered() || ledger.applied.nodes.contains_key(&node)
+    }
+
+    /// Whether a silent node has logged broadcasts. It may be a deaf peer, but then it breaks no order either.
+    fn seems_to_only_send(&self, node: Node) -> bool {
+        let ledger = self.end.ledger;
+        ledger.logs.declares_at(BROADCAST, node) && ledger.stream(node).reporting == Reporting::Reports
+    }
+
+    /// A note on the nodes that the orders take for publishers. The reader of log files prints its own.
+    fn assumed_publishers(&self) -> Option<String> {
+        let nodes = self.silent_nodes().into_iter().filter(|node| self.seems_to_only_send(*node));
+        let names = Vec::from_iter(nodes.map(|node| self.end.name(node).to_owned()));
+        if names.is_empty() || self.end.ledger.logs.summary.of_files {
+            return None;
+        }
+        let verb = if names.len() == 1 { "sends" } else { "send" };
+        Some(format!("assumed: {} only {verb}", listed(names)))
+    }
+
     fn unreported(&self, f: &str) -> String {
         let (ledger, key) = (self.end.ledger, if f == "term" { "vote" } else { f });
         let fact = if f == "leader" { "no node claimed to lead".to_owned() } else { format!("no node reported `{f}`") };
         match ledger.guarantees {
+            _ if key == DELIVER && ledger.logs.summary.ambiguous > 0 => {
+                "the number of each delivery fits several incarnations of its sender (log a unique <id>)".to_owned()
+            }
             _ if ledger.logs.declares(key) => ledger
                 .logs
                 .unknown_name(key)
@@ -242,7 +277,7 @@ impl Evidence<'_> {
         if feed.is_of_messages() && self.limits.lacks_indexes {
             return Some("snapshots are reported with an index, but deliveries are not".to_owned());
         }
-        if let Some(why) = ledger.logs.unseen_restart().filter(|_| feed.is_of_messages()) {
+        if let Some(why) = ledger.logs.unclear_numbers().filter(|_| feed.is_of_messages()) {
             return Some(why);
         }
         // Two leaders of a term, and two entries at an index, are wrong whatever other lines say.
@@ -306,6 +341,16 @@ impl Evidence<'_> {
         }
         if summary.ambiguous > 0 && !logs.gaps.is_empty() {
             return logs.left_out();
+        }
+        if let Some(why) = summary.undecided.get(checker.name) {
+            return Some(why.clone());
+        }
+        if logs.lost.possible_repeats > 0 && matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) {
+            return Some(format!(
+                "deliveries after a restart are out of order ({}), unless they repeat lines that the kill cut off (if the \
+                 system never delivers a message again, require no-duplication too)",
+                logs.lost.possible_repeats
+            ));
         }
         let needs_broadcasts = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
         gaps::unproven(summary.in_gaps, "broadcasts").filter(|_| needs_broadcasts)

@@ -141,15 +141,15 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let mut reasons = reasons(&judge, processes);
     let (checkers, own) = (std::mem::take(&mut judge.checkers), judge.own.take());
     let own_shape = own.as_ref().and_then(Own::shape);
-    let absence = std::mem::take(&mut judge.absence);
-    let violated_before_return = absence.violated();
+    let first_findings = judge.judge_first_ending(processes, names);
+    let violated_before_return = first_findings.violated();
     let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
         let (end, header) = (evidence.end, evidence.header);
         let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| weighed(checker, state, evidence));
         let of_own =
             |own: Own| judged(&own.checker.property.clone(), PropertyKind::Safety, own.finish(end), header, end);
         let mut judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
-        absence.merge_into(&mut judged);
+        first_findings.merge_into(&mut judged);
         reasons.extend(judged.iter().find_map(unrecovered).filter(|_| end.settle_us.is_some()));
         let conclusion = match conclude(&judged, &judge.counts, reasons.clone(), judge.conducted, evidence) {
             Conclusion::Nothing(_) if judge.starved => Conclusion::Inconclusive(reasons),
@@ -237,7 +237,7 @@ fn missing_line(judge: &Judge) -> Option<String> {
 
 /// The reasons why the run is inconclusive, whatever the checkers found.
 fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
-    let mut reasons = Vec::from_iter(judge.absence.reason());
+    let mut reasons = Vec::from_iter(judge.first_ending.reason());
     if judge.counts.cut_short {
         let why = format!("the history is cut short{}", missing_line(judge).unwrap_or_default());
         reasons.push(Reason::CutShort { why });

@@ -58,6 +58,8 @@ pub enum WaitingLine {
     Covered(Box<Covered>),
     /// The steps of a replicated log, up to this many of its node. They wait for the end of the history.
     Applied(usize),
+    /// A log may have lost lines. What they can hold is only known at the end of the history.
+    Cut,
     /// A life ends.
     Exit,
     /// A later life begins.
@@ -130,6 +132,16 @@ impl HoldBack {
         self.waiting -= usize::from(self.queues[node.at()].pop_front().is_some());
     }
 
+    /// All waiting deliveries, node by node.
+    pub fn deliveries(&self) -> impl Iterator<Item = (Node, Message, Moment)> {
+        (0..).map(Node).zip(&self.queues).flat_map(|(node, queue)| {
+            queue.iter().filter_map(move |line| match line {
+                WaitingLine::Delivery(message, at) => Some((node, *message, *at)),
+                _ => None,
+            })
+        })
+    }
+
     /// The nodes that have waiting lines.
     pub fn nodes(&self) -> Vec<Node> {
         let held = self.queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty());
@@ -185,7 +197,7 @@ impl Judge {
             let waits = match held {
                 WaitingLine::Delivery(..) => !id.is_some_and(|id| self.ledger.settled(id)),
                 WaitingLine::Snapshot(_) => !self.is_known(node),
-                WaitingLine::Applied(_) => true,
+                WaitingLine::Applied(_) | WaitingLine::Cut => true,
                 _ => false,
             };
             if waits {
@@ -202,6 +214,9 @@ impl Judge {
     pub(super) fn release_all(&mut self) {
         self.compare_applied();
         self.ledger.close();
+        if self.ledger.logs.has_deliveries {
+            self.close_logs();
+        }
         while let Some(first) = self.held.nodes().first().copied() {
             let mut moved = false;
             for node in self.held.nodes() {
@@ -243,6 +258,7 @@ impl Judge {
             (WaitingLine::Snapshot(snapshot), _) => self.open(node, *snapshot),
             (WaitingLine::Covered(covered), _) => self.uncover(node, *covered),
             (WaitingLine::Applied(_), _) => unreachable!("they have become deliveries"),
+            (WaitingLine::Cut, _) => {}
             (WaitingLine::Exit, _) => self.ledger.left(node),
             (WaitingLine::Restart, _) => self.restart(node),
             (WaitingLine::Broadcast(id), _) => self.pass_broadcast(node, id),
@@ -251,12 +267,6 @@ impl Judge {
                 self.pass(node, id, at);
             }
             (WaitingLine::Delivery(message, _), None) if self.unfollowed.contains(&message) => {}
-            // Its broadcast may be among the lines that a log has lost. The orders of the deliveries can still be compared.
-            (WaitingLine::Delivery(message, at), None) if self.ledger.logs.summary.anonymous => {
-                let id = self.ledger.messages.named(message, node);
-                self.ledger.logs.anonymous += 1;
-                self.pass(node, id, at);
-            }
             (WaitingLine::Delivery(message, at), None) => {
                 let invention = Invention { node, message, at };
                 self.invention_checkers.iter().for_each(|at| self.checkers[*at].invented(&invention));

@@ -4,7 +4,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::Judge;
-use super::absence::RETURN;
+use super::first_ending::RETURN;
 use crate::copies;
 use crate::ledger::contact::CONTACT;
 use crate::ledger::members::Transition;
@@ -21,7 +21,10 @@ impl Judge {
     /// Takes an op of the nemesis.
     pub(super) fn nemesis(&mut self, op: &Op, other: &Other, names: &Names) {
         match (other.f.as_str(), op.kind) {
-            ("run", _) if op.index == 0 => self.first_line(&other.value, names),
+            ("run", _) if op.index == 0 => {
+                self.first_line(&other.value, names);
+                self.expect_return(op, &other.value, names);
+            }
             (logs::STOP, Kind::Info) => return self.ledger.logs.stopped = Some(op.index),
             (logs::SUMMARY, Kind::Info) => return self.logs_read(&other.value),
             ("late", Kind::Info) if self.follows => {
@@ -95,6 +98,9 @@ impl Judge {
         self.ledger.service.unanswered_final = value["unanswered"].as_str().map(str::to_owned);
         [self.limits.behind_us, self.limits.unread_us] = ["behind_us", "unread_us"].map(|key| value[key].as_u64());
         self.limits.offered = Vec::deserialize(&value["offered"]).unwrap_or_default();
+        for node in value["senders_only"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names)) {
+            self.ledger.nodes.get_mut(node).only_sends = true;
+        }
         // An assertion that must never be reached has no op while all is well.
         self.ledger.reported.assertions |= value["declared_assertions"].as_u64() > Some(0);
         self.ledger.executions.unread_assertions = value["unread_assertions"].as_u64().unwrap_or(0);
@@ -171,6 +177,7 @@ impl Judge {
         match (f.as_str(), kind) {
             // The node stays up, but may lose all that a crash loses.
             ("kill-process", Kind::Invoke) => self.ledger.nodes.get_mut(node).crashes += 1,
+            ("kill-process", Kind::Ok | Kind::Info) => self.ledger.daemon_restarts(node),
             ("kill-process", Kind::Fail) => {
                 let crashes = &mut self.ledger.nodes.get_mut(node).crashes;
                 *crashes = crashes.saturating_sub(1);

@@ -30,6 +30,8 @@ pub struct Judged {
     pub overall: Judgement,
     /// The same, for messages whose senders never crashed.
     pub of_living_senders: Judgement,
+    /// Whether missing deliveries had to be excused.
+    pub has_excused_loss: bool,
     /// Why the property is unknown, if it is.
     pub unknown: UnknownKind,
 }
@@ -91,8 +93,9 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
+    let has_excused_loss = matches!(remark, Some(Remark::ExcusedLoss(_)));
     match remark {
-        Some(Remark::Excused(what)) if judgement == Judgement::Valid => reason = Some(what),
+        Some(Remark::Excused(what) | Remark::ExcusedLoss(what)) if judgement == Judgement::Valid => reason = Some(what),
         Some(Remark::Undecided(why)) if judgement == Judgement::Invalid => reason = Some(why),
         Some(Remark::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
         _ => {}
@@ -109,7 +112,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     };
     let proofs = if judgement == Judgement::Invalid { kept } else { Vec::new() };
     let proofs = proofs.into_iter().map(|(_, proof)| proof).collect();
-    let judged = Judged { verdict, proofs, overall, of_living_senders, unknown: unknown_kind };
+    let judged = Judged { verdict, proofs, overall, of_living_senders, has_excused_loss, unknown: unknown_kind };
     if promised == Some(Condition::AsStatistic) { as_statistic(judged, header, end) } else { judged }
 }
 

@@ -19,7 +19,7 @@ impl Judge {
         let what = match other.f.as_str() {
             f if applied::has_index(f, &other.value) => return self.applied(node, other),
             applied::START => return self.program_started(node),
-            "process-start" if !self.ledger.logs.has_deliveries => return self.ledger.applied.restart(node, self.last),
+            "process-start" => return self.process_started(node),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
             "forbidden-line" => self.forbidden_line(node, &other.value),
@@ -64,17 +64,20 @@ impl Judge {
         }
     }
 
+    fn process_started(&mut self, node: Node) {
+        self.ledger.daemon_restarts(node);
+        if !self.ledger.logs.has_deliveries {
+            self.ledger.applied.restart(node, self.last);
+        }
+    }
+
     fn log_mark(&mut self, node: Node, Other { f, value }: &Other) {
         let (log, line) = (self.ledger.logs.get_mut(node), self.last.index);
         match f.as_str() {
             logs::CUT if value["final"] == true => log.is_unflushed = true,
-            logs::CUT => {
-                log.cut = log.cut.or(Some(line));
-                log.last_cut = Some(line);
-                self.ledger.applied.restart(node, self.last);
-            }
+            logs::CUT => self.cut_log(node, value),
             logs::AMBIGUOUS => log.ambiguous = log.ambiguous.or(Some(line)),
-            _ => self.ledger.begin_sequence(node, line),
+            _ => self.ledger.begin_sequence(node, self.last),
         }
     }
 }

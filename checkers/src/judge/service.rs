@@ -24,6 +24,9 @@ impl Judge {
     pub(crate) fn take_error(&mut self, op: &Op, error: impl FnOnce() -> Option<String>) {
         if self.quotes_errors && matches!((op.process, op.kind), (Process::Client(_), Kind::Fail | Kind::Info)) {
             self.error = error();
+            if let Some(earlier) = self.first_ending.judge() {
+                earlier.error.clone_from(&self.error);
+            }
         }
     }
 

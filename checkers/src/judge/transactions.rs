@@ -16,6 +16,9 @@ impl Judge {
         if let (true, Process::Client(client)) = (is_judged, line.op.process) {
             self.micro_ops(&line.op, client, node, Some(&line.micro_ops));
         }
+        if let Some(earlier) = self.first_ending.judge() {
+            earlier.transaction_line(line, names);
+        }
     }
 
     /// Takes a client's op with the `f` of a transaction.

@@ -1,12 +1,21 @@
 //! What the logs of programs leave open. A killed program's log is only a prefix of what it did.
 
+pub mod absence;
+pub mod events;
 pub mod gaps;
+pub mod lost_lines;
 pub mod neighbours;
+pub mod send_times;
 
 use std::collections::BTreeMap;
 
+use self::events::{EventKind, LogEvents};
 use self::gaps::Gaps;
+use self::lost_lines::LostLines;
 use self::neighbours::Neighbours;
+use self::send_times::SendTimes;
+use super::bits::Bits;
+use super::faults::Moment;
 use super::messages::Id;
 use crate::logs::Summary;
 use crate::op::{Names, Node};
@@ -23,13 +32,21 @@ pub struct Logs {
     /// Whether deliveries come from logs.
     pub has_deliveries: bool,
     nodes: BTreeMap<Node, NodeLog>,
+    pub events: LogEvents,
+    /// Whether `events` is complete. Only then are `lost` and `due` known.
+    is_closed: bool,
+    pub lost: LostLines,
+    /// The messages that have had their time to arrive; `None` if all have.
+    pub due: Option<Bits>,
+    /// The receivers that lack too many of the other messages for those to be on their way.
+    pub behind: Bits,
     pub gaps: Gaps,
     pub neighbours: Neighbours,
     pub summary: Summary,
     pub has_summary: bool,
     /// How many messages are known from their deliveries alone.
     pub anonymous: usize,
-    /// How many messages had been named at the heal. Later ones may still be on their way in the end.
+    /// How many messages had been named at the heal.
     pub named_at_heal: Option<usize>,
     /// The line in which the programs got SIGTERM.
     pub stopped: Option<u64>,
@@ -38,8 +55,9 @@ pub struct Logs {
 /// The log of one node.
 #[derive(Default)]
 pub struct NodeLog {
-    /// The first and the latest line at which events may be missing, because the program was killed.
-    pub cut: Option<u64>,
+    /// The lines after which deliveries may be missing, because the program was killed.
+    pub cuts: Vec<u64>,
+    /// The line of the latest `log-cut`.
     pub last_cut: Option<u64>,
     /// The first line after which ambiguous deliveries are left out.
     pub ambiguous: Option<u64>,
@@ -47,17 +65,6 @@ pub struct NodeLog {
     pub is_unflushed: bool,
     /// The lines at which its broadcasts begin a new order.
     pub sequences: Vec<u64>,
-}
-
-/// Deliveries that logs lack, and that prove no violation.
-#[derive(Default)]
-pub struct Unproven {
-    /// A kill may have cut off their lines, or their messages may still have been on their way.
-    pub explained: u64,
-    /// The user could have these decided.
-    pub undecided: u64,
-    /// They may be in a gap of a log.
-    pub in_gaps: u64,
 }
 
 impl Logs {
@@ -92,17 +99,81 @@ impl Logs {
         self.nodes.entry(node).or_default()
     }
 
+    /// Keeps an event, if deliveries come from logs.
+    #[inline]
+    pub fn record(&mut self, node: Node, at: Moment, kind: EventKind) {
+        if self.has_deliveries && !self.is_closed {
+            self.events.push(node, at, kind);
+        }
+    }
+
+    /// All events are recorded. If a log has a cut, this prepares them for [`LostLines`].
+    pub fn close(&mut self) {
+        self.is_closed = true;
+        if self.nodes.values().all(|log| log.cuts.is_empty()) {
+            return;
+        }
+
+        self.events.sort();
+        if self.has_sequences() {
+            self.events.widen_unseen_restarts();
+            for (node, log) in &mut self.nodes {
+                let cuts = self.events.of_node(*node).iter().filter(|event| event.kind == EventKind::Cut);
+                log.cuts = cuts.map(|cut| cut.at.index).collect();
+            }
+        }
+    }
+
+    /// When each of so many messages was sent. Log files have no times.
+    pub fn send_times(&self, messages: usize) -> Option<SendTimes> {
+        (!self.summary.of_files).then(|| SendTimes::new(self, messages))
+    }
+
+    pub fn is_due(&self, id: Id) -> bool {
+        self.due.as_ref().is_none_or(|due| due.contains(id.at()))
+    }
+
+    /// Whether the lines show the order of each node's broadcasts, and that of its deliveries.
+    pub fn show_orders(&self) -> bool {
+        let unordered = &self.summary.unordered;
+        !unordered.contains(BROADCAST) && !unordered.contains(DELIVER) && self.summary.reused.is_none()
+    }
+
+    /// Whether the log of a node also shows how its broadcasts and its deliveries interleave.
+    pub fn has_one_stream(&self, node: Node) -> bool {
+        self.show_orders() && !self.summary.separate_streams && self.declares_at(BROADCAST, node)
+    }
+
+    /// How often lines of this node may have been lost before this one.
+    #[inline]
+    pub fn cuts_before(&self, node: Node, line: u64) -> usize {
+        if !self.has_deliveries {
+            return 0;
+        }
+        self.get(node).map_or(0, |log| log.cuts.partition_point(|cut| *cut < line))
+    }
+
     /// Whether lines of this node may be missing before this one.
     #[inline]
     pub fn is_cut_before(&self, node: Node, line: u64) -> bool {
-        self.has_deliveries && self.get(node).and_then(|log| log.cut).is_some_and(|cut| cut < line)
+        self.cuts_before(node, line) > 0
     }
 
-    /// The same, or deliveries were left out.
+    /// Whether a node may have lost lines of any kind.
+    pub fn has_cut(&self, node: Node) -> bool {
+        self.get(node).is_some_and(|log| log.last_cut.is_some())
+    }
+
+    /// Whether a node logged a delivery after it may have lost lines.
+    pub fn delivers_after_cut(&self, node: Node) -> bool {
+        let last = self.events.deliveries(node).next_back();
+        last.is_some_and(|(position, _)| self.is_cut_before(node, self.events.of_node(node)[position].at.index))
+    }
+
+    /// Whether deliveries of this node were left out before this line.
     #[inline]
-    pub fn is_partial_before(&self, node: Node, line: u64) -> bool {
-        self.has_deliveries
-            && self.get(node).is_some_and(|log| log.cut.iter().chain(&log.ambiguous).any(|at| *at < line))
+    pub fn is_ambiguous_before(&self, node: Node, line: u64) -> bool {
+        self.get(node).and_then(|log| log.ambiguous).is_some_and(|first| first < line)
     }
 
     /// Takes a delivery, in its node's own order. Returns whether a gap precedes it.
@@ -112,7 +183,7 @@ impl Logs {
             self.gaps.delivered(node, id, sender, line);
         }
         self.gaps.may_replay |= stretch > 0 && (self.is_cut_before(node, line) || again && self.declares("start"));
-        if !again && !self.is_partial_before(node, line) {
+        if !again && !self.is_cut_before(node, line) && !self.is_ambiguous_before(node, line) {
             self.neighbours.delivered(node, id, stretch);
         }
         stretch > 0
@@ -120,34 +191,6 @@ impl Logs {
 
     pub fn has_sequences(&self) -> bool {
         self.nodes.values().any(|log| !log.sequences.is_empty())
-    }
-
-    /// Takes the messages from 64 * `word` on that a node lacks, one bit each. Returns those that it provably lacks.
-    #[inline]
-    pub fn proven(&self, node: Node, word: usize, lacking: u64, unproven: &mut Unproven) -> u64 {
-        if !self.has_deliveries || lacking == 0 {
-            return lacking;
-        }
-        if !self.declares_at(DELIVER, node) {
-            return 0;
-        }
-        let in_time = self.named_at_heal.filter(|_| !self.summary.settled).unwrap_or(usize::MAX);
-        let owed = match in_time.saturating_sub(64 * word) {
-            _ if self.is_partial_before(node, u64::MAX) => 0,
-            // Logs that are only written in the end don't show which messages had their time.
-            _ if in_time == 0 => lacking,
-            count @ ..64 => lacking & ((1 << count) - 1),
-            _ => lacking,
-        };
-        unproven.explained += u64::from((lacking ^ owed).count_ones());
-        let covered = self.gaps.covered(node, word);
-        unproven.in_gaps += u64::from((owed & !covered).count_ones());
-        let owed = owed & covered;
-        if in_time == 0 || self.get(node).is_some_and(|log| log.is_unflushed) {
-            unproven.undecided += u64::from(owed.count_ones());
-            return 0;
-        }
-        owed
     }
 
     /// Why the lines with this key have no order.
@@ -183,7 +226,11 @@ impl Logs {
     }
 
     /// Why one number may name two messages.
-    pub fn unseen_restart(&self) -> Option<String> {
+    pub fn unclear_numbers(&self) -> Option<String> {
+        if let Some(number) = self.summary.repeated_number {
+            let advice = "add <sender> to the `deliver` pattern, or use <id>";
+            return Some(format!("a node delivered number {number} twice, so there may be several senders ({advice})"));
+        }
         let node = self.summary.unseen_restart.as_ref()?;
         Some(format!("the numbers of {node} go back, and it may have restarted in the missing lines of its log"))
     }

@@ -30,6 +30,8 @@ pub enum MessageFlag {
     Refused = 8,
     /// The checkers have received its broadcast, in the sender's order.
     Judged = 16,
+    /// The last life of its sender broadcast it again.
+    Resent = 32,
 }
 
 /// How many blocks of numbers to cache; a power of two.
@@ -55,6 +57,11 @@ impl MessageState {
     /// Whether this event happened.
     pub fn is(&self, mark: MessageFlag) -> bool {
         self.marks & mark as u8 != 0
+    }
+
+    /// Whether its sender owes it even after a crash.
+    pub fn outlasts_crash(&self) -> bool {
+        self.is(MessageFlag::Acknowledged) || self.is(MessageFlag::Resent)
     }
 
     /// Records an event. Returns whether it is new.

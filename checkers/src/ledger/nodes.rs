@@ -75,6 +75,10 @@ pub struct NodeState {
     pub program_starts: u32,
     /// Whether the judged life is not its first.
     pub later_life: bool,
+    /// In mode `recover`: how many restarts precede the judged life.
+    pub judged_restarts: u32,
+    /// Whether its adapter reports no deliveries, although those of other roles do.
+    pub only_sends: bool,
     /// How many lives a fault ended.
     pub crashes: u32,
     /// How many lives ended by themselves.

@@ -10,6 +10,11 @@
 //! (see [`super::Ledger::settled`]).
 //!
 //! In crash mode `stop` a restarted node has lost its memory, so its messages only come after others of the same life.
+//!
+//! In a described system, a broadcast is *open* if its sender crashed without acknowledging it. It may never have left, so the
+//! open messages at the end of a life don't come before those of later lives.
+
+use std::ops::Range;
 
 use super::messages::Id;
 
@@ -35,6 +40,10 @@ pub struct Stream {
     ids: Vec<Id>,
     /// The rank at which each later life begins, of the first 255.
     lives: Vec<u32>,
+    /// How many messages there were at the latest crash.
+    before_crash: u32,
+    /// The ranks of the open messages at the end of each life that has any.
+    open_ends: Vec<Range<u32>>,
 }
 
 /// A request to a sender that reports no broadcasts.
@@ -72,6 +81,54 @@ impl Stream {
         if self.lives.len() < usize::from(u8::MAX) {
             self.lives.push(self.len());
         }
+    }
+
+    /// The sender has crashed.
+    pub fn crash(&mut self, is_owed: impl Fn(Id) -> bool) {
+        let last_owed = (self.before_crash..self.len()).rfind(|rank| is_owed(self.at(*rank)));
+        let open = last_owed.map_or(self.before_crash, |rank| rank + 1)..self.len();
+        if !open.is_empty() {
+            self.open_ends.push(open);
+        }
+        self.before_crash = self.len();
+    }
+
+    /// Whether the sender crashed after it had broadcast the message at this rank.
+    pub fn has_crashed_after(&self, rank: u32) -> bool {
+        rank < self.before_crash
+    }
+
+    /// How many open ends lie wholly before a rank. That number never changes for a message.
+    #[inline]
+    pub fn epoch(&self, rank: u32) -> usize {
+        if self.open_ends.is_empty() { 0 } else { self.open_ends.partition_point(|open| open.end <= rank) }
+    }
+
+    /// The open end with which an epoch closes, unless it is the current one.
+    pub fn open_end(&self, epoch: usize) -> Option<Range<u32>> {
+        self.open_ends.get(epoch).cloned()
+    }
+
+    /// The first rank from `rank` on that is in no open end before this epoch.
+    #[inline]
+    pub fn skip_open(&self, mut rank: u32, epoch: usize) -> u32 {
+        while let Some(open) = self.open_ends[..epoch].get(self.epoch(rank))
+            && open.contains(&rank)
+        {
+            rank = open.end;
+        }
+        rank
+    }
+
+    /// The last of these ranks that comes before the message right after them.
+    pub fn last_binding(&self, mut ranks: Range<u32>) -> Option<u32> {
+        for open in self.open_ends[..self.epoch(ranks.end)].iter().rev() {
+            if open.end != ranks.end {
+                break;
+            }
+            ranks.end = open.start;
+        }
+        ranks.next_back()
     }
 
     /// The current life, from 0. The 256th and all later ones are 255.

@@ -2,7 +2,7 @@
 //!
 //! *Agreement*: if a correct node delivers a message, every correct node does. *Uniform agreement*: if any node, faulty or not,
 //! delivers it, every correct node does. Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, modules 3.2 and 3.3,
-//! RB4 and URB4. If `ok` means `delivered`, an acknowledged message counts as delivered by some node.
+//! RB4 and URB4. If `ok` means `delivered`, an acknowledged message counts as delivered by some node. Publishers owe nothing.
 //!
 //! Both are judged at the `drained` line, 64 messages at a time, with one bit per node and message. A violation is a message
 //! that some correct node never delivered. Some violations are marked as consequences of others:
@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use crate::ledger::bits::ones;
-use crate::ledger::logs::Unproven;
+use crate::ledger::logs::absence::Absences;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
@@ -67,7 +67,7 @@ enum Cause {
     Agreement,
 }
 
-/// The correct and the faulty nodes.
+/// The correct receivers, and all other nodes.
 struct Sides {
     correct: Vec<Node>,
     faulty: Vec<Node>,
@@ -78,12 +78,12 @@ impl Property for Agreement {
         let sides = Sides::of(end);
         let words = end.ledger.messages.len().div_ceil(64);
         let (mut tally, mut exercised, mut unmet) = (Tally::new(), 0, Vec::new());
-        let mut unproven = Unproven::default();
+        let mut absences = Absences::default();
         for word in 0..words {
             let obliged = self.obliged(word, &sides, end);
-            exercised += u64::from((obliged & self.at_risk(word, &sides, end)).count_ones());
+            exercised += u64::from((obliged & self.at_risk(word, &sides, end) & !in_flight(word, end)).count_ones());
             let unmet_here =
-                sides.correct.iter().fold(0, |unmet, node| unmet | lacked(*node, word, obliged, &mut unproven, end));
+                sides.correct.iter().fold(0, |unmet, node| unmet | lacked(*node, word, obliged, &mut absences, end));
             if unmet_here != 0 {
                 unmet.push((word, unmet_here));
             }
@@ -91,13 +91,14 @@ impl Property for Agreement {
         let unmet = || unmet.iter().flat_map(|(word, bits)| ones(*bits).map(move |bit| Id((64 * word + bit) as u32)));
         unmet().for_each(|id| self.note_lacking(id, &sides, end));
         unmet().for_each(|id| self.add(&mut tally, id, &sides, end));
-        end.finding_of_liveness(tally.map(|missing| missing.into_proof(&sides, end)), exercised).with_unproven(unproven)
+        let tally = tally.map(|missing| missing.into_proof(&sides, end));
+        end.finding_of_deliveries(tally, exercised, &absences)
     }
 }
 
 impl Sides {
     fn of(end: &Ending<'_>) -> Sides {
-        let correct = end.correct();
+        let correct = end.correct_receivers();
         let all = end.ledger.nodes.iter().map(|(node, _)| node);
         let faulty = all.filter(|node| correct.binary_search(node).is_err()).collect();
         Sides { correct, faulty }
@@ -180,13 +181,22 @@ fn lacking<'a>(id: Id, sides: &'a Sides, end: &'a Ending<'_>) -> impl Iterator<I
         .correct
         .iter()
         .copied()
-        .filter(move |node| lacked(*node, id.at() / 64, 1 << (id.at() % 64), &mut Unproven::default(), end) != 0)
+        .filter(move |node| lacked(*node, id.at() / 64, 1 << (id.at() % 64), &mut Absences::default(), end) != 0)
 }
 
 /// Which of these messages from 64 * `word` on a node owes, and has not delivered.
-fn lacked(node: Node, word: usize, messages: u64, unproven: &mut Unproven, end: &Ending<'_>) -> u64 {
+fn lacked(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &Ending<'_>) -> u64 {
     let state = end.ledger.nodes.get(node);
-    end.ledger.logs.proven(node, word, messages & !(state.word(word) | state.spared(word)), unproven)
+    end.ledger.proven_absent(node, word, messages & !(state.word(word) | state.spared(word)), absences)
+}
+
+/// The messages from 64 * `word` on that no node owes yet.
+fn in_flight(word: usize, end: &Ending<'_>) -> u64 {
+    if end.ledger.logs.due.is_none() {
+        return 0;
+    }
+    let bits = (0..64).filter(|bit| end.ledger.may_be_in_flight(Id((64 * word + bit) as u32)));
+    bits.fold(0, |all, bit| all | 1 << bit)
 }
 
 fn delivered_by(nodes: &[Node], word: usize, end: &Ending<'_>) -> u64 {

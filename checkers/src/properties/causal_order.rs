@@ -9,7 +9,8 @@
 //! *frontier*. At a delivery we compare the frontier with the node's own deliveries without gaps. This takes O(N) per delivery.
 //!
 //! In mode `stop` a restarted node has lost its memory, so we ignore its later lives and their broadcasts. If a sender's
-//! messages are only partially ordered, frontiers can't describe their causes, and [`graph`] decides in the end.
+//! messages are only partially ordered, frontiers can't describe their causes, and [`graph`] decides in the end. It also does if
+//! a kill may have cut causes off a log.
 
 mod graph;
 
@@ -18,7 +19,7 @@ use crate::flight::Flight;
 use crate::header::Crashes;
 use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::gaps;
+use crate::ledger::logs::{gaps, lost_lines};
 use crate::ledger::members::UNANNOUNCED;
 use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
@@ -46,7 +47,7 @@ struct CausalOrder {
     has_forgotten: bool,
     /// The deliveries whose causes may be in a gap of their log.
     in_gaps: u64,
-    /// The events for the graph, until every node is known to report its broadcasts.
+    /// The events for the graph, until every node of a bundled algorithm is known to report its broadcasts.
     trace: Option<graph::Trace>,
 }
 
@@ -104,7 +105,7 @@ impl Property for CausalOrder {
 
     fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
         let Some(place) = ledger.place(id).filter(|_| !in_a_later_life(ledger, node)) else { return };
-        self.trace.take_if(|_| ledger.size == Some(ledger.reporters) && !ledger.logs.are_declared());
+        self.trace.take_if(|_| ledger.size == Some(ledger.reporters) && ledger.guarantees.is_none());
         if let Some(trace) = &mut self.trace {
             trace.broadcast(node, id);
         }
@@ -165,13 +166,20 @@ impl Property for CausalOrder {
             || ledger.logs.has_sequences()
             || ledger.logs.anonymous > 0
             || is_circular && ledger.logs.has_deliveries
-            || ledger.streams().any(|(_, stream)| !stream.requests.is_empty());
+            || !ledger.logs.lost.is_empty()
+            || ledger
+                .streams()
+                .any(|(_, stream)| !stream.requests.is_empty() || stream.epoch(stream.len().saturating_sub(1)) > 0);
+        let mut implausible = 0;
         if let Some(trace) = self.trace.as_ref().filter(|_| is_partial && end.deliveries > 0) {
             let whole = (!is_separate && !is_circular).then(|| Graph::new(trace, ledger, Causes::All)).flatten();
             is_circular = whole.is_none();
             let graph =
                 whole.or_else(|| Graph::new(trace, ledger, Causes::OfSender)).expect("a sender's order has no circle");
-            (self.tally, self.exercised) = graph.judge(self.gaps);
+            let outcome = graph.judge(self.gaps);
+            self.tally = outcome.tally;
+            self.exercised = outcome.exercised;
+            implausible = outcome.implausible;
             self.has_forgotten = false;
         }
         let unknown = match (is_separate, is_circular) {
@@ -183,6 +191,7 @@ impl Property for CausalOrder {
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         Finding::of_safety(tally, self.exercised)
             .or_unknown(unknown)
+            .or_unknown(lost_lines::implausible(implausible))
             .noting([unordered(ledger), ledger.logs.left_out()])
     }
 }

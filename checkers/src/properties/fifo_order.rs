@@ -11,16 +11,19 @@
 //! In mode `stop` a restarted node misses earlier messages, so its later lives are judged by the weak form. The broadcasts of
 //! each life of a sender form an order of their own (see [`crate::ledger::streams`]).
 //!
+//! A message that a kill may have cut off a log counts as delivered there (see [`crate::ledger::logs::lost_lines`]).
+//!
 //! One cursor per node and life of a sender marks how many of that sender's messages the node has delivered without a gap.
 //! This takes amortised O(1) per delivery. Repeated deliveries are ignored, because only the first one counts for the order.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::header::Crashes;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::gaps;
+use crate::ledger::logs::{gaps, lost_lines};
 use crate::ledger::messages::{Id, MessageFlag};
-use crate::ledger::streams::Reporting;
+use crate::ledger::streams::{Reporting, Stream};
 use crate::ledger::{Ledger, StreamPosition};
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
@@ -37,8 +40,9 @@ struct FifoOrder {
     callers: Each<Caller>,
     tally: Tally<Inversion>,
     exercised: u64,
-    /// Gaps at nodes whose logs lack lines.
+    /// The skipped messages that lost lines can explain, and those for which that is not plausible.
     explained: u64,
+    implausible: u64,
     /// For the strict form: the stretch of the node's log that has its latest delivery.
     stretches: Each<u64>,
     /// How often a stretch begins without the previous message.
@@ -55,18 +59,19 @@ pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
         tally: Tally::new(),
         exercised: 0,
         explained: 0,
+        implausible: 0,
         stretches,
         in_gaps: 0,
     })
 }
 
-/// One value per node and life of a sender.
+/// One value per node, life of a sender and [epoch](crate::ledger::streams::Stream::epoch).
 #[derive(Default)]
 struct Each<C> {
     /// By node, then by sender, for the first life of each sender.
     first: Vec<Vec<C>>,
-    /// By node, then by sender and life, for the later ones.
-    later: BTreeMap<Node, BTreeMap<(Node, u8), C>>,
+    /// By node, then by sender, life and epoch, for the later ones.
+    later: BTreeMap<Node, BTreeMap<(Node, u8, usize), C>>,
 }
 
 /// The deliveries of one node from one life of a sender.
@@ -113,11 +118,12 @@ impl Property for FifoOrder {
         self.exercised += u64::from(delivery.contested && preceded);
         if self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node) {
             self.delivered_in_order(ledger, delivery, place);
-        } else if ledger.logs.is_cut_before(delivery.node, delivery.at.index) {
-            let previous = || ledger.stream(place.sender).at(place.after - 1);
-            let has_gap = ledger.logs.gaps.stretch(delivery.node, delivery.at.index) > 0;
-            let count = if has_gap { &mut self.in_gaps } else { &mut self.explained };
-            *count += u64::from(preceded && !ledger.nodes.has(delivery.node, previous()));
+        } else if delivery.follows_cut && ledger.logs.gaps.stretch(delivery.node, delivery.at.index) > 0 {
+            let stream = ledger.stream(place.sender);
+            let previous = stream.last_binding(place.first..place.after);
+            if previous.is_some_and(|rank| !ledger.nodes.has(delivery.node, stream.at(rank))) {
+                self.in_gaps += 1;
+            }
             self.delivered_in_order(ledger, delivery, place);
         } else if delivery.is_partial {
             self.delivered_in_stretch(ledger, delivery, place);
@@ -135,7 +141,7 @@ impl Property for FifoOrder {
         let gaps =
             (self.explained > 0).then(|| format!("gaps that the lost end of a log can explain: {}", self.explained));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
-        let unknown = gaps::unproven(self.in_gaps, "skipped deliveries");
+        let unknown = gaps::unproven(self.in_gaps, "skipped deliveries").or(lost_lines::implausible(self.implausible));
         Finding::of_safety(tally, self.exercised).or_unknown(unknown).noting([
             unordered(end.ledger),
             gaps,
@@ -176,37 +182,83 @@ impl FifoOrder {
     #[inline]
     fn delivered_without_gap(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
-        let has = |rank| ledger.nodes.has(delivery.node, stream.at(rank));
-        let cursor = self.cursors.get_mut(delivery.node, place);
-        cursor.next = cursor.next.max(place.first);
-        while cursor.next < place.after && has(cursor.next) {
-            cursor.next += 1;
+        let epoch = stream.epoch(place.after);
+        if epoch > 0 {
+            self.inherit_cursor(ledger, delivery.node, place, epoch);
         }
-        let (next, called) = (cursor.next, cursor.called);
-        cursor.called = called.max(place.after);
+
+        let mut cursor = self.cursors.get_mut(delivery.node, place, epoch);
+        let called = cursor.called;
+        let mut next = cursor.next.max(place.first);
+        if next < place.after {
+            next = self.first_missing(ledger, delivery, stream, next..place.after);
+            cursor = self.cursors.get_mut(delivery.node, place, epoch);
+        }
+        *cursor = Cursor { next, called: called.max(place.after) };
         if next == place.after && stream.reporting == Reporting::Reports {
             // The message is the next one of its stream.
             cursor.next += 1;
         }
+
         if next < place.after {
-            let fresh = (called.max(next)..place.after).find(|rank| !has(*rank));
-            self.skipped(delivery, place, fresh.map(|rank| stream.at(rank)), stream.at(next));
+            let fresh = self.first_missing(ledger, delivery, stream, called.max(next)..place.after);
+            self.skipped(delivery, place, (fresh < place.after).then(|| stream.at(fresh)), stream.at(next));
         }
-        if place.after < called {
+        if place.after < called || stream.open_end(epoch).is_some() {
             self.came_late(delivery, place.sender);
         }
+    }
+
+    /// Lets a new cursor go on from where the previous epoch got to, leaving out that epoch's open end.
+    fn inherit_cursor(&mut self, ledger: &Ledger, node: Node, place: StreamPosition, epoch: usize) {
+        if self.cursors.get_mut(node, place, epoch).called > 0 {
+            return;
+        }
+        let previous = *self.cursors.get_mut(node, place, epoch - 1);
+        let open = ledger.stream(place.sender).open_end(epoch - 1).expect("an open end closes each earlier epoch");
+        *self.cursors.get_mut(node, place, epoch) =
+            Cursor { next: previous.next.min(open.start), called: previous.called.min(open.start) };
+    }
+
+    /// The first of these ranks that a delivery needs and its node lacks, or else the rank after them.
+    #[inline]
+    fn first_missing(&mut self, ledger: &Ledger, delivery: &Delivery, stream: &Stream, ranks: Range<u32>) -> u32 {
+        let epoch = stream.epoch(ranks.end);
+        let mut rank = stream.skip_open(ranks.start, epoch);
+        while rank < ranks.end {
+            let id = stream.at(rank);
+            if !(ledger.nodes.has(delivery.node, id) || delivery.follows_cut && self.is_excused(ledger, delivery, id)) {
+                break;
+            }
+            rank = stream.skip_open(rank + 1, epoch);
+        }
+        rank
+    }
+
+    /// Whether the line of a message may be missing before this delivery. Counts the excuse.
+    #[cold]
+    fn is_excused(&mut self, ledger: &Ledger, delivery: &Delivery, id: Id) -> bool {
+        match ledger.logs.lost.excuse(delivery.node, id).filter(|excuse| excuse.line < delivery.at.index) {
+            Some(excuse) if excuse.is_plausible => self.explained += 1,
+            // A line that may repeat a lost one makes every order unknown, with a reason of its own.
+            Some(excuse) if excuse.is_logged_later => {}
+            Some(_) => self.implausible += 1,
+            None => return false,
+        }
+        true
     }
 
     /// The strict form for a log with gaps. The first delivery of a stretch vouches for all earlier messages of its sender.
     fn delivered_in_stretch(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stretch = ledger.logs.gaps.stretch(delivery.node, delivery.at.index);
-        if std::mem::replace(self.stretches.get_mut(delivery.node, place), stretch) != stretch {
-            let cursor = self.cursors.get_mut(delivery.node, place);
+        let epoch = ledger.stream(place.sender).epoch(place.after);
+        if std::mem::replace(self.stretches.get_mut(delivery.node, place, epoch), stretch) != stretch {
+            let cursor = self.cursors.get_mut(delivery.node, place, epoch);
             self.in_gaps += u64::from(place.after > cursor.next.max(place.first));
             cursor.next = cursor.next.max(place.after);
             self.delivered_in_order(ledger, delivery, place);
         } else if let Some(rank) = ledger.rank(delivery.id) {
-            self.perhaps_late(delivery, place, rank);
+            self.perhaps_late(ledger, delivery, place, rank);
         }
         self.delivered_without_gap(ledger, delivery, place);
     }
@@ -239,17 +291,27 @@ impl FifoOrder {
         if let Some(rank) = ledger.rank(delivery.id) {
             // A message requested in one life and acknowledged in the next comes before the others of the next life.
             let life = ledger.stream(place.sender).life_of(rank);
-            self.perhaps_late(delivery, StreamPosition { life, ..place }, rank);
+            self.perhaps_late(ledger, delivery, StreamPosition { life, ..place }, rank);
         }
-        let caller = self.callers.get_mut(delivery.node, place);
+        let caller = self.callers.get_mut(delivery.node, place, ledger.stream(place.sender).epoch(place.after));
         if caller.by.is_none() || place.after > caller.called {
             *caller = Caller { called: place.after, by: Some((delivery.id, delivery.at)), blamed: false };
         }
     }
 
     /// Reports a violation if a later message of the same life has already been delivered.
-    fn perhaps_late(&mut self, delivery: &Delivery, place: StreamPosition, rank: u32) {
-        let caller = self.callers.get_mut(delivery.node, place);
+    fn perhaps_late(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition, rank: u32) {
+        let stream = ledger.stream(place.sender);
+        let mut epoch = stream.epoch(rank);
+
+        // Unless the message is open, those of later epochs come after it too.
+        if stream.open_end(epoch).is_some_and(|open| rank < open.start) {
+            let mut later = epoch..=stream.epoch(stream.len());
+            epoch =
+                later.rfind(|later| self.callers.get_mut(delivery.node, place, *later).by.is_some()).unwrap_or(epoch);
+        }
+
+        let caller = self.callers.get_mut(delivery.node, place, epoch);
         let Some((early, at)) = caller.by.filter(|_| rank < caller.called) else { return };
         let blamed = std::mem::replace(&mut caller.blamed, true);
         let order = if blamed { Rank::Consequence } else { Rank::First };
@@ -263,11 +325,11 @@ impl FifoOrder {
 }
 
 impl<C: Default> Each<C> {
-    /// The value for this node and the sender's life at this position.
+    /// The value for this node, the sender's life at this position, and an epoch.
     #[inline]
-    fn get_mut(&mut self, node: Node, place: StreamPosition) -> &mut C {
-        if place.life > 0 {
-            return self.later.entry(node).or_default().entry((place.sender, place.life)).or_default();
+    fn get_mut(&mut self, node: Node, place: StreamPosition, epoch: usize) -> &mut C {
+        if place.life > 0 || epoch > 0 {
+            return self.later.entry(node).or_default().entry((place.sender, place.life, epoch)).or_default();
         }
         if node.at() >= self.first.len() {
             self.first.resize_with(node.at() + 1, Vec::new);

@@ -8,11 +8,11 @@
 //! Every delivery without one is a violation. It violates no other property, because those
 //! only consider messages that were broadcast.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::header::Crashes;
 use crate::ledger::Ledger;
-use crate::ledger::messages::Id;
+use crate::ledger::bits::Bits;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Delivery, Ending, Finding, Invention, Property};
@@ -24,13 +24,22 @@ struct NoDuplication {
     exercised: u64,
     /// Repetitions by a later life in mode `recover`, without positions. They may report the same delivery again.
     reported_again: u64,
-    /// By node: the stretch of its log after its latest gap, and the messages in it. A gap may hide a `start` line.
-    since_gap: BTreeMap<Node, (u64, BTreeSet<Id>)>,
+    /// By restarted node: its current life, and the messages that this life has delivered.
+    lives: BTreeMap<Node, (Life, Bits)>,
+}
+
+/// Tells the lives of a node apart. The default is its first life.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Life {
+    restarts: u32,
+    cuts: usize,
+    /// The stretch of its log, if a gap may hide a `start` line.
+    stretch: u64,
 }
 
 /// A checker of no duplication.
 pub fn no_duplication() -> Box<dyn Property> {
-    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0, since_gap: BTreeMap::new() })
+    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0, lives: BTreeMap::new() })
 }
 
 impl Property for NoDuplication {
@@ -40,15 +49,11 @@ impl Property for NoDuplication {
 
     fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
         self.exercised += u64::from(delivery.disturbed);
-        let may_have_restarted = delivery.is_partial && self.is_first_since_gap(ledger, delivery);
+        let may_have_restarted = ledger.crashes == Crashes::Recover && self.is_first_since_restart(ledger, delivery);
         if !delivery.again {
             return;
         }
-        let state = ledger.nodes.get(delivery.node);
-        let positioned = state.log.next() > 1;
-        let is_restarted =
-            state.later_life || may_have_restarted || ledger.logs.is_cut_before(delivery.node, delivery.at.index);
-        if ledger.crashes == Crashes::Recover && is_restarted && !positioned {
+        if may_have_restarted {
             self.reported_again += 1;
             return;
         }
@@ -70,17 +75,32 @@ impl Property for NoDuplication {
 }
 
 impl NoDuplication {
-    /// Whether a gap that may hide a restart lies between a delivery and all earlier ones of its message.
-    fn is_first_since_gap(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
-        let stretch = ledger.logs.gaps.stretch(delivery.node, delivery.at.index);
-        if stretch == 0 || !ledger.logs.declares("start") {
+    /// Whether a restart may lie between a delivery without a position and all earlier ones of its message.
+    fn is_first_since_restart(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
+        let Delivery { node, id, at, .. } = *delivery;
+        let state = ledger.nodes.get(node);
+        if state.log.next() > 1 {
             return false;
         }
-        let since_gap = self.since_gap.entry(delivery.node).or_default();
-        if since_gap.0 != stretch {
-            *since_gap = (stretch, BTreeSet::new());
+
+        let mut life =
+            Life { restarts: state.judged_restarts, cuts: ledger.logs.cuts_before(node, at.index), stretch: 0 };
+        if delivery.is_partial && ledger.logs.declares("start") {
+            if ledger.logs.gaps.is_anywhere(node) {
+                return true;
+            }
+            life.stretch = ledger.logs.gaps.stretch(node, at.index);
         }
-        since_gap.1.insert(delivery.id)
+        if life == Life::default() {
+            return false;
+        }
+
+        let (current, delivered) = self.lives.entry(node).or_default();
+        if *current != life {
+            *current = life;
+            *delivered = Bits::default();
+        }
+        delivered.insert(id.at())
     }
 }
 

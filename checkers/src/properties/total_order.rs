@@ -9,6 +9,8 @@
 //! Hadzilacos and Toueg 1994 (total order, uniform and local); Défago, Schiper and Urbán 2004; the lectures, "Total order
 //! broadcast". [`crate::orders`] records the delivery orders.
 
+mod restarts;
+
 use crate::ledger::logs::gaps;
 use crate::ledger::logs::neighbours::Step;
 use crate::ledger::members::UNANNOUNCED;
@@ -96,9 +98,9 @@ impl Property for GapFree {
             }
         } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.owes_from.is_some()) {
             // A node that joined without a past, or whose log lacks lines, has no positions to compare, but it has an order.
-            return with_neighbours(Box::new(OneOrder).finish(end), end);
+            return restarts::with_skips(with_neighbours(Box::new(OneOrder).finish(end), end), end);
         }
-        Finding::of_safety(tally, end.orders.exercised)
+        Finding::of_safety(tally, end.orders.exercised())
     }
 }
 
@@ -136,7 +138,7 @@ fn parted(steps: [Step; 2], end: &Ending<'_>) -> Proof {
 /// The finding of a checker that compares pairs of nodes.
 fn of_pairs(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
     let unknown = end.orders.has_forgotten.then(|| UNANNOUNCED.to_owned());
-    Finding::of_safety(tally, end.orders.exercised).or_unknown(unknown).noting([end.ledger.logs.left_out()])
+    Finding::of_safety(tally, end.orders.exercised()).or_unknown(unknown).noting([end.ledger.logs.left_out()])
 }
 
 /// `p` delivered `early` before `late`, and `q` did the opposite. `already` is a weaker property that this violates too.

@@ -14,9 +14,10 @@ pub(super) const OF_NODES: &[Checker] = &[
         name: "validity",
         kind: PropertyKind::Liveness,
         feed: Feed::Broadcasts,
-        definition: "a correct node delivers every message that it broadcast or acknowledged",
+        definition: "a correct node delivers every message that it broadcast or acknowledged; if it only publishes, some \
+                     receiver does",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, RB1",
-        exercise: "messages that their senders had to deliver",
+        exercise: "messages that had to be delivered",
         start: |_| validity::validity(),
     },
     Checker {

@@ -143,7 +143,7 @@ fn the_drain_does_not_wait_for_a_message_that_died_with_its_sender() {
     let temblor = system(&[RELIABLE, &adapter("broadcast", "sends delivers stalls-n2")]);
     describe(&temblor, "model.settle = '10s'");
     temblor.write_plan(REQUESTS, &json!({ "faults": [kill(1, 1_500_000, 1_000)], "length_us": 2_000_000 }));
-    temblor.run(RUN);
+    temblor.run_in_time(RUN, 0);
     assert_eq!(value_of(&temblor, "drained").get("unmet"), None);
 }
 
@@ -167,7 +167,7 @@ fn a_publisher_owes_no_deliveries_to_the_drain() {
     let logging = format!("process = [{{ name = 'd', deliver = ['got <id>'], {} }}]", command("pub1", "logs"));
     for subscribers in [reporting, logging] {
         let temblor = publisher_and(&subscribers);
-        let ended = temblor.run(RUN);
+        let ended = temblor.run_in_time(RUN, 0);
         for complaint in ["topology", "the nodes refused"] {
             assert!(!ended.out_has(complaint) && !ended.err_has(complaint), "{}{}", ended.out, ended.err);
         }

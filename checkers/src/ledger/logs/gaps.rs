@@ -85,9 +85,9 @@ impl Gaps {
         }
     }
 
-    /// Of the messages from 64 * `word` on, those whose delivery the log of this node would show.
-    pub fn covered(&self, node: Node, word: usize) -> u64 {
-        self.nodes.get(&node).map_or(u64::MAX, |gaps| gaps.covered.word(word))
+    /// Whether the log of this node would show a delivery of this message.
+    pub fn covers(&self, node: Node, id: Id) -> bool {
+        self.nodes.get(&node).is_none_or(|gaps| gaps.covered.contains(id.at()))
     }
 }
 

@@ -3,6 +3,7 @@
 //! The direct causes of a message are a prefix of its sender's stream and a prefix of its sender's deliveries. With a vertex for
 //! each prefix, no vertex has more than two causes, and one pass for each node judges all its deliveries.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -44,6 +45,15 @@ struct Delivered {
 pub(super) enum Causes {
     All,
     OfSender,
+}
+
+/// The result for all nodes.
+pub(super) struct Outcome {
+    pub tally: Tally<Inversion>,
+    /// How many deliveries could have been a violation.
+    pub exercised: u64,
+    /// How many causes can be among lost lines, although that is not plausible.
+    pub implausible: u64,
 }
 
 /// The messages are the first vertices, by their positions.
@@ -98,11 +108,11 @@ impl<'a> Graph<'a> {
     fn add_streams(&mut self) {
         let (ledger, mut bases) = (self.ledger, Vec::new());
         for (_, stream) in ledger.streams() {
-            bases.push(self.causes.len() as u32);
-            let mut prefix = NONE;
+            let base = self.causes.len() as u32;
+            bases.push(base);
             for rank in 0..stream.len() {
-                let is_first = stream.life_begins(stream.life_of(rank)) == Some(rank);
-                prefix = self.extend(if is_first { NONE } else { prefix }, stream.at(rank));
+                let first = stream.life_begins(stream.life_of(rank)).unwrap_or(rank);
+                self.extend(stream.last_binding(first..rank).map_or(NONE, |previous| base + previous), stream.at(rank));
             }
         }
         let named = ledger.messages.len() - ledger.logs.anonymous;
@@ -112,8 +122,10 @@ impl<'a> Graph<'a> {
             if place.is_some() || id.at() >= named {
                 self.judged.insert(id.at());
             }
-            if let Some(place) = place.filter(|place| place.after > place.first) {
-                self.causes[id.at()][0] = bases[place.sender.at()] + place.after - 1;
+            if let Some(place) = place
+                && let Some(previous) = ledger.stream(place.sender).last_binding(place.first..place.after)
+            {
+                self.causes[id.at()][0] = bases[place.sender.at()] + previous;
             }
         }
     }
@@ -167,36 +179,60 @@ impl<'a> Graph<'a> {
         self.causes[vertex as usize].into_iter().filter(|cause| *cause != NONE).map(|cause| cause as usize)
     }
 
-    /// The violations, and how many deliveries could have been one.
-    pub fn judge(&self, gaps: FifoGaps) -> (Tally<Inversion>, u64) {
-        let (mut tally, mut exercised) = (Tally::new(), 0);
+    pub fn judge(&self, gaps: FifoGaps) -> Outcome {
+        let mut outcome = Outcome { tally: Tally::new(), exercised: 0, implausible: 0 };
         for (node, trace) in (0..).map(Node).zip(&self.trace.0) {
-            let firsts = (1..).zip(&trace.deliveries).filter(|(_, of)| !of.again && self.judged.contains(of.id.at()));
-            let mut positions = vec![NONE; self.ledger.messages.len()];
-            firsts.clone().for_each(|(position, of)| positions[of.id.at()] = position);
-            let (mut latest, mut earliest, mut reported) = (None, None, BTreeSet::new());
-            for (position, &Delivered { id, line, contested, is_partial, .. }) in firsts {
-                exercised += u64::from(contested && self.crossed.contains(id.at()));
-                let pair = if is_partial || gaps == FifoGaps::Allowed {
-                    let (there, effect) = earliest.get_or_insert_with(|| self.earliest_effects(&positions))[id.at()];
-                    (there < position).then_some((id, effect))
-                } else {
-                    let (there, cause) = latest.get_or_insert_with(|| self.latest_causes(&positions))[id.at()];
-                    (there > position).then_some((cause, id))
-                };
-                let Some((cause, effect)) = pair else { continue };
-                let follows = !reported.insert(cause);
-                let rank = if follows { Rank::Consequence } else { Rank::First };
-                tally.add(Some(self.ledger.messages.get(id).sender), rank, line, || Inversion {
-                    node,
-                    effect: (effect, None),
-                    cause: (cause, None),
-                    follows,
-                    is_direct: self.was_delivered_before(cause, effect),
-                });
+            self.judge_node(node, trace, gaps, &mut outcome);
+        }
+        outcome
+    }
+
+    fn judge_node(&self, node: Node, trace: &NodeTrace, gaps: FifoGaps, outcome: &mut Outcome) {
+        let firsts = (1..).zip(&trace.deliveries).filter(|(_, line)| !line.again && self.judged.contains(line.id.at()));
+        let mut positions = vec![NONE; self.ledger.messages.len()];
+        firsts.clone().for_each(|(position, line)| positions[line.id.at()] = position);
+
+        let earliest = LazyCell::new(|| self.earliest_effects(&positions));
+        let latest = LazyCell::new(|| self.latest_causes(&self.with_lost_lines(node, &positions)));
+        let mut reported = BTreeSet::new();
+        for (position, &Delivered { id, line, contested, is_partial, .. }) in firsts {
+            outcome.exercised += u64::from(contested && self.crossed.contains(id.at()));
+            let pair = if is_partial || gaps == FifoGaps::Allowed {
+                let (there, effect) = earliest[id.at()];
+                (there < position).then_some((id, effect))
+            } else {
+                let (there, cause) = latest[id.at()];
+                (there > position).then_some((cause, id))
+            };
+            let Some((cause, effect)) = pair else { continue };
+
+            let follows = !reported.insert(cause);
+            let rank = if follows { Rank::Consequence } else { Rank::First };
+            outcome.tally.add(Some(self.ledger.messages.get(id).sender), rank, line, || Inversion {
+                node,
+                effect: (effect, None),
+                cause: (cause, None),
+                follows,
+                is_direct: self.was_delivered_before(cause, effect),
+            });
+        }
+
+        for (id, excuse) in self.ledger.logs.lost.at_node(node) {
+            let is_implausible = !excuse.is_plausible && !excuse.is_logged_later;
+            if gaps == FifoGaps::Forbidden && is_implausible && earliest[id.at()].0 != NONE {
+                outcome.implausible += 1;
             }
         }
-        (tally, exercised)
+    }
+
+    /// The positions of a node's deliveries, with those that its lost lines can hold.
+    fn with_lost_lines(&self, node: Node, positions: &[u32]) -> Vec<u32> {
+        let deliveries = &self.trace.0[node.at()].deliveries;
+        let mut positions = positions.to_vec();
+        for (id, excuse) in self.ledger.logs.lost.at_node(node) {
+            positions[id.at()] = deliveries.partition_point(|delivery| delivery.line <= excuse.line) as u32;
+        }
+        positions
     }
 
     /// By vertex: of it and its causes, the message that a node delivered last, with its position. Of several that it never

@@ -11,7 +11,8 @@ pub fn no_duplication(past: &Past) -> Vec<Option<u16>> {
             let deliveries = past.deliveries(p, m);
             for (nth, at) in deliveries.iter().enumerate() {
                 let before = deliveries[..nth].iter().any(|earlier| past.life(p, *earlier) == past.life(p, *at));
-                let restarted = past.restarts(p).iter().any(|restart| restart < at);
+                let restarted =
+                    nth > 0 && past.restarts(p).iter().any(|restart| (deliveries[nth - 1]..*at).contains(restart));
                 let excused = past.header.crashes == Crashes::Recover && restarted;
                 if before && !excused {
                     violations.push(past.sender(m));

@@ -143,8 +143,8 @@ impl Conductor<'_> {
         None
     }
 
-    /// Whether logs have to show a leader, and show none among the other nodes. The judge reads logs only at the very end, so an
-    /// election after the return would hide that.
+    /// Whether logs have to show a leader, and show none among the other nodes. The judge trusts buffered logs only at the very
+    /// end, so an election after the return would hide that.
     fn lacks_logged_leader(&self) -> bool {
         if !judges(self.task.header, "eventual-leadership") || !self.guarantees.logs.contains_key("leader") {
             return false;

@@ -107,6 +107,7 @@ impl Real {
         guarantees.logs = Key::ALL.map(|key| (key.name().to_owned(), nodes(key))).into();
         guarantees.logs.retain(|_, nodes| !nodes.is_empty());
         guarantees.other_workloads = self.description.of_other_workloads(&plan.workload);
+        guarantees.faulty_return = plan.surroundings.faulty_return && !plan.faulty.is_empty();
         guarantees
     }
 }

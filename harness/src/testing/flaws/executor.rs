@@ -31,11 +31,13 @@ pub fn run_on(
     machines: &mut dyn FnMut(Command, u64) -> Vec<Input>,
 ) -> (Vec<u8>, Observed) {
     let (header, description) = (system.header(plan).unwrap(), &system.real().unwrap().description);
-    let recorder = Recorder::begin_with(None, 0, &description.guarantees().header_with_checksum(&header)).unwrap();
+    let mut guarantees = description.guarantees();
+    guarantees.faulty_return = !plan.faulty.is_empty();
+    let recorder = Recorder::begin_with(None, 0, &guarantees.header_with_checksum(&header)).unwrap();
     let task =
         Task { plan, header: &header, bound_ms: system.bound_ms(plan), init_timeout_us: 10_000_000, is_real: true };
     let layout = description.layout(plan, &header.spares, &description.test);
-    let mut conductor = Conductor::new(task, recorder).with_guarantees(description.guarantees()).with_layout(layout);
+    let mut conductor = Conductor::new(task, recorder).with_guarantees(guarantees).with_layout(layout);
     let (mut now_ns, mut pending) = (0, VecDeque::new());
     conductor.begin(now_ns);
     while !conductor.is_over() {

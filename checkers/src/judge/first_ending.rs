@@ -1,0 +1,184 @@
+//! Nodes that the heal left out, and that came back at a `return` line.
+//!
+//! Such a history has two endings, and both count. The copy of a returning node can repair a write that never had a quorum, so a
+//! second judge gets the same ops up to the `return`, and takes that line for `drained`. Its violations stand, whatever
+//! happened later.
+
+use serde_json::Value;
+
+use super::Judge;
+use super::findings::weighed;
+use super::nemesis::node_in;
+use super::outcome::Judged;
+use crate::ledger::logs::{BROADCAST, DELIVER, Logs};
+use crate::logs::Summary;
+use crate::op::{Names, Node, Op};
+use crate::options::Options;
+use crate::property::Close;
+use crate::reason::Reason;
+use crate::table::{CHECKERS, Checker};
+use crate::verdict::{Judgement, Standing};
+
+/// The `f` of the line.
+pub(super) const RETURN: &str = "return";
+
+/// The properties whose violations a returning node could repair. `validity` is not listed, because it is about correct senders.
+/// Nor is `replicas-agree`, whose comparison stays closed once it has failed.
+const REPAIRABLE: [&str; 14] = [
+    "agreement",
+    "uniform-agreement",
+    "termination",
+    "eventual-leadership",
+    "one-leader-in-the-end",
+    "reads-complete",
+    "reads-lose-nothing",
+    "counter-sums",
+    "log-complete",
+    "no-lost-message",
+    "acknowledged-survives",
+    "watch-complete",
+    "transfers-survive",
+    "recovers",
+];
+
+/// The judgement of the time before the `return`.
+#[derive(Default)]
+pub(super) enum FirstEnding {
+    /// No node is going to return.
+    #[default]
+    None,
+    /// The first line says that nodes may return, so this judge gets each op too.
+    Expected(Box<Judge>),
+    /// Nodes have returned. This has the judge of the time without them, and the value of the `return` line.
+    Reached(Box<Judge>, Value),
+    /// Nodes have returned, although the first line did not announce that.
+    Missed,
+}
+
+/// The properties that were violated or unknown at the first ending.
+#[derive(Default)]
+pub(super) struct FirstFindings(Vec<Judged>);
+
+impl Judge {
+    /// Starts the second judge with the first line, if that says that nodes may return.
+    pub(super) fn expect_return(&mut self, first_line: &Op, value: &Value, names: &Names) {
+        if !self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.faulty_return) {
+            return;
+        }
+
+        let options = Options { fifo_gaps: Some(self.fifo_gaps), ..Options::default() };
+        let mut earlier = Judge::with_checkers(CHECKERS, self.header.clone(), self.promises.clone(), &options);
+        earlier.limits.is_required = self.limits.is_required;
+        earlier.count(first_line, names);
+        earlier.first_line(value, names);
+        self.first_ending = FirstEnding::Expected(Box::new(earlier));
+    }
+
+    /// Takes the value of the `return` line.
+    pub(super) fn take_return(&mut self, value: &Value, names: &Names) {
+        self.first_ending = match std::mem::take(&mut self.first_ending) {
+            FirstEnding::Expected(mut earlier) => {
+                earlier.last = self.last;
+                FirstEnding::Reached(earlier, value.clone())
+            }
+            FirstEnding::None => FirstEnding::Missed,
+            unchanged => unchanged,
+        };
+
+        for node in value["nodes"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names)) {
+            self.ledger.nodes.get_mut(node).unhealed = false;
+        }
+        self.ledger.service.returned = Some(self.last);
+        self.ledger.copies.restart_final_rounds();
+    }
+
+    /// Judges the first ending. That has to wait for the end of the history, which says how far the logs can be trusted.
+    pub(super) fn judge_first_ending(&mut self, processes: &[Node], names: &Names) -> FirstFindings {
+        let FirstEnding::Reached(mut earlier, value) = std::mem::take(&mut self.first_ending) else {
+            return FirstFindings::default();
+        };
+
+        let logs = &self.ledger.logs;
+        earlier.ledger.logs.summary = Summary { settled: false, ..logs.summary.clone() };
+        earlier.ledger.logs.has_summary = logs.has_summary;
+        earlier.drained(Close::Drained, &value, names);
+        earlier.ledger.transactions.close();
+
+        let states = std::mem::take(&mut earlier.checkers);
+        let mut findings = Vec::new();
+        earlier.with_evidence(processes, names, |evidence| {
+            for (checker, state) in
+                CHECKERS.iter().zip(states).filter(|(checker, _)| REPAIRABLE.contains(&checker.name))
+            {
+                let finding = weighed(checker, state, evidence);
+                if stands(&finding, checker, logs) {
+                    findings.push(finding);
+                }
+            }
+        });
+        FirstFindings(findings)
+    }
+}
+
+impl FirstEnding {
+    /// The second judge, while it still takes ops.
+    #[inline]
+    pub(super) fn judge(&mut self) -> Option<&mut Judge> {
+        if let Self::Expected(judge) = self { Some(judge) } else { None }
+    }
+
+    /// Why the history can't be clean, if only its second ending can be judged.
+    pub(super) fn reason(&self) -> Option<Reason> {
+        let why = "the time before nodes returned was not judged, because the first line lacks `faulty_return`";
+        matches!(self, Self::Missed).then(|| Reason::Unresolved { why: why.to_owned() })
+    }
+}
+
+impl FirstFindings {
+    /// The properties that were violated before the nodes returned.
+    pub(super) fn violated(&self) -> Vec<String> {
+        let violated = self.0.iter().filter(|finding| finding.verdict.judgement == Judgement::Invalid);
+        violated.map(|finding| finding.verdict.property.clone()).collect()
+    }
+
+    /// Gives each property the worse of its results at the two endings.
+    pub(super) fn merge_into(self, at_end: &mut [Judged]) {
+        for mut earlier in self.0 {
+            let later = at_end.iter_mut().find(|later| later.verdict.property == earlier.verdict.property);
+            let later = later.expect("both judges have the same table");
+            match (earlier.verdict.judgement, later.verdict.judgement) {
+                (Judgement::Invalid, Judgement::Invalid) if earlier.verdict.standing == later.verdict.standing => {
+                    // Most violations are the same at both endings. One of another shape must not be masked.
+                    later.proofs.retain(|proof| earlier.proofs.iter().all(|known| known.shape != proof.shape));
+                    earlier.verdict.violations += later.proofs.len() as u64;
+                    earlier.proofs.append(&mut later.proofs);
+                    *later = earlier;
+                }
+                (Judgement::Invalid, _) | (Judgement::Unknown, Judgement::Valid) => *later = earlier,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Whether a finding at the first ending counts, whatever the second one shows.
+fn stands(finding: &Judged, checker: &Checker, logs: &Logs) -> bool {
+    if matches!(finding.verdict.standing, Standing::NotInForce(_)) {
+        return false;
+    }
+
+    match finding.verdict.judgement {
+        Judgement::Valid => false,
+        // A buffered line that arrived after the `return` may have been written before it.
+        Judgement::Invalid => !(logs.summary.may_be_buffered && rests_on_logs(checker, logs)),
+        Judgement::Unknown => !rests_on_logs(checker, logs),
+    }
+}
+
+/// Whether logs feed a property.
+fn rests_on_logs(checker: &Checker, logs: &Logs) -> bool {
+    if checker.feed.is_of_messages() {
+        return logs.declares(DELIVER) || logs.declares(BROADCAST);
+    }
+    checker.feed.is_of_elections() && ["leader", "follows", "steps-down"].iter().any(|key| logs.declares(key))
+}

@@ -1,0 +1,129 @@
+//! The ends of the programs' logs: decides what their lost lines can explain, before the deliveries after a kill are judged.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::Judge;
+use super::hold_back::WaitingLine;
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::events::EventKind;
+use crate::ledger::logs::lost_lines::LostLines;
+use crate::ledger::logs::send_times::{MARGIN_NS, SendTimes};
+use crate::ledger::logs::{BROADCAST, DELIVER};
+use crate::op::{Message, Node};
+
+/// A place at which the log of a sender may have lost broadcasts.
+struct LostEnd {
+    sender: Node,
+    /// The lines in which that life began and ended.
+    start: u64,
+    cut: u64,
+}
+
+impl Judge {
+    /// Takes the value of a `log-cut` in the middle of a run.
+    pub(super) fn cut_log(&mut self, node: Node, value: &Value) {
+        let intact = Vec::<String>::deserialize(&value["intact"]).unwrap_or_default();
+        self.ledger.logs.get_mut(node).last_cut = Some(self.last.index);
+
+        if !intact.iter().any(|key| key == BROADCAST) {
+            self.ledger.logs.record(node, self.last, EventKind::SenderCut);
+            for distance in Vec::<u32>::deserialize(&value["resent"]).unwrap_or_default() {
+                self.ledger.mark_resent(node, distance);
+            }
+            self.ledger.lose_unsent(node);
+        }
+
+        if !intact.iter().any(|key| key == DELIVER) {
+            self.ledger.logs.get_mut(node).cuts.push(self.last.index);
+            self.ledger.logs.record(node, self.last, EventKind::Cut);
+            self.ledger.applied.restart(node, self.last);
+            if self.ledger.logs.declares_at(DELIVER, node) {
+                self.held.push(node, WaitingLine::Cut);
+            }
+        }
+    }
+
+    /// Completes the events of the logs with the deliveries that still wait, and finds the excuses.
+    pub(super) fn close_logs(&mut self) {
+        let mut unlogged = Vec::new();
+        for (node, message, at) in self.held.deliveries() {
+            match self.ledger.messages.find(message) {
+                Some(id) => self.ledger.logs.record(node, at, EventKind::Deliver(id)),
+                None if self.unfollowed.contains(&message) => {}
+                None => unlogged.push((node, message, at)),
+            }
+        }
+        if self.ledger.logs.summary.anonymous {
+            self.name_unlogged(unlogged);
+        }
+
+        self.ledger.logs.close();
+        self.ledger.logs.due = self.ledger.due_messages();
+        let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
+        self.ledger.logs.behind =
+            if must_agree { self.ledger.receivers_behind() } else { self.ledger.workers_behind() };
+        self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises);
+    }
+
+    /// Names the delivered messages whose broadcasts may be among lost lines, so that their deliveries can still be compared.
+    /// The others remain inventions.
+    fn name_unlogged(&mut self, mut deliveries: Vec<(Node, Message, Moment)>) {
+        deliveries.sort_by_key(|(.., at)| at.index);
+        let times = self.ledger.logs.send_times(self.ledger.messages.len());
+        let ends = self.lost_ends();
+
+        let mut invented = BTreeSet::new();
+        for (node, message, at) in deliveries {
+            if self.ledger.messages.find(message).is_none() {
+                if invented.contains(&message) || !self.may_lack_broadcast(at, &ends, times.as_ref()) {
+                    invented.insert(message);
+                    continue;
+                }
+                self.ledger.logs.anonymous += 1;
+            }
+            let id = self.ledger.messages.named(message, node);
+            self.ledger.logs.record(node, at, EventKind::Deliver(id));
+        }
+        self.ledger.logs.summary.has_invention |= !invented.is_empty();
+    }
+
+    fn lost_ends(&self) -> Vec<LostEnd> {
+        let logs = &self.ledger.logs;
+        let mut ends = Vec::new();
+        for (sender, _) in self.ledger.nodes.iter().filter(|(node, _)| logs.declares_at(BROADCAST, *node)) {
+            let mut start = 0;
+            for event in logs.events.of_node(sender) {
+                match event.kind {
+                    EventKind::Start => start = event.at.index,
+                    EventKind::SenderCut => ends.push(LostEnd { sender, start, cut: event.at.index }),
+                    _ => {}
+                }
+            }
+            if logs.get(sender).is_some_and(|log| log.is_unflushed) {
+                ends.push(LostEnd { sender, start, cut: u64::MAX });
+            }
+        }
+        ends
+    }
+
+    /// Whether missing lines can hold the broadcast of a message whose first delivery arrived at this moment.
+    fn may_lack_broadcast(&self, seen: Moment, ends: &[LostEnd], times: Option<&SendTimes>) -> bool {
+        let logs = &self.ledger.logs;
+        let has_other_holes = !logs.gaps.is_empty() || !logs.summary.unknown_names.is_empty() || logs.summary.truncated;
+        if !logs.declares(BROADCAST) || has_other_holes {
+            return true;
+        }
+        let Some(times) = times else { return !ends.is_empty() };
+
+        // The final SIGTERM may fall between a send and its line.
+        let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS) > self.last.time;
+
+        // Without such a promise, one thread of a sender may stall before it logs, while the others go on.
+        let logs_in_order = self.promises.contains_key("fifo-order") || self.promises.contains_key("causal-order");
+        let mut begun = ends.iter().filter(|end| end.start < seen.index);
+        is_at_end || begun.any(|end| !logs_in_order || !times.has_sent_between(end.sender, seen, end.cut))
+    }
+}

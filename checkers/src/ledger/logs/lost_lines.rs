@@ -1,0 +1,288 @@
+//! Which deliveries can be among the lines that a kill cut off a log.
+//!
+//! The lines at a *cut* can hold a message only if both of these are true:
+//! - It may have been sent before the kill ([`happens_before`]).
+//! - Delivering it there keeps the promised orders ([`delivery_order`]).
+//!
+//! The checkers take such a message as delivered at the cut, and judge all else as on a node that never crashed.
+//!
+//! Some excuses are only possible, not plausible. If one life logs 2, 3 and 5, then the life before may have delivered 2, 3 and 4,
+//! and the broker may have sent only 2 and 3 again. A property that needs such an excuse is unknown.
+
+mod constraints;
+mod delivery_order;
+mod happens_before;
+mod precedence;
+mod receiver;
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::constraints::{Constraints, Orders};
+use self::delivery_order::{SenderOrder, logged_order};
+use self::happens_before::HappensBefore;
+use self::receiver::{Cut, Receiver, Repeats};
+use super::DELIVER;
+use super::send_times::{Certainty, MARGIN_NS, SendTimes};
+use crate::header::{Condition, Crashes};
+use crate::ledger::Ledger;
+use crate::ledger::applied::comparison::Comparison;
+use crate::ledger::messages::Id;
+use crate::op::Node;
+
+/// The deliveries that logs may have lost.
+#[derive(Default)]
+pub struct LostLines {
+    excuses: BTreeMap<(Node, Id), Excuse>,
+    /// Whether a line may repeat a lost one: the promises allow redelivery, or the logs show it.
+    pub may_repeat: bool,
+    /// How many lines are out of order, unless they repeat a lost one.
+    pub possible_repeats: u64,
+}
+
+/// A delivery that lost lines can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Excuse {
+    /// The line of the first cut at which it fits.
+    pub line: u64,
+    /// Whether an OK may rest on it.
+    pub is_plausible: bool,
+    /// Whether the node logs the message after all, but out of order.
+    pub is_logged_later: bool,
+}
+
+/// By node and position of a cut: the messages that its lost lines are assumed to hold.
+type Placements = BTreeMap<(Node, u32), Vec<Id>>;
+
+/// All that the search for excuses reads.
+struct Context<'a> {
+    ledger: &'a Ledger,
+    promises: Promises,
+    /// Log files have none.
+    times: Option<SendTimes>,
+    receivers: Vec<Receiver>,
+    may_repeat: bool,
+    /// Whether the indexes of deliveries, if they have any, leave room for a message that nobody logged.
+    has_free_index: bool,
+}
+
+/// The promises that limit what lost lines can hold, or that ask about them.
+struct Promises {
+    sender_order: SenderOrder,
+    total_order: TotalOrder,
+    at_most_once: bool,
+    validity: bool,
+    /// Whether a property can depend on the last lines of a node that stays down.
+    needs_last_lines: bool,
+}
+
+/// The nodes that deliver in one order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TotalOrder {
+    None,
+    Correct,
+    All,
+}
+
+impl LostLines {
+    /// Finds the excuses, once the ledger has all events of the logs.
+    pub fn find(ledger: &Ledger, promises: &BTreeMap<String, Condition>) -> Self {
+        let Some(cx) = Context::new(ledger, Promises::new(promises)) else { return Self::default() };
+        let mut lost = Self { may_repeat: cx.may_repeat, ..Self::default() };
+
+        let (in_one_order, others): (Vec<_>, Vec<_>) = cx.receivers.iter().partition(|one| cx.shares_order(one.node));
+        let mut placements = lost.excuse_group(&in_one_order, &in_one_order, &cx);
+        placements.extend(lost.excuse_group(&others, &[], &cx));
+
+        // Each excuse fits by itself, but those of different nodes may exclude each other.
+        if !placements.is_empty() && !cx.fit_together(&placements, &in_one_order) {
+            lost.excuses.values_mut().for_each(|excuse| excuse.is_plausible = false);
+        }
+        lost
+    }
+
+    /// The excuse for a message that a node never logged, or logged out of order.
+    #[inline]
+    pub fn excuse(&self, node: Node, id: Id) -> Option<Excuse> {
+        self.excuses.get(&(node, id)).copied()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.excuses.is_empty()
+    }
+
+    pub fn at_node(&self, node: Node) -> impl Iterator<Item = (Id, Excuse)> {
+        self.excuses.range((node, Id(0))..=(node, Id(u32::MAX))).map(|((_, id), excuse)| (*id, *excuse))
+    }
+
+    /// Adds the excuses of receivers that have to deliver in the order of these peers. Returns where the plausible ones fit.
+    fn excuse_group(&mut self, group: &[&Receiver], peers: &[&Receiver], cx: &Context<'_>) -> Placements {
+        let likely = LazyCell::new(|| HappensBefore::new(cx, Certainty::Likely, &Placements::new()));
+        let promised = cx.promises.sender_order;
+        let strongest_first =
+            [(promised, peers), (promised, &[]), (promised.min(SenderOrder::Fifo), &[]), (SenderOrder::None, &[])]
+                .map(|(senders, peers)| LazyCell::new(move || Orders::new(senders, peers, cx)));
+
+        let mut placements = Placements::new();
+        for receiver in group.iter().filter(|receiver| cx.needs_excuses(receiver.node)) {
+            for (nth, orders) in strongest_first.iter().enumerate() {
+                let constraints = Constraints::new(cx, receiver, orders, &likely);
+                if nth == 0 {
+                    self.excuse_late(&constraints, orders);
+                }
+
+                // An order that the logs visibly break must not be used to convict the system of a loss too.
+                if !orders.has_cycle && constraints.late_lines().next().is_none() {
+                    self.excuse_missing(&constraints, &mut placements);
+                    break;
+                }
+            }
+        }
+        placements
+    }
+
+    /// Adds the messages that a receiver never logged.
+    fn excuse_missing(&mut self, constraints: &Constraints<'_>, placements: &mut Placements) {
+        let Constraints { cx, receiver, .. } = constraints;
+        for (id, _) in cx.ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
+            let Some(first) = constraints.first_possible_cut(id) else { continue };
+            let has_index = cx.has_free_index || cx.is_logged(id);
+            let plausible = if has_index { constraints.last_plausible_cut(id) } else { None };
+            if let Some(cut) = plausible
+                && cx.is_needed(id)
+            {
+                placements.entry((receiver.node, cut.position)).or_default().push(id);
+            }
+
+            let excuse = Excuse { line: first.at.index, is_plausible: plausible.is_some(), is_logged_later: false };
+            self.excuses.insert((receiver.node, id), excuse);
+        }
+    }
+
+    /// Adds the messages that a receiver logged out of order.
+    fn excuse_late(&mut self, constraints: &Constraints<'_>, orders: &Orders) {
+        let receiver = constraints.receiver;
+        let Some(proven) = &orders.proven else { return };
+        let proven = LazyCell::new(|| receiver.bounds_as_logged(proven));
+
+        for line in constraints.late_lines() {
+            if let Some(cut) = constraints.cut_with_original(line, &proven) {
+                let excuse = Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true };
+                self.excuses.insert((receiver.node, line.id), excuse);
+                self.possible_repeats += 1;
+            }
+        }
+    }
+}
+
+/// Why a property is unknown if it needs this many excuses that are not plausible.
+pub fn implausible(count: u64) -> Option<String> {
+    (count > 0).then(|| {
+        format!(
+            "a killed node lacks deliveries ({count}); they are unlikely to be among its lost lines, but the logs can't rule that out"
+        )
+    })
+}
+
+/// Whether no log shows some index between 1 and the highest one.
+fn has_free_index(comparison: &Comparison) -> bool {
+    let indexes =
+        BTreeSet::from_iter(comparison.batches.all.iter().map(|batch| batch.index).filter(|index| *index > 0));
+    indexes.last().is_some_and(|last| *last > indexes.len() as u64)
+}
+
+impl Promises {
+    fn new(promises: &BTreeMap<String, Condition>) -> Self {
+        let any = |names: &[&str]| names.iter().any(|name| promises.contains_key(*name));
+        let sender_order = if any(&["causal-order"]) {
+            SenderOrder::Causal
+        } else if any(&["fifo-order"]) {
+            SenderOrder::Fifo
+        } else {
+            SenderOrder::None
+        };
+        let total_order = if any(&["uniform-total-order", "one-order", "gap-free-order"]) {
+            TotalOrder::All
+        } else if any(&["total-order"]) {
+            TotalOrder::Correct
+        } else {
+            TotalOrder::None
+        };
+
+        Self {
+            sender_order,
+            total_order,
+            at_most_once: any(&["no-duplication"]),
+            validity: any(&["validity"]),
+            needs_last_lines: any(&["validity"]) && !any(&["agreement", "uniform-agreement"]),
+        }
+    }
+}
+
+impl<'a> Context<'a> {
+    /// `None` if no lost line can matter.
+    fn new(ledger: &'a Ledger, promises: Promises) -> Option<Self> {
+        let mut cx =
+            Self { ledger, promises, times: None, receivers: Vec::new(), may_repeat: false, has_free_index: true };
+        if !ledger.logs.events.iter().any(|(node, _)| cx.needs_excuses(node)) {
+            return None;
+        }
+
+        cx.times = ledger.logs.send_times(ledger.messages.len());
+        cx.receivers = cx.read_receivers();
+        cx.may_repeat = !cx.promises.at_most_once || cx.receivers.iter().any(|one| one.repeats != Repeats::Never);
+        cx.has_free_index = ledger.comparison.as_ref().is_none_or(has_free_index);
+        Some(cx)
+    }
+
+    /// Whether the lost lines of a node can matter.
+    fn needs_excuses(&self, node: Node) -> bool {
+        let logs = &self.ledger.logs;
+        let has_cut = logs.declares_at(DELIVER, node) && logs.is_cut_before(node, u64::MAX);
+        has_cut && (!self.ledger.faulty(node) || self.promises.needs_last_lines || logs.delivers_after_cut(node))
+    }
+
+    fn read_receivers(&self) -> Vec<Receiver> {
+        let happens_before = HappensBefore::new(self, Certainty::Proven, &Placements::new());
+        let mut receivers = Vec::new();
+        for (node, events) in self.ledger.logs.events.iter() {
+            let mut receiver = Receiver::new(node, events);
+            if self.needs_excuses(node) {
+                receiver.cuts_before_send = happens_before.cuts_before_send(&receiver, self);
+            }
+            receivers.push(receiver);
+        }
+        receivers
+    }
+
+    /// Whether a node is bound by total order, and its log shows that order.
+    fn shares_order(&self, node: Node) -> bool {
+        let is_bound = match self.promises.total_order {
+            TotalOrder::None => false,
+            TotalOrder::Correct => !self.ledger.faulty(node),
+            TotalOrder::All => self.ledger.crashes == Crashes::Recover || self.ledger.nodes.get(node).lives <= 1,
+        };
+        is_bound && self.ledger.logs.show_orders() && !self.ledger.logs.gaps.is_after(node, 0)
+    }
+
+    /// Whether a property may ask for a delivery of this message.
+    fn is_needed(&self, id: Id) -> bool {
+        let is_owed = self.promises.validity && !self.ledger.is_open(id) && self.ledger.logs.is_due(id);
+        is_owed || self.is_logged(id)
+    }
+
+    fn is_logged(&self, id: Id) -> bool {
+        self.receivers.iter().any(|receiver| receiver.logged.contains(id.at()))
+    }
+
+    /// Whether one execution can have all these deliveries.
+    fn fit_together(&self, placements: &Placements, in_one_order: &[&Receiver]) -> bool {
+        !HappensBefore::new(self, Certainty::Likely, placements).has_cycle()
+            && !logged_order(self.promises.sender_order, in_one_order, placements, self.ledger).forwards().has_cycle()
+    }
+
+    /// Whether some log showed a message by about the time of a cut.
+    fn was_in_flight(&self, id: Id, cut: Cut) -> bool {
+        self.times.as_ref().is_some_and(|times| times.existed_by(id) < cut.at.time.saturating_add(MARGIN_NS))
+    }
+}

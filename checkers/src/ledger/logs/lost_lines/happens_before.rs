@@ -1,0 +1,103 @@
+//! Which messages were sent only after a kill (Lamport 1978): by the times of a run, and by the order within each log.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::delivery_order::SenderOrder;
+use super::precedence::{Builder, Precedence, Vertex};
+use super::receiver::Receiver;
+use super::{Context, Placements};
+use crate::ledger::logs::events::{EventKind, LogEvent};
+use crate::ledger::logs::send_times::Certainty;
+use crate::ledger::messages::Id;
+use crate::op::Node;
+
+/// The order of sends and cuts. The vertex of a message stands for its send.
+pub struct HappensBefore {
+    graph: Precedence,
+    certainty: Certainty,
+    /// The vertices of each node's cuts.
+    cuts: BTreeMap<Node, Vec<Vertex>>,
+}
+
+impl HappensBefore {
+    /// `placements` has the deliveries that the lost lines are assumed to hold.
+    pub fn new(cx: &Context<'_>, certainty: Certainty, placements: &Placements) -> Self {
+        let mut builder = Builder::new(cx.ledger.messages.len());
+        let mut cuts = BTreeMap::new();
+        for (node, events) in cx.ledger.logs.events.iter() {
+            cuts.insert(node, add_log(&mut builder, (node, events), certainty, placements, cx));
+        }
+        Self { graph: builder.forwards(), certainty, cuts }
+    }
+
+    pub fn has_cycle(&self) -> bool {
+        self.graph.has_cycle()
+    }
+
+    /// By message: how many cuts of this receiver came before it was sent.
+    pub fn cuts_before_send(&self, receiver: &Receiver, cx: &Context<'_>) -> Vec<u32> {
+        let moments = Vec::from_iter(receiver.cuts.iter().map(|cut| cut.at));
+        let mut counts = match &cx.times {
+            Some(times) => times.count_passed(&moments, self.certainty),
+            None => vec![0; cx.ledger.messages.len()],
+        };
+
+        let late_messages = (0..).zip(counts.iter().copied()).filter(|(_, count)| *count > 0);
+        let mut sources = Vec::from_iter(late_messages.chain(self.cuts[&receiver.node].iter().copied().zip(1..)));
+        sources.sort_unstable_by_key(|(_, count)| Reverse(*count));
+        for (count, inherited) in counts.iter_mut().zip(self.graph.first_to_reach(sources)) {
+            *count = inherited.unwrap_or(0).max(*count);
+        }
+
+        // A message that some log showed before a cut existed by then, however late its sender logged it.
+        if let Some(times) = &cx.times {
+            for (id, count) in (0..).map(Id).zip(&mut counts) {
+                *count = (*count).min(moments.partition_point(|cut| cut.time <= times.existed_by(id)) as u32);
+            }
+        }
+        counts
+    }
+}
+
+/// Adds the events of one node, and returns the vertices of its cuts.
+fn add_log(
+    builder: &mut Builder,
+    (node, events): (Node, &[LogEvent]),
+    certainty: Certainty,
+    placements: &Placements,
+    cx: &Context<'_>,
+) -> Vec<Vertex> {
+    // Causal order can only be promised by a program that logs each event as it happens. Any other may send a batch of messages,
+    // deliver some more, and only then log the batch.
+    let logs_promptly = certainty == Certainty::Likely || cx.promises.sender_order == SenderOrder::Causal;
+    let logs_late = cx.times.as_ref().is_some_and(|times| times.logs_late(node));
+    let has_one_stream = cx.ledger.logs.has_one_stream(node);
+
+    let mut cuts = Vec::new();
+    let mut latest = None;
+    let mut previous_batch = None;
+    let mut is_in_batch = false;
+    for (position, event) in (0..).zip(events) {
+        match event.kind {
+            EventKind::Deliver(id) => {
+                if std::mem::take(&mut is_in_batch) && !logs_late {
+                    previous_batch = latest;
+                }
+                latest = Some(builder.add_after(latest.into_iter().chain([id.0])));
+            }
+            EventKind::Cut => {
+                let lost = placements.get(&(node, position)).into_iter().flatten().map(|id| id.0);
+                latest = Some(builder.add_after(latest.into_iter().chain(lost)));
+                previous_batch = latest;
+                cuts.extend(latest);
+            }
+            EventKind::Broadcast(id) if has_one_stream => {
+                builder.order(if logs_promptly { latest } else { previous_batch }, id);
+                is_in_batch = true;
+            }
+            _ => {}
+        }
+    }
+    cuts
+}

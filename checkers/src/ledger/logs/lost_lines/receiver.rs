@@ -1,0 +1,134 @@
+//! The log of one receiver, and the places in it at which an order allows each message.
+
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use super::delivery_order::DeliveryOrder;
+use crate::ledger::bits::Bits;
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::events::{EventKind, LogEvent};
+use crate::ledger::messages::Id;
+use crate::op::Node;
+
+/// What a node logged. Positions count its events.
+pub struct Receiver {
+    pub node: Node,
+    /// The first line of each message that it logged, in order.
+    pub firsts: Vec<FirstLine>,
+    pub logged: Bits,
+    pub cuts: Vec<Cut>,
+    pub repeats: Repeats,
+    /// By message: how many cuts provably came before it was sent. Empty if nothing depends on that.
+    pub cuts_before_send: Vec<u32>,
+}
+
+#[derive(Clone, Copy)]
+pub struct FirstLine {
+    pub position: u32,
+    pub id: Id,
+}
+
+#[derive(Clone, Copy)]
+pub struct Cut {
+    pub position: u32,
+    pub at: Moment,
+}
+
+/// Whether a log shows deliveries of an earlier life again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Repeats {
+    Never,
+    /// Only before the new messages of a life.
+    AtStart,
+    /// Also after new messages.
+    Late,
+}
+
+/// By message: the positions between which an order allows its first delivery.
+pub struct Bounds {
+    /// The position of the last message that has to come before it.
+    lower: Vec<Option<u32>>,
+    /// The position of the first message that has to come after it.
+    upper: Vec<Option<u32>>,
+}
+
+impl Receiver {
+    pub fn new(node: Node, events: &[LogEvent]) -> Self {
+        let mut firsts: Vec<FirstLine> = Vec::new();
+        let mut cuts: Vec<Cut> = Vec::new();
+        let mut repeats = Repeats::Never;
+        let mut in_earlier_lives = Bits::default();
+        let mut in_this_life = Bits::default();
+
+        for (position, event) in (0..).zip(events) {
+            match event.kind {
+                EventKind::Deliver(id) if in_earlier_lives.contains(id.at()) => {
+                    repeats = repeats.max(if in_this_life.is_empty() { Repeats::AtStart } else { Repeats::Late });
+                }
+                EventKind::Deliver(id) if !in_this_life.contains(id.at()) => {
+                    in_this_life.insert(id.at());
+                    firsts.push(FirstLine { position, id });
+                }
+                EventKind::Cut => {
+                    in_earlier_lives.absorb(&mut in_this_life);
+                    cuts.push(Cut { position, at: event.at });
+                }
+                _ => {}
+            }
+        }
+
+        in_earlier_lives.absorb(&mut in_this_life);
+        Self { node, firsts, logged: in_earlier_lives, cuts, repeats, cuts_before_send: Vec::new() }
+    }
+
+    /// Whether it logged a new message after this cut.
+    pub fn goes_on_after(&self, cut: Cut) -> bool {
+        self.firsts.last().is_some_and(|last| last.position > cut.position)
+    }
+
+    /// The earliest position at which a logged message can have been delivered, if its line repeats a lost one.
+    pub fn earliest_position(&self, first: FirstLine) -> u32 {
+        let cut = self.cuts_before_send.get(first.id.at()).and_then(|count| self.cuts.get(*count as usize));
+        cut.map_or(first.position, |cut| cut.position.min(first.position))
+    }
+
+    /// The bounds if each first line is a first delivery. A line that is out of order itself is no lower bound.
+    pub fn bounds_as_logged(&self, order: &DeliveryOrder) -> Bounds {
+        let upper = self.upper_bounds(order);
+        let in_order =
+            self.firsts.iter().filter(|first| upper[first.id.at()].is_none_or(|upper| first.position < upper));
+        let lower = order.to_later.first_to_reach(in_order.rev().map(|first| (first.id.0, first.position)));
+        Bounds { lower, upper }
+    }
+
+    /// The bounds if any line may repeat a lost one.
+    pub fn bounds_with_repeats(&self, order: &DeliveryOrder) -> Bounds {
+        let mut earliest = Vec::from_iter(self.firsts.iter().map(|first| (first.id.0, self.earliest_position(*first))));
+        earliest.sort_unstable_by_key(|(_, position)| Reverse(*position));
+        Bounds { lower: order.to_later.first_to_reach(earliest), upper: self.upper_bounds(order) }
+    }
+
+    fn upper_bounds(&self, order: &DeliveryOrder) -> Vec<Option<u32>> {
+        order.to_earlier.first_to_reach(self.firsts.iter().map(|first| (first.id.0, first.position)))
+    }
+
+    /// The cuts whose lost lines can hold a message, by their places in `cuts`.
+    pub fn possible_cuts(&self, id: Id, bounds: &Bounds) -> Range<usize> {
+        let first = self.cuts_before(bounds.lower(id)).max(self.cuts_before_send[id.at()] as usize);
+        first..self.cuts_before(bounds.upper(id))
+    }
+
+    pub fn cuts_before(&self, position: u32) -> usize {
+        self.cuts.partition_point(|cut| cut.position < position)
+    }
+}
+
+impl Bounds {
+    pub fn lower(&self, id: Id) -> u32 {
+        self.lower[id.at()].unwrap_or(0)
+    }
+
+    pub fn upper(&self, id: Id) -> u32 {
+        self.upper[id.at()].unwrap_or(u32::MAX)
+    }
+}

@@ -1,0 +1,245 @@
+//! What the arrival of log lines shows about when messages were sent.
+//!
+//! One line shows only that its message existed by then: it may have waited in a buffer, or its sender may have been paused
+//! between sending and logging. But buffers empty in order. Once a log has grown several times after some moment, all that was
+//! pending at that moment has come out, and its later lines are about later messages.
+//!
+//! That fails for a sender which always logs late, such as one that waits for confirmations. Deliveries that arrive before their
+//! broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything.
+
+use super::Logs;
+use super::events::{EventKind, LogEvent};
+use crate::ledger::faults::Moment;
+use crate::ledger::messages::Id;
+use crate::op::Node;
+
+/// Lines that arrive within this time may be from a single write, ns.
+const BURST_NS: u64 = 100_000_000;
+/// No line counts as late within this time, however often its log has grown, ns.
+pub const MARGIN_NS: u64 = 500_000_000;
+/// How many bursts can hold old broadcasts: one for each of two stacked buffers, and one for a line that was still to be written.
+const PENDING_BURSTS: usize = 3;
+/// The same for a log whose broadcasts arrive one by one. It has no block buffer, but a timer may flush it.
+const PENDING_LINES: usize = 2;
+
+/// How sure a conclusion has to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Certainty {
+    /// Sure enough for a violation.
+    Proven,
+    /// Sure enough to withhold an OK.
+    Likely,
+}
+
+/// The times of all messages of a run.
+pub struct SendTimes {
+    /// By message: the time by which it existed, ns.
+    existed_by: Vec<u64>,
+    /// By node: its logged broadcasts, in order.
+    senders: Vec<Vec<Sent>>,
+    /// By node: how many broadcasts its log was seen to lag behind its sends; `None` if no delivery shows that.
+    lags: Vec<Option<usize>>,
+    /// The requests of clients.
+    requests: Vec<(Id, Moment)>,
+    /// The messages that are known from their deliveries alone, in the order in which they showed up.
+    anonymous: Vec<Sent>,
+}
+
+#[derive(Clone, Copy)]
+struct Sent {
+    id: Id,
+    /// The arrival of its line.
+    logged: Moment,
+    /// When temblor started this life of its sender.
+    started: Moment,
+    existed_by: u64,
+}
+
+const BEGINNING: Moment = Moment { index: 0, time: 0 };
+
+impl SendTimes {
+    pub fn new(logs: &Logs, messages: usize) -> Self {
+        let events = &logs.events;
+        let mut delivered = vec![u64::MAX; messages];
+        let mut existed_by = vec![u64::MAX; messages];
+        let mut requests = Vec::new();
+        for event in events.iter().flat_map(|(_, events)| events) {
+            if let EventKind::Deliver(id) | EventKind::Broadcast(id) | EventKind::Request(id) = event.kind {
+                existed_by[id.at()] = existed_by[id.at()].min(event.at.time);
+            }
+            match event.kind {
+                EventKind::Request(id) => requests.push((id, event.at)),
+                // The lines after the final SIGTERM all have the same time.
+                EventKind::Deliver(id) if logs.stopped.is_none_or(|line| event.at.index < line) => {
+                    delivered[id.at()] = delivered[id.at()].min(event.at.time);
+                }
+                _ => {}
+            }
+        }
+
+        let senders = Vec::from_iter(events.iter().map(|(_, events)| broadcasts(events, &mut existed_by)));
+        let lags = senders.iter().map(|sent| lag(sent, &delivered)).collect();
+        let anonymous = (messages - logs.anonymous..messages)
+            .map(|at| Sent { id: Id(at as u32), logged: BEGINNING, started: BEGINNING, existed_by: existed_by[at] })
+            .collect();
+        Self { existed_by, senders, lags, requests, anonymous }
+    }
+
+    pub fn existed_by(&self, id: Id) -> u64 {
+        self.existed_by[id.at()]
+    }
+
+    /// By message: how many of these moments, which are in order, had passed when it was sent.
+    pub fn count_passed(&self, moments: &[Moment], certainty: Certainty) -> Vec<u32> {
+        let mut counts = vec![0; self.existed_by.len()];
+        for &(id, asked) in &self.requests {
+            counts[id.at()] = moments.partition_point(|moment| is_after(asked, *moment)) as u32;
+        }
+
+        for (sent, lag) in self.senders.iter().zip(&self.lags).chain([(&self.anonymous, &None)]) {
+            let mut undecided = sent.len();
+            for (nth, moment) in moments.iter().enumerate().rev() {
+                let first = first_sent_after(sent, *lag, *moment, certainty).min(undecided);
+                for Sent { id, .. } in &sent[first..undecided] {
+                    counts[id.at()] = counts[id.at()].max(nth as u32 + 1);
+                }
+                undecided = first;
+            }
+        }
+        counts
+    }
+
+    /// Whether a node was seen to log its broadcasts late.
+    pub fn logs_late(&self, node: Node) -> bool {
+        self.lags[node.at()].is_some_and(|lag| lag > 0)
+    }
+
+    /// Whether a node provably sent a message after this moment, and logged it before that line.
+    pub fn has_sent_between(&self, node: Node, moment: Moment, line: u64) -> bool {
+        let Some(sent) = self.senders.get(node.at()) else { return false };
+        let first = first_sent_after(sent, self.lags[node.at()], moment, Certainty::Proven);
+        sent.get(first).is_some_and(|first| first.logged.index < line)
+    }
+}
+
+/// The broadcasts in a log. Each existed by the time that a later one did, which corrects `existed_by`.
+fn broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<Sent> {
+    let mut sent = Vec::new();
+    let mut started = BEGINNING;
+    for event in events {
+        match event.kind {
+            EventKind::Start => started = event.at,
+            EventKind::Broadcast(id) => sent.push(Sent { id, logged: event.at, started, existed_by: 0 }),
+            _ => {}
+        }
+    }
+
+    let mut earliest = u64::MAX;
+    for broadcast in sent.iter_mut().rev() {
+        earliest = earliest.min(existed_by[broadcast.id.at()]);
+        broadcast.existed_by = earliest;
+        existed_by[broadcast.id.at()] = earliest;
+    }
+    sent
+}
+
+/// The most lines that arrived between the first delivery of a message and its own line. A pause or one full buffer adds none.
+fn lag(sent: &[Sent], delivered: &[u64]) -> Option<usize> {
+    let arriving_from = |time: u64| sent.partition_point(|broadcast| broadcast.logged.time < time);
+
+    let mut longest = None;
+    for Sent { id, logged, .. } in sent {
+        let delivered = delivered[id.at()];
+        if delivered < logged.time.saturating_add(MARGIN_NS) {
+            let first = arriving_from(delivered.saturating_add(BURST_NS));
+            longest = longest.max(Some(arriving_from(logged.time.saturating_sub(BURST_NS)).saturating_sub(first)));
+        }
+    }
+    longest
+}
+
+/// The cut of an unseen restart has a later time than its line, so both are compared.
+fn is_after(moment: Moment, other: Moment) -> bool {
+    moment.index > other.index && moment.time >= other.time
+}
+
+/// The position from which on these broadcasts of one sender were sent after a moment.
+fn first_sent_after(sent: &[Sent], lag: Option<usize>, moment: Moment, certainty: Certainty) -> usize {
+    let of_later_life = sent.partition_point(|broadcast| !is_after(broadcast.started, moment));
+
+    // Receivers may show that this log lags. Its lines are old for as long as their messages had been seen before.
+    let old = sent.partition_point(|broadcast| broadcast.existed_by <= moment.time);
+    let caught_up = sent[..old].last().map_or(moment.time, |last| last.logged.time.max(moment.time));
+    let unless_late = skip_pending(sent, |broadcast| broadcast.logged.time, caught_up, PENDING_LINES);
+
+    // Buffered receivers only show samples of the lag, so it counts double.
+    let proven = lag.map_or(sent.len(), |lag| unless_late + 2 * lag).min(of_later_life);
+    if certainty == Certainty::Proven {
+        return proven;
+    }
+
+    let if_flushed = skip_pending(sent, |broadcast| broadcast.logged.time, moment.time, 1);
+    let if_delivered_promptly = skip_pending(sent, |broadcast| broadcast.existed_by, moment.time, PENDING_LINES);
+    proven.min(if_flushed.max(old)).min(if_delivered_promptly)
+}
+
+/// The position of the first broadcast that arrived after all lines which may have been pending at `since_ns`.
+fn skip_pending(sent: &[Sent], arrival: fn(&Sent) -> u64, since_ns: u64, pending_lines: usize) -> usize {
+    let arriving_from = |time: u64| sent.partition_point(|broadcast| arrival(broadcast) < time);
+
+    // Logs are polled, so the first lines may have been there before.
+    let first = arriving_from(since_ns.saturating_add(BURST_NS));
+    let mut next = first;
+    for bursts in 1..=PENDING_BURSTS {
+        let Some(broadcast) = sent.get(next) else { break };
+        next = arriving_from(arrival(broadcast).saturating_add(BURST_NS));
+        if bursts == pending_lines && next == first + pending_lines {
+            break;
+        }
+    }
+    next.max(arriving_from(since_ns.saturating_add(MARGIN_NS)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BEGINNING, Certainty, Id, Moment, Sent, first_sent_after, lag};
+
+    /// How many messages may have been sent before 1000 ms. Each has the times of its line and of its first delivery, in ms.
+    fn possibly_earlier(times: impl IntoIterator<Item = (u64, u64)>) -> usize {
+        let mut sent = Vec::new();
+        let mut delivered = Vec::new();
+        for (id, (line_ms, delivery_ms)) in (0..).map(Id).zip(times) {
+            let logged = Moment { index: 2, time: line_ms * 1_000_000 };
+            sent.push(Sent { id, logged, started: BEGINNING, existed_by: line_ms.min(delivery_ms) * 1_000_000 });
+            delivered.push(delivery_ms * 1_000_000);
+        }
+        first_sent_after(&sent, lag(&sent, &delivered), Moment { index: 1, time: 1_000_000_000 }, Certainty::Proven)
+    }
+
+    #[test]
+    fn a_steady_log_proves_its_times_after_half_a_second() {
+        assert_eq!(possibly_earlier((0..300).map(|nth| (10 * nth, 10 * nth))), 150);
+    }
+
+    #[test]
+    fn a_log_proves_nothing_if_no_receiver_kept_up_with_it() {
+        assert_eq!(possibly_earlier((0..300).map(|nth| (10 * nth, 9_000))), 300);
+    }
+
+    #[test]
+    fn a_slow_or_paused_sender_may_have_two_lines_pending() {
+        assert_eq!(possibly_earlier([900, 5_000, 6_000, 7_000].map(|time| (time, time))), 3);
+    }
+
+    #[test]
+    fn a_buffered_log_may_have_three_blocks_pending() {
+        assert_eq!(possibly_earlier((0..500).map(|nth| (2_000 * (1 + nth / 100), 1_001 + 20 * nth))), 300);
+    }
+
+    #[test]
+    fn one_flush_of_a_receiver_reveals_a_sender_that_logs_late() {
+        // Message n is sent at 10 n ms, so the first 100 are earlier.
+        let times = (0..900).map(|nth| (10 * nth + 1_500, if nth <= 500 { 5_000 } else { 99_000 }));
+        assert_eq!(possibly_earlier(times), 290);
+    }
+}

@@ -1,0 +1,94 @@
+//! Gap-free order for logs that go on after a kill. Positions mean nothing there, since any number of lines may be lost.
+//!
+//! If a node never delivered x, then its deliveries end before x. So it may only have messages that the others deliver before x.
+
+use crate::ledger::Ledger;
+use crate::ledger::bits::Bits;
+use crate::ledger::logs::lost_lines::{self, Excuse};
+use crate::ledger::logs::send_times::Certainty;
+use crate::ledger::messages::Id;
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding};
+use crate::tally::Rank;
+
+/// `node` delivered `later` but never `skipped`, which `other` delivered first.
+struct Skip {
+    node: Node,
+    other: Node,
+    skipped: Id,
+    later: Id,
+}
+
+/// Adds a message that a node skipped, unless the finding has a violation already.
+pub(super) fn with_skips(mut finding: Finding, end: &Ending<'_>) -> Finding {
+    let ledger = end.ledger;
+    let nodes = Vec::from_iter(end.processes.iter().copied().filter(|node| is_comparable(*node, ledger)));
+    if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_cut(*node)) {
+        return finding;
+    }
+
+    let mut suspects = 0;
+    for (node, other) in nodes.iter().flat_map(|node| nodes.iter().map(|other| (*node, *other))) {
+        if !lacks_any(node, other, ledger) || find_skip(node, other, Certainty::Likely, end).is_none() {
+            continue;
+        }
+        if let Some(skip) = find_skip(node, other, Certainty::Proven, end) {
+            finding.tally.add(None, Rank::First, end.last.index, || skip.into_proof(end));
+            return finding;
+        }
+        suspects += 1;
+    }
+    finding.or_unknown(lost_lines::implausible(suspects))
+}
+
+/// Whether only kills have taken lines from the log of a node.
+fn is_comparable(node: Node, ledger: &Ledger) -> bool {
+    let state = ledger.nodes.get(node);
+    let has_other_holes = ledger.logs.gaps.is_after(node, 0) || ledger.logs.is_ambiguous_before(node, u64::MAX);
+    !state.gone && state.owes_from.is_none() && !has_other_holes
+}
+
+fn lacks_any(node: Node, other: Node, ledger: &Ledger) -> bool {
+    let mut words = 0..ledger.messages.len().div_ceil(64);
+    words.any(|word| ledger.nodes.get(other).word(word) & !ledger.nodes.get(node).word(word) != 0)
+}
+
+fn find_skip(node: Node, other: Node, certainty: Certainty, end: &Ending<'_>) -> Option<Skip> {
+    let ledger = end.ledger;
+    let logs = &ledger.logs;
+    let counts = |excuse: Excuse| excuse.is_plausible || certainty == Certainty::Proven;
+
+    let mut earlier = Bits::default();
+    let (position, skipped) = logs.events.deliveries(other).find(|(_, id)| {
+        earlier.insert(id.at());
+        !ledger.nodes.get(node).ever(*id) && !logs.lost.excuse(node, *id).is_some_and(counts)
+    })?;
+    let line = logs.events.of_node(other)[position].at.index;
+
+    // A later line of the other node may repeat one that it lost before this line.
+    let may_repeat = certainty == Certainty::Proven && logs.lost.may_repeat && logs.is_cut_before(other, line);
+    let (_, later) = logs.events.deliveries(node).find(|(_, id)| {
+        let may_be_lost = logs.lost.excuse(other, *id).is_some_and(|excuse| counts(excuse) && excuse.line < line);
+        !(earlier.contains(id.at()) || may_be_lost || may_repeat && ledger.nodes.get(other).ever(*id))
+    })?;
+    Some(Skip { node, other, skipped, later })
+}
+
+impl Skip {
+    fn into_proof(self, end: &Ending<'_>) -> Proof {
+        let [node, other] = [self.node, self.other].map(|node| end.name(node));
+        let [skipped, later] = [self.skipped, self.later].map(|id| end.ledger.messages.get(id).number);
+        Proof {
+            sentence: format!("{node} delivered m{later} but never m{skipped}, which {other} delivered first"),
+            points: vec![
+                Point::find(OpRef::DeliveryAt(skipped, self.other), format!("{other} has not delivered m{later} yet")),
+                Point::find(OpRef::DeliveryAt(later, self.node), format!("{node} has skipped m{skipped}")),
+            ],
+            nodes: vec![self.node, self.other],
+            messages: vec![skipped, later],
+            shape: "gap",
+            consequence_of: None,
+        }
+    }
+}
