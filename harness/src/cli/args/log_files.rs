@@ -30,6 +30,9 @@ pub(crate) struct LogArgs {
     /// Use the log patterns and promises from this description
     #[arg(long, value_name = "SYSTEM")]
     texts_from: Option<String>,
+    /// Nodes that only send, and so owe no deliveries
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    publishers: Vec<String>,
     /// Nodes that crashed, whose logs may be missing their last lines
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     crashed: Vec<String>,
@@ -51,19 +54,20 @@ pub(crate) struct LogArgs {
 impl LogArgs {
     /// Whether these paths are the logs of one run.
     pub fn are_meant(&self, paths: &[PathBuf]) -> bool {
-        let Self { logs, text, texts_from, crashed, cut, whole, settled, more: _ } = self;
-        let is_described = !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
+        let Self { logs, text, texts_from, publishers, crashed, cut, whole, settled, more: _ } = self;
+        let is_described = !publishers.is_empty() || !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
         *logs || !text.is_empty() || texts_from.is_some() || is_described || are_of_course(paths)
     }
 
     /// The arguments after the first path with which another command reads the same logs.
     pub fn words(&self) -> Vec<String> {
-        let Self { logs, text, texts_from, crashed, cut, whole, settled, more } = self;
+        let Self { logs, text, texts_from, publishers, crashed, cut, whole, settled, more } = self;
         let mut words: Vec<String> = more.iter().map(|path| path.display().to_string()).collect();
         for (key, pattern) in text {
             words.extend(["--text".to_owned(), format!("{}={pattern}", key.name())]);
         }
         words.extend(texts_from.iter().map(|system| format!("--texts-from={system}")));
+        words.extend(publishers.iter().map(|node| format!("--publishers={node}")));
         words.extend(crashed.iter().map(|node| format!("--crashed={node}")));
         words.extend(cut.iter().map(|cut| format!("--cut={cut}")));
         words.extend(whole.then(|| "--whole".to_owned()));
@@ -73,9 +77,16 @@ impl LogArgs {
     }
 
     pub fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
-        let (texts, crashed, options) = (self.text.clone(), self.crashed.clone(), options.clone());
-        let (cuts, are_whole, is_settled) = (self.cut.clone(), self.whole, self.settled);
-        let mut settings = Settings { texts, promises: Vec::new(), crashed, cuts, are_whole, is_settled, options };
+        let mut settings = Settings {
+            texts: self.text.clone(),
+            publishers: self.publishers.clone(),
+            crashed: self.crashed.clone(),
+            cuts: self.cut.clone(),
+            are_whole: self.whole,
+            is_settled: self.settled,
+            options: options.clone(),
+            ..Settings::default()
+        };
         if let Some(name) = &self.texts_from {
             let real = Real::find(name, None)?.filter(|real| !real.description.texts().is_empty());
             let description = real
@@ -84,6 +95,7 @@ impl LogArgs {
             settings.texts.extend(description.texts().into_iter().map(|(key, text)| (key, text.to_owned())));
             settings.promises = description.promises_of_logs().map(str::to_owned).collect();
             settings.options.fifo_gaps = settings.options.fifo_gaps.or(description.gaps);
+            settings.roles = Some(Box::new(description));
         }
         History::of_logs(paths, &settings)
     }

@@ -20,8 +20,8 @@ const LINES: usize = 20;
 impl ProcessExecutor<'_> {
     /// Sends a node's machine the request of a job.
     pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
-        if let Admin::Daemon(daemon, DaemonOrder::Start) = &admin {
-            self.restart_log(node, daemon);
+        if let (Admin::Daemon(daemon, DaemonOrder::Kill), JobId::Fault(fault)) = (&admin, job) {
+            self.expect_kill(fault, daemon);
         }
         if job == JobId::Test(1) {
             self.look_for_shared_socket();
@@ -128,6 +128,9 @@ impl ProcessExecutor<'_> {
             }
             Response::Ran { job, status: None, output } => (job, Outcome::Refused(output)),
             Response::Done { fault, effect } => {
+                if effect.is_ok() {
+                    self.confirm_kill(node, fault);
+                }
                 (JobId::Fault(fault), effect.map_or_else(Outcome::Refused, Outcome::Done))
             }
             Response::Terminated { fault, statuses, is_complete } => {

@@ -14,7 +14,7 @@ use crate::run::order::Event;
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
 use crate::store::event_logs::texts::{Fact, Key};
-use crate::store::event_logs::{Arrival, Ending, EventLogs};
+use crate::store::event_logs::{Arrival, Ending, EventLogs, Intact};
 use crate::systems::daemons::{Extent, Match};
 use crate::testbed::machines::control::{Request, Response};
 
@@ -39,6 +39,8 @@ pub(super) struct Collected {
     indexes: BTreeMap<usize, u64>,
     /// The keys whose lines came flushed, with the position of their daemon.
     flushed: BTreeSet<(usize, Key)>,
+    /// By fault: the daemon that it is killing alone.
+    dying: BTreeMap<u32, String>,
     /// Whether the run is over, so that the conductor records nothing more.
     pub is_stopping: bool,
 }
@@ -102,7 +104,7 @@ impl ProcessExecutor<'_> {
             if self.collected.started.insert((node, stream)) {
                 return;
             }
-            self.cut_logs(node);
+            self.cut_logs(node, daemon);
             self.collected.started.insert((node, stream));
         }
         if !fact.key.is_of_messages() {
@@ -152,38 +154,81 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Lines may be missing here, and more will follow.
-    pub(super) fn cut_logs(&mut self, node: usize) {
-        self.mark_logs(node, Some(Ending::Killed));
-        self.mark_logs(node, None);
+    /// Lines of this daemon may be missing here, and more will follow.
+    pub(super) fn cut_logs(&mut self, node: usize, daemon: usize) {
+        let daemons = Vec::from_iter(self.logging_daemons(node).into_iter().map(|(at, ..)| at));
+        if !daemons.contains(&daemon) {
+            return;
+        }
+
+        let logs = &self.node_handles[node].logs;
+        self.collected.started.retain(|(its, stream)| *its != node || logs[*stream].0 != Some(daemon));
+
+        let [broadcasts, deliveries] = [Key::Broadcast, Key::Deliver].map(|key| {
+            !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
+        });
+        let at = self.arrival();
+        if let Some(events) = &mut self.collected.events {
+            events.cut(node, at, Intact { broadcasts, deliveries });
+        }
     }
 
-    /// A daemon that was killed alone is about to start again.
+    fn has_pattern(&self, node: usize, daemon: usize, key: Key) -> bool {
+        let real = self.launch_of(node).real.as_ref().expect("only real systems have daemons");
+        real.description.process[daemon].texts().iter().any(|(its, _)| *its == key)
+    }
+
+    /// A fault is about to kill one daemon.
+    pub(super) fn expect_kill(&mut self, fault: u32, name: &str) {
+        self.collected.dying.insert(fault, name.to_owned());
+    }
+
+    /// Cuts the log of the daemon that this fault has killed, if any. A cut at its restart would excuse all that it missed meanwhile.
+    pub(super) fn confirm_kill(&mut self, node: usize, fault: u32) {
+        if let Some(name) = self.collected.dying.remove(&fault) {
+            self.restart_log(node, &name);
+        }
+    }
+
+    /// A daemon has ended alone, and its next lines are of a new life.
     pub(super) fn restart_log(&mut self, node: usize, name: &str) {
         let Some(&(daemon, ..)) = self.logging_daemons(node).iter().find(|(_, its, _)| *its == name) else { return };
         self.read_logs(node, Extent::Lines);
         let own = self.node_handles[node].logs.iter_mut().filter(|(its, _)| *its == Some(daemon));
         own.for_each(|(_, log)| log.skip(self.disks.of(node)));
-        self.cut_logs(node);
+        self.cut_logs(node, daemon);
     }
 
     /// Reads the rest of the logs of a node whose programs have ended.
     pub(super) fn finish_logs(&mut self, node: usize) {
-        let Collected { flushed, is_stopping, .. } = &self.collected;
-        let ending = |(daemon, name, delivers): (usize, &str, bool)| match is_stopping {
-            _ if self.node_handles[node].finished.contains(name) => Ending::Complete,
-            true if flushed
-                .iter()
-                .any(|(its, key)| *its == daemon && (*key == Key::Deliver || !delivers && *key != Key::Identity)) =>
-            {
-                Ending::Flushed
-            }
-            true => Ending::Unflushed,
-            false => Ending::Killed,
-        };
-        let ending = self.logging_daemons(node).into_iter().map(ending).max().unwrap_or(Ending::Killed);
+        let mut ending = None;
+        let mut are_flushed = true;
+        for (daemon, name, delivers) in self.logging_daemons(node) {
+            let mut flushed_keys = self.collected.flushed.iter().filter(|(its, _)| *its == daemon).map(|(_, key)| *key);
+            let is_flushed = flushed_keys.any(|key| key == Key::Deliver || !delivers && key != Key::Identity);
+            are_flushed &= is_flushed;
+
+            ending = ending.max(Some(match self.collected.is_stopping {
+                _ if self.node_handles[node].finished.contains(name) => Ending::Complete,
+                true if is_flushed => Ending::Flushed,
+                true => Ending::Unflushed,
+                false => Ending::Killed,
+            }));
+        }
+
+        if self.collected.is_stopping
+            && !are_flushed
+            && let Some(events) = &mut self.collected.events
+        {
+            events.note_buffering();
+        }
+
+        let ending = ending.unwrap_or(Ending::Killed);
         self.read_logs(node, if ending == Ending::Complete { Extent::Finished } else { Extent::All });
-        self.mark_logs(node, Some(ending));
+
+        // Even a program that exits cleanly may do so between a send and its line.
+        let is_interrupted = self.collected.is_stopping && are_flushed;
+        self.mark_logs(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
     }
 
     /// Sends all daemons with texts SIGTERM, waits for them, and reads what they have written.

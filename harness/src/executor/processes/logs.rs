@@ -62,7 +62,11 @@ impl ProcessExecutor<'_> {
             }
             match sign {
                 Sign::Fact(found) => self.take_match(node, daemon.expect("only daemons have texts"), stream, *found),
-                Sign::Rotated => self.cut_logs(node),
+                Sign::Rotated => {
+                    if let Some(daemon) = daemon {
+                        self.cut_logs(node, daemon);
+                    }
+                }
                 _ if self.collected.is_stopping => {}
                 Sign::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));

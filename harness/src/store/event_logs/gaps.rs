@@ -90,8 +90,12 @@ impl EventLogs {
         self.nodes[node].events().find(|what| **what != What::Gap) == Some(&What::Start)
     }
 
-    /// Those of these nodes whose logs show that they lack their beginning. `logs_starts`: there is a `start` pattern.
-    pub(super) fn late_beginnings(&self, nodes: &[usize], logs_starts: bool) -> BTreeMap<usize, LateBeginning> {
+    /// Those of these nodes whose logs show that they lack their beginning. `logs_starts`: a node has a `start` pattern.
+    pub(super) fn late_beginnings(
+        &self,
+        nodes: &[usize],
+        logs_starts: impl Fn(usize) -> bool,
+    ) -> BTreeMap<usize, LateBeginning> {
         let mut late = BTreeMap::new();
         if self.naming.has_numbers && self.naming.has_broadcasts {
             let first = |node: &usize| Some((*node, LateBeginning::FirstBroadcast(self.nodes[*node].late_number()?)));
@@ -105,8 +109,8 @@ impl EventLogs {
         } else {
             (self.naming.has_numbers && self.lacks_first_messages()).then_some(LateBeginning::NoFirstMessage)
         };
-        if let Some(sign) = logs_starts.then_some(LateBeginning::NoStart).or(sign) {
-            for node in nodes.iter().filter(|node| !self.begins_with_start(**node)) {
+        for node in nodes.iter().filter(|node| !self.begins_with_start(**node)) {
+            if let Some(sign) = logs_starts(*node).then_some(LateBeginning::NoStart).or(sign) {
                 late.entry(*node).or_insert(sign);
             }
         }
@@ -137,7 +141,7 @@ impl EventLogs {
 }
 
 impl NodeLog {
-    fn events(&self) -> impl Iterator<Item = &What> {
+    pub(super) fn events(&self) -> impl Iterator<Item = &What> {
         self.segments.iter().flat_map(|segment| &segment.events).map(|event| &event.what)
     }
 

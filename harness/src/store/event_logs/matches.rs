@@ -70,6 +70,11 @@ impl Matches {
         self.patterns.iter().any(|pattern| pattern.key == key && !pattern.by_node.is_empty())
     }
 
+    /// Whether a pattern with this key has matched a line of this node.
+    pub fn has_at(&self, node: usize, key: Key) -> bool {
+        self.patterns.iter().any(|pattern| pattern.key == key && pattern.by_node.contains_key(&node))
+    }
+
     /// `120 lines; matches: leader 2, deliver 40+3`, where `deliver` has two patterns.
     pub fn of_node(&self, node: usize) -> String {
         let mut each = Vec::new();

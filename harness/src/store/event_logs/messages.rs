@@ -8,7 +8,7 @@ use temblor_checkers::logs::{AMBIGUOUS, NEW_SEQUENCE};
 
 use super::senders::Sender;
 use super::texts::Key;
-use super::{Arrival, Event, EventLogs, HashMap, Op, Promised, Segment, What};
+use super::{Arrival, Ending, Event, EventLogs, HashMap, Op, Promised, Segment, What};
 
 /// What tells one message from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -52,6 +52,8 @@ struct Resolver<'a> {
     has_invention: bool,
     /// The messages whose missing broadcast they can explain, but not place.
     anonymous: BTreeSet<u32>,
+    /// The messages of earlier lives that a life which never crashed has broadcast again.
+    resent: BTreeSet<u32>,
 }
 
 impl EventLogs {
@@ -74,7 +76,8 @@ impl EventLogs {
             });
         }
         self.summary.separate_streams |= naming.has_numbers && !naming.has_broadcasts;
-        let senders = all.iter().map(|of| Sender::new(of, naming.has_numbers, naming.has_broadcasts)).collect();
+        let senders = Vec::from_iter(all.iter().map(|of| Sender::new(of, naming.has_numbers, naming.has_broadcasts)));
+        self.compare_reused_numbers(&all, &senders);
         let (called, positions, messages, unlogged, anonymous) = Default::default();
         let mut resolver = Resolver {
             logs: self,
@@ -87,6 +90,7 @@ impl EventLogs {
             unlogged,
             has_invention: false,
             anonymous,
+            resent: BTreeSet::new(),
         };
         all.iter_mut().enumerate().for_each(|(node, segments)| resolver.name_broadcasts(node, segments));
         let drafts =
@@ -144,6 +148,9 @@ impl Resolver<'_> {
                 if position < first && !self.logs.naming.has_numbers && self.logs.summary.reused.is_none() {
                     self.logs.summary.reused = Some(self.logs.id_of(name));
                 }
+                if position < first && segment.ending != Ending::Killed {
+                    self.resent.insert(position);
+                }
                 *key = position.into();
                 is_new
             });
@@ -169,6 +176,14 @@ impl Resolver<'_> {
             let is_whole = nth == 0 && !self.senders[node].has_gaps();
             let (mut refuted, mut ops) =
                 (self.refutations(segment, is_whole), Vec::with_capacity(segment.events.len()));
+
+            // A restarted node may get any earlier message again, so its numbers may look out of order.
+            if nth > 0 && !self.promised.at_most_once && !refuted.is_empty() {
+                refuted.clear();
+                let fact = format!("{} delivered numbers out of order after its restart", self.logs.nodes[node].name);
+                self.logs.leave_undecided(&["fifo-order", "causal-order"], &fact);
+            }
+
             for Event { at, what, .. } in std::mem::take(&mut segment.events) {
                 let op = match what {
                     What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
@@ -248,7 +263,9 @@ impl Resolver<'_> {
                 let lost_end = self.senders[node].lost_in(epoch, name.key, at);
                 let segment = lost_end.or_else(|| self.senders[node].gap_with(epoch, name.key));
                 self.logs.summary.in_gaps += u64::from(segment != lost_end);
-                if let Some(segment) = segment.filter(|_| self.senders[node].is_rising()) {
+                // The messages of different lives have no order, so a broadcast that fits several gets no place.
+                let has_one_place = self.senders[node].lost_ends(epoch, name.key, at).nth(1).is_none();
+                if let Some(segment) = segment.filter(|_| has_one_place && self.senders[node].is_rising()) {
                     self.infer(node, segment, name.key, position);
                     if lost_end.is_some() {
                         self.infer_previous(node, epoch, segment, name.key, at);
@@ -321,6 +338,7 @@ impl Resolver<'_> {
     ) -> VecDeque<(Arrival, Op)> {
         let mut ops = VecDeque::with_capacity(drafts.iter().map(Vec::len).sum::<usize>() + 2);
         let has_one_order = self.logs.naming.has_numbers && self.senders[node].epochs[0].len() == segments.len();
+        let mut keeps_order = true;
         for (nth, (segment, mut draft)) in segments.iter().zip(drafts).enumerate() {
             if let Some(unlogged) = self.unlogged.remove(&(node, nth)) {
                 draft = self.with_unlogged(draft, unlogged, segment.ended);
@@ -334,9 +352,14 @@ impl Resolver<'_> {
             };
             let mut pending = VecDeque::from_iter(draft.iter().filter_map(broadcast));
             pending.iter().for_each(|(_, position)| is_pending[*position as usize] = true);
-            let mut sequence = (nth > 0 && !has_one_order).then(|| Op::other(NEW_SEQUENCE, json!({})));
-            // If temblor has not seen the restart, only the first broadcast shows it.
-            if nth > 0 && segment.began.ops > segments[nth - 1].began.ops && !pending.is_empty() {
+            let mut sequence = (!keeps_order && !has_one_order).then(|| Op::other(NEW_SEQUENCE, json!({})));
+            let resent = pending.iter().rev().enumerate().filter(|(_, (_, position))| self.resent.contains(position));
+            let resent = Vec::from_iter(resent.map(|(distance, _)| distance));
+            keeps_order = segment.intact.broadcasts && (keeps_order || !pending.is_empty()) || !resent.is_empty();
+
+            // If neither temblor nor a `start` line has shown the restart, only the first broadcast does.
+            let has_start_line = matches!(draft.first(), Some((_, Op::Other(op))) if op.0 == START);
+            if nth > 0 && (has_start_line || segment.began.ops > segments[nth - 1].began.ops) && !pending.is_empty() {
                 ops.extend(sequence.take().map(|op| (segment.began, op)));
             }
             for (at, op) in draft {
@@ -351,7 +374,7 @@ impl Resolver<'_> {
                 }
                 ops.extend((!matches!(op, Op::Broadcast(_))).then_some((at, op)));
             }
-            ops.extend(segment.cut().map(|op| (segment.ended, op)));
+            ops.extend(segment.cut(&resent).map(|op| (segment.ended, op)));
         }
         ops
     }

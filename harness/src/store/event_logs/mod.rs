@@ -6,6 +6,8 @@
 mod elections;
 pub(crate) mod files;
 mod gaps;
+#[cfg(test)]
+mod ground_truth;
 mod json;
 pub(crate) mod matches;
 mod messages;
@@ -13,6 +15,7 @@ mod numbers;
 mod pattern;
 pub(crate) mod quotes;
 pub(crate) mod reader;
+mod reused_numbers;
 mod senders;
 mod streams;
 pub(crate) mod texts;
@@ -40,6 +43,8 @@ pub(crate) struct EventLogs {
     /// The node that each such name means.
     aliases: HashMap<u32, usize>,
     count: usize,
+    /// The index of the heal, in the history of a run.
+    heal: Option<u32>,
     summary: Summary,
 }
 
@@ -58,6 +63,14 @@ struct Segment {
     began: Arrival,
     ended: Arrival,
     ending: Ending,
+    intact: Intact,
+}
+
+/// The lines that a cut spares, because another daemon of the node writes them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Intact {
+    pub broadcasts: bool,
+    pub deliveries: bool,
 }
 
 /// Whether a log has all that its program did.
@@ -149,7 +162,7 @@ impl EventLogs {
     /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged everything.
     pub fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
         let (nodes, words, aliases, summary) = Default::default();
-        let mut logs = Self { nodes, naming, words, aliases, count: 0, summary };
+        let mut logs = Self { nodes, naming, words, aliases, count: 0, heal: None, summary };
         logs.summary.settled = is_settled;
         names.iter().for_each(|name| logs.add_node(name));
         logs
@@ -170,6 +183,11 @@ impl EventLogs {
         self.summary.skipped.entry(key.name().to_owned()).or_insert(why);
     }
 
+    /// A program has not shown that it flushes each line.
+    pub fn note_buffering(&mut self) {
+        self.summary.may_be_buffered = true;
+    }
+
     /// Logs may call a node by this name. It no longer means another one.
     pub fn alias(&mut self, node: usize, name: &str) {
         self.aliases.insert(self.words.intern(name), node);
@@ -178,7 +196,9 @@ impl EventLogs {
     /// A node's program starts.
     pub fn begin(&mut self, node: usize, at: Arrival) {
         let ended = Arrival { ops: Arrival::AFTER_STOP, ..at };
-        self.nodes[node].segments.push(Segment { events: Vec::new(), began: at, ended, ending: Ending::Killed });
+        let segment =
+            Segment { events: Vec::new(), began: at, ended, ending: Ending::Killed, intact: Intact::default() };
+        self.nodes[node].segments.push(segment);
     }
 
     /// It has ended, and its log has been read.
@@ -190,6 +210,13 @@ impl EventLogs {
             Ending::Flushed | Ending::Unflushed if self.summary.settled => Ending::Complete,
             ending => ending,
         };
+    }
+
+    /// One daemon of a node may have lost lines here, and more will follow.
+    pub fn cut(&mut self, node: usize, at: Arrival, intact: Intact) {
+        self.end(node, at, Ending::Killed);
+        self.nodes[node].segments.last_mut().expect("it has just ended").intact = intact;
+        self.begin(node, at);
     }
 
     /// Takes what a line in one of a node's streams says.
@@ -238,13 +265,23 @@ impl EventLogs {
 }
 
 impl Segment {
-    /// The op that says that lines may be missing at its end.
-    fn cut(&self) -> Option<Op> {
-        match self.ending {
-            Ending::Complete | Ending::Flushed => None,
-            Ending::Unflushed => Some(Op::other(CUT, json!({ "final": true }))),
-            Ending::Killed => Some(Op::other(CUT, json!({}))),
+    /// The op that says that lines may be missing at its end. `resent` counts back to the broadcasts that the last life repeats.
+    fn cut(&self, resent: &[usize]) -> Option<Op> {
+        let mut value = match self.ending {
+            Ending::Complete | Ending::Flushed => return None,
+            Ending::Unflushed => json!({ "final": true }),
+            Ending::Killed => json!({}),
+        };
+
+        let keys = [(Key::Broadcast, self.intact.broadcasts), (Key::Deliver, self.intact.deliveries)];
+        let intact = Vec::from_iter(keys.iter().filter(|(_, is_intact)| *is_intact).map(|(key, _)| key.name()));
+        if !intact.is_empty() {
+            value["intact"] = json!(intact);
         }
+        if !resent.is_empty() {
+            value["resent"] = json!(resent);
+        }
+        Some(Op::other(CUT, value))
     }
 }
 

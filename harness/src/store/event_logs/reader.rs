@@ -52,6 +52,12 @@ impl LineReader {
         self
     }
 
+    /// Drops the patterns at other positions.
+    pub fn only_at(mut self, is_wanted: impl Fn(usize) -> bool) -> Self {
+        self.rules.retain(|rule| is_wanted(rule.position));
+        self
+    }
+
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }

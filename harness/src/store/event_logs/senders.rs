@@ -36,7 +36,8 @@ impl Sender {
     pub fn new(segments: &[Segment], has_numbers: bool, has_broadcasts: bool) -> Self {
         let mut sender =
             Self { spans: Vec::new(), epochs: Vec::new(), is_rising: has_numbers, is_consecutive: has_numbers };
-        for &Segment { ref events, began, ended, ending } in segments {
+        for &Segment { ref events, began, ended, ending, intact } in segments {
+            let ending = if intact.broadcasts { Ending::Complete } else { ending };
             let mut numbers: Option<(u64, u64)> = None;
             let mut gaps = Vec::new();
             for event in events {
@@ -119,12 +120,17 @@ impl Sender {
 
     /// The first segment whose missing lines can have the broadcast of a message that was delivered by then.
     pub fn lost_in(&self, epoch: usize, key: u64, delivered: Arrival) -> Option<usize> {
-        let (segments, numbers) =
-            (self.epochs[epoch].clone(), |at: usize| self.spans[at].numbers.filter(|_| self.is_rising));
+        self.lost_ends(epoch, key, delivered).next()
+    }
+
+    /// All such segments.
+    pub fn lost_ends(&self, epoch: usize, key: u64, delivered: Arrival) -> impl Iterator<Item = usize> {
+        let segments = self.epochs[epoch].clone();
+        let numbers = move |at: usize| self.spans[at].numbers.filter(|_| self.is_rising);
         let from =
             segments.clone().rfind(|at| numbers(*at).is_some_and(|(first, _)| first < key)).unwrap_or(segments.start);
-        let mut possible = (from..segments.end).take_while(|at| numbers(*at).is_none_or(|(_, last)| last < key));
-        possible.find(|at| match self.spans[*at].ending {
+        let possible = (from..segments.end).take_while(move |at| numbers(*at).is_none_or(|(_, last)| last < key));
+        possible.filter(move |at| match self.spans[*at].ending {
             Ending::Complete => false,
             Ending::Flushed => delivered.ns + LOGGING_NS > self.spans[*at].ended.ns,
             Ending::Unflushed | Ending::Killed => true,

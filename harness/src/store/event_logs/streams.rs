@@ -6,7 +6,7 @@ use temblor_checkers::logs::Summary;
 
 use super::gaps::FIRST_NUMBER;
 use super::texts::Key;
-use super::{Ending, Event, Segment, What};
+use super::{Ending, Event, Intact, Segment, What};
 
 impl Event {
     /// The key of the events whose order among each other matters.
@@ -56,6 +56,7 @@ impl Segment {
         for last in self.last_broadcasts().into_iter().rev() {
             segments.push(Self { events: self.events.split_off(last + 1), ..self });
             (self.ended, self.ending) = (self.events[last].at, Ending::Killed);
+            self.intact = Intact::default();
         }
         segments.push(self);
         segments.reverse();

@@ -2,6 +2,8 @@
 
 /// The longest pattern, in bytes.
 const TEXT_MAX: usize = 1_000;
+/// What is wrong with a `deliver` pattern that doesn't identify its message.
+const NEEDS_NAME: &str = "needs either <id>, or <sender> and <number>, or <pos>";
 /// The placeholder for any text.
 pub(super) const ANY: &str = "<*>";
 /// The placeholder for the node that wrote the line.
@@ -149,9 +151,7 @@ impl Key {
             }
             (Self::Deliver, ..) if has("<pos>") => return Ok(()),
             (Self::Deliver, ..) if has("<entry>") || has("<hash>") => "with <entry> or <hash> needs <pos>",
-            (Self::Deliver, ..) if has("<id>") == has("<number>") || has("<number>") && !has("<sender>") => {
-                "needs either <id>, or <sender> and <number>, or <pos>"
-            }
+            (Self::Deliver, ..) if has("<id>") == has("<number>") => NEEDS_NAME,
             (Self::Installed, ..) if !has("<pos>") => "needs <pos>, the last index in the snapshot",
             (Self::State, ..) if !has("<pos>") || !has("<hash>") => "needs <pos> and <hash>",
             (Self::Term, ..) if !has("<term>") => "needs <term>",
@@ -170,6 +170,20 @@ impl Key {
 impl Naming {
     /// Checks all patterns of a system. An error has the position of the wrong one.
     pub fn of(texts: &[(Key, &str)]) -> Result<Self, (usize, String)> {
+        let naming = Self::of_files(texts)?;
+        match texts.iter().position(|(key, _)| *key == Key::Deliver) {
+            Some(at) if naming.has_one_sender() => Err((at, format!("a `deliver` pattern {NEEDS_NAME}"))),
+            _ => Ok(naming),
+        }
+    }
+
+    /// Whether deliveries have only a number, so that they must all be from one sender.
+    pub fn has_one_sender(self) -> bool {
+        self.has_numbers && !self.has_senders
+    }
+
+    /// Checks the patterns for log files. They may leave out the sender, since the files show whether there are several.
+    pub fn of_files(texts: &[(Key, &str)]) -> Result<Self, (usize, String)> {
         let texts: Vec<(Key, String)> = texts.iter().map(|(key, text)| (*key, text.replace(":hex>", ">"))).collect();
         let of_key = |wanted: Key| texts.iter().filter(move |(key, _)| *key == wanted).map(|(_, text)| text.as_str());
         let has_key = |key: Key| of_key(key).next().is_some();

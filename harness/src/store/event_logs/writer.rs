@@ -53,9 +53,12 @@ impl EventLogs {
     pub fn merge_into(mut self, path: &Path, header: &Header, recorded: &BTreeMap<u64, u32>) -> io::Result<Vec<u32>> {
         let lines = || open_regular(path).map(|file| BufReader::new(file).lines());
         let (mut has_requests, mut has_numbers) = (false, false);
-        for line in lines()? {
+        for (index, line) in (0..).zip(lines()?) {
             let line = line?;
             let op: Recorded<'_> = serde_json::from_str(&line)?;
+            if op.f == "heal" && op.process.get() == r#""nemesis""# {
+                self.heal = Some(index);
+            }
             if header.checker.is_none() && ["broadcast", "deliver"].contains(&&*op.f) {
                 let value: Value = serde_json::from_str(op.value.get())?;
                 has_numbers |= value.get("message").unwrap_or(&value).is_number();

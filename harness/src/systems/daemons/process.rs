@@ -17,6 +17,7 @@ use super::placeholders::Words;
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
 use crate::store::event_logs::EventLogs;
+use crate::store::event_logs::files::Roles;
 use crate::store::event_logs::texts::{Key, Naming};
 use crate::testbed::machines::{address, address6};
 
@@ -182,6 +183,18 @@ impl Description {
             return Err(near(source, &pattern, why));
         }
         self.process.iter().try_for_each(Process::check_log_file)
+    }
+}
+
+impl Roles for Description {
+    fn excludes(&self, node: &str, key: Key, pattern: &str) -> bool {
+        // A file that is not named after a node may be the log of any role.
+        let number = node.trim_start_matches(node.trim_end_matches(|c: char| c.is_ascii_digit())).parse();
+        let Ok(number) = number else { return false };
+        let Some(role) = self.roles.iter().find(|role| role.node(number) == node) else { return false };
+
+        let is_own = self.processes_of(role).any(|(_, daemon)| daemon.texts().contains(&(key, pattern)));
+        !is_own && self.texts().contains(&(key, pattern))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 
+use serde_json::Value;
 use temblor_checkers::op::{Event, Kind, Message, NULL, Names, Node, Op, Other, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_checkers::verdict::Bar;
@@ -28,6 +29,8 @@ pub struct Acts {
     pub nodes: Vec<String>,
     /// Their roles, and which of them are spares.
     pub roster: Roster,
+    /// The nodes that only send.
+    publishers: Vec<usize>,
     /// In the order of the history.
     pub all: Vec<Act>,
     /// Operations on registers.
@@ -154,6 +157,9 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
     let (mut reader, mut acts) = (Reader::new(input), Acts::default());
     while let Some(op) = reader.next()? {
         let op = op.without_index();
+        if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
+            acts.note_publishers(&other.value, reader.names());
+        }
         if matches!(&op.event, Event::Other(other) if other.f == "drained") {
             acts.drained = Some((op.index, op.time));
             break;
@@ -193,9 +199,26 @@ impl Acts {
     }
 
     /// Whether a node serves, and is not a spare that never joined.
-    pub fn is_replica(&self, node: usize) -> bool {
+    fn is_replica(&self, node: usize) -> bool {
         let has_joined = || self.faults.all().iter().any(|fault| fault.f == "join" && fault.node == Some(node));
         self.roster.nodes.get(node).is_none_or(|entry| !entry.is_backend && (!entry.is_out() || has_joined()))
+    }
+
+    /// Whether a node owes deliveries.
+    pub fn is_receiver(&self, node: usize) -> bool {
+        self.is_replica(node) && !self.publishers.contains(&node)
+    }
+
+    /// Notes the publishers. The first line shows those of logs, and `drained` those with adapters.
+    fn note_publishers(&mut self, value: &Value, names: &Names) {
+        let logging_receivers = value["guarantees"]["logs"]["deliver"].as_array();
+        let senders = value["senders_only"].as_array();
+        for (node, name) in names.iter() {
+            let lacks_pattern = logging_receivers.is_some_and(|nodes| nodes.iter().all(|other| other != name));
+            if lacks_pattern || senders.is_some_and(|nodes| nodes.iter().any(|other| other == name)) {
+                self.publishers.push(node.at());
+            }
+        }
     }
 
     /// Whether a node runs in the end.

@@ -183,7 +183,7 @@ fn words(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
 fn close(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
     let (index, time) = acts.drained?;
     let has = |node: usize, message: u64| acts.is_at(node, &ActKind::Delivers(message));
-    let up: Vec<usize> = (0..acts.nodes.len()).filter(|node| acts.is_up(*node) && acts.is_replica(*node)).collect();
+    let up: Vec<usize> = (0..acts.nodes.len()).filter(|node| acts.is_up(*node) && acts.is_receiver(*node)).collect();
     let witnessed = lost.filter(|witness| witness.steps.iter().any(|step| step.index == index));
     let witnessed = witnessed.and_then(|witness| witness.messages.first().copied());
     let delivered = acts.all.iter().filter_map(|act| match act.what {

@@ -94,14 +94,15 @@ impl Conversion<'_> {
         if self.settings.are_whole {
             return;
         }
-        let (empty, others): (Vec<usize>, Vec<usize>) =
-            self.members.iter().partition(|node| self.reading.is_empty(**node));
+        // A role without patterns, such as a broker, has no lines that could be missing.
+        let logging = self.members.iter().filter(|node| self.texts.iter().any(|(key, _)| self.logs_key(**node, *key)));
+        let (empty, others): (Vec<usize>, Vec<usize>) = logging.partition(|node| self.reading.is_empty(**node));
         // A crashed node's log may lack all its lines anyway.
         for node in empty.into_iter().filter(|node| !self.crashed.contains(node)) {
             self.cuts.entry(Reason::Empty).or_default().insert(node);
         }
         let Some(TestRun { events, .. }) = first_run else { return };
-        for (node, sign) in events.late_beginnings(&others, self.logs_starts()) {
+        for (node, sign) in events.late_beginnings(&others, |node| self.logs_key(node, Key::Start)) {
             if !self.is_cut(node, Place::Start) && !self.is_cut(node, Place::Anywhere) {
                 self.cuts.entry(Reason::Late(sign)).or_default().insert(node);
             }

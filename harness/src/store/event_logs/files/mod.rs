@@ -7,6 +7,7 @@ mod inputs;
 mod lines;
 mod notices;
 mod reading;
+mod roles;
 mod test_runs;
 
 use std::collections::BTreeSet;
@@ -30,6 +31,7 @@ pub(crate) use self::cuts::Cut;
 use self::cuts::{Place, Reason, Reasons};
 use self::inputs::{Inputs, number_in};
 use self::reading::{LogNode, Reading, TestRun};
+pub(crate) use self::roles::Roles;
 use self::test_runs::TestRuns;
 use super::quotes::{Quote, Quotes};
 use super::texts::{Fact, Key, Naming, SELF};
@@ -64,6 +66,10 @@ pub(crate) struct Settings {
     pub texts: Vec<(Key, String)>,
     /// Without any, the usual ones.
     pub promises: Vec<String>,
+    /// Without them, every file gets every pattern.
+    pub roles: Option<Box<dyn Roles>>,
+    /// The nodes that owe no deliveries.
+    pub publishers: Vec<String>,
     pub crashed: Vec<String>,
     pub cuts: Vec<Cut>,
     /// Whether logs are whole even if they are empty or seem to begin late.
@@ -88,6 +94,7 @@ struct Conversion<'a> {
     reading: &'a Reading<'a>,
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
+    publishers: BTreeSet<usize>,
     crashed: BTreeSet<usize>,
     cuts: Reasons,
     is_truncated: bool,
@@ -162,12 +169,18 @@ fn history_of(
     let is_truncated = reading.is_full();
     let has_beginning = !reading.runs.contains_key(&0);
     let mut runs: Vec<TestRun> = std::mem::take(&mut reading.runs).into_values().collect();
-    runs.iter_mut().for_each(|run| run.add_nodes(&reading.nodes));
+    for run in &mut runs {
+        run.add_nodes(&reading.nodes);
+        if reading.naming.has_one_sender() {
+            run.events.assume_one_sender()?;
+        }
+    }
     let mut members =
         if settings.has_shared_files() { members(&reading.nodes, &runs) } else { (0..reading.nodes.len()).collect() };
     members.extend((0..reading.nodes.len()).filter(|node| reading.is_empty(*node)));
     let find = |flag: &str, name: &str| node_called(flag, name, &reading.nodes, inputs);
     let crashed = settings.crashed.iter().map(|name| find("--crashed", name)).collect::<Result<_>>()?;
+    let publishers = settings.publishers.iter().map(|name| find("--publishers", name)).collect::<Result<_>>()?;
     let mut cuts = Reasons::new();
     for (position, cut) in settings.cuts.iter().enumerate() {
         if inputs.logs.iter().flat_map(|log| log.paths.windows(2)).any(|files| cut.is_between(&files[0], &files[1])) {
@@ -184,7 +197,8 @@ fn history_of(
             return Err(usage(format!("--cut {cut}: the log has no such line")));
         }
     }
-    let mut conversion = Conversion { settings, texts, reading: &reading, members, crashed, cuts, is_truncated };
+    let mut conversion =
+        Conversion { settings, texts, reading: &reading, members, publishers, crashed, cuts, is_truncated };
     conversion.infer_cuts(runs.first().filter(|_| !has_beginning));
     let mut sentences = conversion.sentences(inputs);
     let count = runs.len();
@@ -292,6 +306,7 @@ impl Conversion<'_> {
         if let Some(word) = self.reading.clues.group_word {
             sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
         }
+        sentences.extend(self.role_sentences());
         sentences.extend(self.cut_sentences());
         if self.texts.iter().all(|(key, _)| *key != Key::Run) {
             let advice = "if the logs have several tests, add --text 'run=PATTERN'";
@@ -347,9 +362,11 @@ impl Conversion<'_> {
         let taking_part = self.members.iter().filter(|node| {
             present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
         });
-        let taking_part: Vec<String> = taking_part.map(|node| names[*node].clone()).collect();
         let mut guarantees = Guarantees::default();
-        guarantees.logs = self.texts.iter().map(|(key, _)| (key.name().to_owned(), taking_part.clone())).collect();
+        for (key, _) in self.texts {
+            let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
+            guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
+        }
         let header = self.header(&names, events.naming);
 
         let resolved = events.resolve(Promised::of(&header), false, false);

@@ -31,7 +31,7 @@ const RUNS_MAX: usize = 100_000;
 pub(super) struct Reading<'a> {
     settings: &'a Settings,
     texts: &'a [(Key, &'a str)],
-    naming: Naming,
+    pub naming: Naming,
     has_shared_files: bool,
     /// Whether a last line without a newline counts as whole, and whether an event was skipped because it did not.
     trusts_last_lines: bool,
@@ -121,7 +121,7 @@ impl<'a> Reading<'a> {
         settings: &'a Settings,
         trusts_last_lines: bool,
     ) -> Result<Self> {
-        let naming = Naming::of(texts).map_err(|(at, why)| usage(format!("{:?}: {why}", texts[at].1)))?;
+        let naming = Naming::of_files(texts).map_err(|(at, why)| usage(format!("{:?}: {why}", texts[at].1)))?;
         let mut reading = Self {
             settings,
             texts,
@@ -230,7 +230,9 @@ impl<'a> Reading<'a> {
         // As a node, it would lack every message.
         let owes_messages = self.settings.texts.is_empty()
             || self.naming.has_deliveries && self.settings.is_settled && !self.has_shared_files;
-        if log.is_guessed && owes_messages && other_lines > 0 && self.events == earlier_events {
+        let may_deliver =
+            self.texts.iter().any(|text| text.0 == Key::Deliver && self.settings.applies(&log.name, *text));
+        if log.is_guessed && owes_messages && may_deliver && other_lines > 0 && self.events == earlier_events {
             return Err(usage(format!(
                 "{} has no events, so it may not be a node's log; list the log files instead of their directory",
                 cursor.file
@@ -417,7 +419,7 @@ impl<'a> Reading<'a> {
     }
 
     fn add_node(&mut self, name: &str, number: Option<u64>, log: usize) -> usize {
-        let reader = reader_for(self.texts, name, number);
+        let reader = reader_for(self.texts, name, number).only_at(|at| self.settings.applies(name, self.texts[at]));
         self.by_name.insert(name.to_owned(), self.nodes.len());
         self.nodes.push(LogNode {
             name: name.to_owned(),

@@ -1,0 +1,96 @@
+//! Which log files are those of senders, and which those of receivers.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use anyhow::Result;
+
+use super::{Conversion, Key, Settings};
+use crate::host::exit::usage;
+use crate::host::text::listed;
+use crate::store::event_logs::{Arrival, Ending, EventLogs, What};
+
+/// The name of the only sender, if it has no log.
+const UNLOGGED_SENDER: &str = "the sender";
+
+/// The roles of a description, which gives each of them its own patterns.
+pub(crate) trait Roles: fmt::Debug {
+    /// Whether a pattern belongs only to other roles than that of the node with this name.
+    fn excludes(&self, node: &str, key: Key, pattern: &str) -> bool;
+}
+
+impl Settings {
+    /// Whether the log of a node is searched for a pattern.
+    pub(super) fn applies(&self, node: &str, (key, pattern): (Key, &str)) -> bool {
+        self.roles.as_ref().is_none_or(|roles| !roles.excludes(node, key, pattern))
+    }
+}
+
+impl Conversion<'_> {
+    /// Whether a node is expected to log this kind of event.
+    pub(super) fn logs_key(&self, node: usize, key: Key) -> bool {
+        if key == Key::Deliver && self.publishers.contains(&node) {
+            return false;
+        }
+        let name = &self.reading.nodes[node].name;
+        self.texts.iter().any(|text| text.0 == key && self.settings.applies(name, *text))
+    }
+
+    /// What is assumed about senders.
+    pub(super) fn role_sentences(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if self.reading.naming.has_one_sender() {
+            sentences.push("assumed: one sender (if not, add <sender> to the `deliver` pattern)".to_owned());
+        }
+
+        let matches = &self.reading.matches;
+        for &node in &self.members {
+            let only_sends = matches.has_at(node, Key::Broadcast) && !matches.has_at(node, Key::Deliver);
+            if only_sends && self.logs_key(node, Key::Deliver) {
+                let name = &self.reading.nodes[node].name;
+                sentences.push(format!(
+                    "assumed: {name} only sends, but just for the orders (for validity and agreement, add --publishers {name})"
+                ));
+            }
+        }
+        sentences
+    }
+}
+
+impl EventLogs {
+    /// Gives all deliveries the same sender, because their lines have only a number.
+    pub(super) fn assume_one_sender(&mut self) -> Result<()> {
+        let senders = self.nodes.iter().filter(|log| log.events().any(|what| what.broadcast().is_some()));
+        let name = match Vec::from_iter(senders.map(|log| log.name.as_str()))[..] {
+            [] => UNLOGGED_SENDER.to_owned(),
+            [name] => name.to_owned(),
+            ref names => {
+                let names = listed(names.iter().copied());
+                return Err(usage(format!(
+                    "several nodes broadcast ({names}), so a `deliver` pattern with <number> needs <sender> too"
+                )));
+            }
+        };
+
+        if self.node_called(&name).is_none() {
+            let node = self.nodes.len();
+            self.add_node(&name);
+            self.begin(node, Arrival::default());
+            self.end(node, Arrival::default(), Ending::Killed);
+        }
+
+        self.naming.has_senders = true;
+        let word = self.words.intern(&name);
+        for log in &mut self.nodes {
+            let mut numbers = BTreeSet::new();
+            for event in log.segments.iter_mut().flat_map(|segment| &mut segment.events) {
+                let What::Deliver { sender, key } = &mut event.what else { continue };
+                *sender = Some(word);
+                if !numbers.insert(*key) {
+                    self.summary.repeated_number.get_or_insert(*key);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,153 @@
+//! Compares verdicts on broadcasts and elections with what really happened.
+//!
+//! Each case is a correct [`execution`], with at most one piece of [`damage`]. Its [`observation`] is what temblor would see of
+//! it, and goes through the real log reader and the judge. The [`oracle`] knows only the definitions of the properties: it tries
+//! everything that the lost lines could have held.
+
+mod damage;
+mod execution;
+mod observation;
+mod oracle;
+mod recording;
+mod setup;
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::{Strategy as _, any};
+use proptest::strategy::ValueTree as _;
+use proptest::test_runner::TestRunner;
+use temblor_checkers::verdict::{Judgement, PropertyVerdict, Verdict};
+
+use self::damage::Damage;
+use self::execution::Execution;
+use self::observation::Observation;
+use self::oracle::LostLines;
+use self::setup::{Dice, Names, Setup, View};
+use crate::host::terminal::progress;
+
+/// The most messages for which the oracle is fast enough.
+const SMALL: usize = 5;
+/// The number of cases, unless `PROPTEST_CASES` asks for more.
+const CASES: u32 = 2_000;
+/// The largest share of inconclusive cases. Without a bound, a judge that never decides would pass.
+const INCONCLUSIVE_MAX: f64 = 0.1;
+
+/// An observation with its verdict.
+struct Case {
+    setup: Setup,
+    seen: Observation,
+    verdict: Verdict,
+}
+
+/// The results of many cases.
+#[derive(Default)]
+struct Results {
+    cases: usize,
+    /// The descriptions of those with a wrong verdict.
+    wrong: Vec<String>,
+    /// The number of inconclusive ones, by view.
+    inconclusive: BTreeMap<View, usize>,
+}
+
+impl Case {
+    fn new(execution: &Execution, setup: Setup, dice: &mut Dice) -> Self {
+        let seen = Observation::new(execution, &setup, dice);
+        let verdict = recording::verdict(&seen, &setup);
+        Self { setup, seen, verdict }
+    }
+
+    fn promised(&self) -> impl Iterator<Item = &PropertyVerdict> {
+        self.verdict.properties.iter().filter(|property| self.setup.promises(&property.property))
+    }
+
+    fn judgement(&self) -> Judgement {
+        self.promised().map(|property| property.judgement).max().expect("each case promises something")
+    }
+
+    fn describe(&self) -> String {
+        let mut text = format!("{:?}\n{}", self.setup, self.seen);
+        for property in self.promised() {
+            let detail = property.witnesses.first().map(|witness| &witness.sentence).or(property.reason.as_ref());
+            text += &format!("{}: {:?}, {detail:?}\n", property.property, property.judgement);
+        }
+        text
+    }
+}
+
+impl Results {
+    fn count(&mut self, case: &Case) {
+        self.cases += 1;
+        if case.judgement() == Judgement::Unknown {
+            *self.inconclusive.entry(case.setup.view).or_default() += 1;
+        }
+    }
+
+    /// Prints the counts. Fails with the shortest wrong cases, or if too many were inconclusive.
+    fn assert_right(mut self, kind: &str) {
+        let share = self.inconclusive.values().sum::<usize>() as f64 / self.cases as f64;
+        progress(&format!("{} {kind} cases, {:.1} % inconclusive: {:?}", self.cases, 100.0 * share, self.inconclusive));
+
+        self.wrong.sort_by_key(String::len);
+        let shortest = &self.wrong[..self.wrong.len().min(5)];
+        assert!(shortest.is_empty(), "{} wrong verdicts, such as:\n{}", self.wrong.len(), shortest.join("\n"));
+        assert!(share < INCONCLUSIVE_MAX);
+    }
+}
+
+/// The choices for each case, from the seed in `PROPTEST_RNG_SEED`.
+fn seeds() -> impl Iterator<Item = Dice> {
+    let mut runner = TestRunner::default();
+    let cases = runner.config().cases.max(CASES);
+    (0..cases).map(move |_| Dice::new(any::<u64>().new_tree(&mut runner).unwrap().current()))
+}
+
+#[test]
+fn no_correct_execution_is_a_violation() {
+    let mut results = Results::default();
+    for mut dice in seeds() {
+        let messages = dice.pick(&[SMALL, 12, 40]);
+        let names = dice.pick(&[Names::Ids, Names::Ids, Names::Numbers, Names::NumbersPerLife]);
+        let setup = Setup::draw(&mut dice, messages, names);
+        let case = Case::new(&Execution::draw(&setup, &mut dice), setup, &mut dice);
+
+        results.count(&case);
+        if case.judgement() == Judgement::Invalid {
+            results.wrong.push(case.describe());
+        }
+    }
+    results.assert_right("correct");
+}
+
+#[test]
+fn damage_passes_only_if_a_correct_execution_looks_the_same() {
+    let mut results = Results::default();
+    for mut dice in seeds() {
+        let setup = Setup::draw(&mut dice, SMALL, Names::Ids);
+        let mut execution = Execution::draw(&setup, &mut dice);
+        let damage = Damage::plant(&mut execution, &setup, &mut dice);
+        let case = Case::new(&execution, setup, &mut dice);
+
+        let is_right = match case.judgement() {
+            Judgement::Valid => oracle::can_be_correct(&case.seen, &case.setup, LostLines::Any),
+            // The oracle lets a buffer hold its lines for ever, even while later ones arrive.
+            Judgement::Invalid if case.setup.view == View::Buffered => true,
+            Judgement::Invalid => !oracle::can_be_correct(&case.seen, &case.setup, LostLines::Plain),
+            Judgement::Unknown => true,
+        };
+        results.count(&case);
+        if !is_right {
+            results.wrong.push(format!("{damage:?} in {}", case.describe()));
+        }
+    }
+    results.assert_right("damaged");
+}
+
+#[test]
+fn the_oracle_accepts_every_correct_execution() {
+    for mut dice in seeds() {
+        let setup = Setup::draw(&mut dice, SMALL, Names::Ids);
+        let seen = Observation::new(&Execution::draw(&setup, &mut dice), &setup, &mut dice);
+
+        assert!(oracle::can_be_correct(&seen, &setup, LostLines::Any), "{setup:?}\n{seen}");
+    }
+}

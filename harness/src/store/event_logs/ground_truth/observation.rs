@@ -1,0 +1,86 @@
+//! What temblor sees of an execution: which lines survive, and when they arrive.
+
+use std::fmt;
+
+use super::execution::{Action, Execution, Message, Step};
+use super::setup::{Dice, Setup, View};
+
+/// The steps that temblor learns of, in the order in which it does.
+pub(super) struct Observation {
+    pub sightings: Vec<Sighting>,
+    /// The messages, only for their names.
+    pub messages: Vec<Message>,
+    /// The time at which the programs get SIGTERM, and empty their buffers.
+    pub end: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sighting {
+    /// The time of the arrival. Each step of the execution takes one second.
+    pub second: usize,
+    pub node: usize,
+    pub action: Action,
+}
+
+impl Observation {
+    pub fn new(execution: &Execution, setup: &Setup, dice: &mut Dice) -> Self {
+        let capacities = Vec::from_iter(setup.nodes().map(|_| match setup.view {
+            View::Adapter | View::Flushed => 1,
+            View::Buffered | View::Files => dice.pick(&[1, 2, 3, 5, 100]),
+        }));
+        let mut buffers = vec![Vec::new(); capacities.len()];
+        let mut sightings = Vec::new();
+
+        for (second, &Step { node, action }) in execution.steps.iter().enumerate() {
+            let buffer = &mut buffers[node];
+            if action == Action::Kill {
+                buffer.clear();
+            }
+            if matches!(action, Action::Start | Action::Kill | Action::Request(_) | Action::Acknowledge(_)) {
+                sightings.push(Sighting { second, node, action });
+                continue;
+            }
+
+            // Even a program that flushes each line can die between an event and its line.
+            let next = execution.steps[second + 1..].iter().find(|later| later.node == node);
+            let is_last = next.is_some_and(|next| next.action == Action::Kill);
+            if is_last && setup.view != View::Adapter && dice.one_in(2) {
+                continue;
+            }
+
+            buffer.push(action);
+            if buffer.len() == capacities[node] {
+                sightings.extend(buffer.drain(..).map(|action| Sighting { second, node, action }));
+            }
+        }
+
+        let end = execution.steps.len();
+        for (node, buffer) in buffers.into_iter().enumerate() {
+            sightings.extend(buffer.into_iter().map(|action| Sighting { second: end, node, action }));
+        }
+        Self { sightings, messages: execution.messages.clone(), end }
+    }
+
+    pub fn at_node(&self, node: usize) -> impl Iterator<Item = Sighting> {
+        self.sightings.iter().copied().filter(move |sighting| sighting.node == node)
+    }
+
+    /// Whether a node is up in the end.
+    pub fn is_correct(&self, node: usize) -> bool {
+        self.at_node(node).last().is_some_and(|last| last.action != Action::Kill)
+    }
+}
+
+impl fmt::Display for Observation {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let last_node = self.sightings.iter().map(|sighting| sighting.node).max().unwrap_or(0);
+        for node in 0..=last_node {
+            write!(out, "n{}:", node + 1)?;
+            for Sighting { second, action, .. } in self.at_node(node) {
+                write!(out, " {action:?}@{second}")?;
+            }
+            writeln!(out)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,313 @@
+//! Decides by brute force whether some correct execution looks like an observation.
+//!
+//! It inserts every possible sequence of deliveries before every kill, and then applies the definitions of the properties to the
+//! complete logs. A message whose `broadcast` line is lost has no known sender, so no FIFO or causal order binds it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::execution::Action;
+use super::observation::{Observation, Sighting};
+use super::setup::{Setup, View};
+
+/// What the lost lines may hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LostLines {
+    /// Deliveries that the node never logs, and broadcasts from after its last `broadcast` line.
+    Plain,
+    /// Also deliveries that it repeats later, and broadcasts that it was slow to log.
+    Any,
+}
+
+struct Oracle<'a> {
+    seen: &'a Observation,
+    setup: &'a Setup,
+    lost: LostLines,
+    /// The logged broadcasts, by message.
+    broadcasts: BTreeMap<usize, Broadcast>,
+    /// The pairs of messages whose order FIFO or causal order fixes.
+    precedes: BTreeSet<(usize, usize)>,
+}
+
+struct Broadcast {
+    sender: usize,
+    is_acknowledged: bool,
+    /// Whether the life that sent it ran until the end.
+    has_survived: bool,
+}
+
+/// All that one node did, lost lines included.
+type Log = Vec<Sighting>;
+
+pub(super) fn can_be_correct(seen: &Observation, setup: &Setup, lost: LostLines) -> bool {
+    if setup.is_election() {
+        return has_one_leader_per_term(seen, setup);
+    }
+    // The smaller search usually succeeds.
+    if lost == LostLines::Any && can_be_correct(seen, setup, LostLines::Plain) {
+        return true;
+    }
+
+    let mut oracle = Oracle { seen, setup, lost, broadcasts: BTreeMap::new(), precedes: BTreeSet::new() };
+    for node in setup.nodes() {
+        oracle.read_broadcasts(node);
+    }
+    oracle.close_transitively();
+
+    let candidates = Vec::from_iter(setup.nodes().map(|node| oracle.completions(node)));
+    oracle.creates_nothing() && oracle.has_correct_choice(&candidates, &mut Vec::new())
+}
+
+/// Lost lines can only add claims, so the visible ones decide.
+fn has_one_leader_per_term(seen: &Observation, setup: &Setup) -> bool {
+    let mut leaders = BTreeMap::new();
+    let mut lives = BTreeMap::new();
+    setup.nodes().all(|node| {
+        let mut life = 0;
+        seen.at_node(node).all(|sighting| match sighting.action {
+            Action::Lead { term } => {
+                *leaders.entry(term).or_insert(node) == node && *lives.entry(term).or_insert(life) == life
+            }
+            Action::Follow { term, leader } => *leaders.entry(term).or_insert(leader) == leader,
+            _ => {
+                life += 1;
+                true
+            }
+        })
+    })
+}
+
+impl Oracle<'_> {
+    fn read_broadcasts(&mut self, node: usize) {
+        let is_causal = self.setup.promises("causal-order");
+        let is_fifo = is_causal || self.setup.promises("fifo-order");
+        let actions = Vec::from_iter(self.seen.at_node(node).map(|sighting| sighting.action));
+
+        for (at, action) in actions.iter().enumerate() {
+            let Action::Broadcast(message) = *action else { continue };
+            let is_acknowledged = actions.contains(&Action::Acknowledge(message));
+            let has_survived = !actions[at..].contains(&Action::Kill);
+            self.broadcasts.insert(message, Broadcast { sender: node, is_acknowledged, has_survived });
+
+            for earlier in 0..at {
+                let is_same_life = !actions[earlier..at].contains(&Action::Kill);
+                let cause = match actions[earlier] {
+                    Action::Broadcast(cause) if is_fifo && is_same_life => cause,
+                    Action::Acknowledge(cause) if is_fifo => cause,
+                    Action::Deliver(cause) if is_causal && (is_same_life || self.setup.view == View::Adapter) => cause,
+                    _ => continue,
+                };
+                self.precedes.insert((cause, message));
+            }
+        }
+    }
+
+    fn close_transitively(&mut self) {
+        for middle in 0..self.seen.messages.len() {
+            let pairs = self.precedes.clone();
+            for (first, _) in pairs.iter().filter(|(_, second)| *second == middle) {
+                self.precedes.extend(pairs.range((middle, 0)..(middle + 1, 0)).map(|(_, last)| (*first, *last)));
+            }
+        }
+    }
+
+    /// Whether each delivered message has a `broadcast` line, or a kill that may have lost it.
+    fn creates_nothing(&self) -> bool {
+        self.seen.sightings.iter().all(|sighting| match sighting.action {
+            Action::Deliver(message) if !self.broadcasts.contains_key(&message) => {
+                self.setup.nodes().any(|node| self.may_lack_broadcast(node, sighting.second))
+            }
+            _ => true,
+        })
+    }
+
+    /// Whether a kill of this node can have cut off the line of a message that was sent by this time.
+    fn may_lack_broadcast(&self, node: usize, second: usize) -> bool {
+        let view = self.setup.view;
+        if view == View::Adapter || view != View::Files && !self.setup.sends(node) {
+            return false;
+        }
+
+        let mut earliest = 0;
+        for sighting in self.seen.at_node(node) {
+            match sighting.action {
+                Action::Start if view != View::Files => earliest = sighting.second,
+                Action::Broadcast(_) if view == View::Flushed && self.lost == LostLines::Plain => {
+                    earliest = sighting.second
+                }
+                Action::Kill if earliest <= second => return true,
+                _ => {}
+            }
+        }
+        false
+    }
+
+    /// Every way to fill in the lost lines of a node that keeps its own promises.
+    fn completions(&self, node: usize) -> Vec<Log> {
+        let visible = Vec::from_iter(self.seen.at_node(node));
+        let mut hidden = BTreeSet::from_iter(self.broadcasts.keys().copied().chain(deliveries(&self.seen.sightings)));
+        if self.setup.view == View::Adapter || !self.setup.receives(node) {
+            hidden.clear();
+        }
+        if self.lost == LostLines::Plain {
+            hidden.retain(|message| !delivers(&visible, *message));
+        }
+
+        let mut logs = vec![Log::new()];
+        for sighting in visible {
+            if sighting.action == Action::Kill {
+                add_lost_lines(&mut logs, sighting, &hidden);
+            }
+            logs.iter_mut().for_each(|log| log.push(sighting));
+        }
+        logs.retain(|log| self.is_correct_alone(log));
+        logs
+    }
+
+    /// No duplication, FIFO order and causal order.
+    fn is_correct_alone(&self, log: &Log) -> bool {
+        let order = first_deliveries(log);
+        if self.setup.promises("no-duplication") && order.len() < deliveries(log).count() {
+            return false;
+        }
+
+        self.precedes.iter().all(|(cause, effect)| match (position(&order, *cause), position(&order, *effect)) {
+            (_, None) => true,
+            (None, Some(_)) => self.setup.allows_gaps,
+            (Some(cause), Some(effect)) => cause < effect,
+        })
+    }
+
+    /// Whether the chosen logs of the first nodes extend to a correct execution.
+    fn has_correct_choice<'l>(&self, candidates: &'l [Vec<Log>], chosen: &mut Vec<&'l Log>) -> bool {
+        let Some(logs) = candidates.get(chosen.len()) else {
+            return self.is_valid(chosen) && self.can_happen(chosen);
+        };
+
+        for log in logs {
+            if !chosen.iter().all(|other| self.agrees(log, other) && self.agrees(other, log)) {
+                continue;
+            }
+            chosen.push(log);
+            if self.has_correct_choice(candidates, chosen) {
+                return true;
+            }
+            chosen.pop();
+        }
+        false
+    }
+
+    fn owes_deliveries(&self, log: &Log) -> bool {
+        self.seen.is_correct(log[0].node) && self.setup.receives(log[0].node)
+    }
+
+    /// Agreement and total order: whether `log` does what the deliveries of `other` require.
+    fn agrees(&self, log: &Log, other: &Log) -> bool {
+        let setup = self.setup;
+        let ours = first_deliveries(log);
+        let theirs = first_deliveries(other);
+
+        let obliges = setup.promises("uniform-agreement") || setup.promises("agreement") && self.owes_deliveries(other);
+        if obliges && self.owes_deliveries(log) && !theirs.iter().all(|message| ours.contains(message)) {
+            return false;
+        }
+        if setup.promises("gap-free-order") && !ours.starts_with(&theirs) && !theirs.starts_with(&ours) {
+            return false;
+        }
+
+        let are_correct = self.owes_deliveries(log) && self.owes_deliveries(other);
+        let share_order = setup.promises("uniform-total-order") || setup.promises("total-order") && are_correct;
+        !share_order || ours.iter().filter_map(|message| position(&theirs, *message)).is_sorted()
+    }
+
+    /// Validity, and what uniform agreement says about acknowledged messages.
+    fn is_valid(&self, logs: &[&Log]) -> bool {
+        let setup = self.setup;
+        let is_uniform = setup.promises("uniform-agreement");
+
+        self.broadcasts.iter().all(|(&message, broadcast)| {
+            let is_kept = logs.iter().any(|log| self.owes_deliveries(log) && delivers(log, message));
+            if is_uniform && broadcast.is_acknowledged && !is_kept {
+                return false;
+            }
+
+            let own_log = logs[broadcast.sender];
+            if !setup.promises("validity") || !broadcast.is_acknowledged && !broadcast.has_survived {
+                true
+            } else if self.owes_deliveries(own_log) {
+                delivers(own_log, message)
+            } else if setup.receives(broadcast.sender) || is_uniform || setup.promises("agreement") {
+                is_kept
+            } else {
+                logs.iter().any(|log| delivers(log, message))
+            }
+        })
+    }
+
+    /// Whether the logs can be interleaved so that each message is sent before it is delivered.
+    fn can_happen(&self, logs: &[&Log]) -> bool {
+        let mut done = vec![0; logs.len()];
+        loop {
+            let can_step = |node: &usize| {
+                logs[*node].get(done[*node]).is_some_and(|next| match next.action {
+                    Action::Deliver(message) => self.can_be_sent(message, next.second, logs, &done),
+                    _ => true,
+                })
+            };
+            match self.setup.nodes().find(can_step) {
+                Some(node) => done[node] += 1,
+                None => return logs.iter().zip(done).all(|(log, done)| log.len() == done),
+            }
+        }
+    }
+
+    /// Whether a message can have left by this time, when each node has done so many steps.
+    fn can_be_sent(&self, message: usize, second: usize, logs: &[&Log], done: &[usize]) -> bool {
+        let Some(&Broadcast { sender, .. }) = self.broadcasts.get(&message) else { return true };
+        let line = logs[sender].iter().position(|step| step.action == Action::Broadcast(message)).unwrap();
+        let earlier = &logs[sender][..line];
+
+        // A sender may log after it sends, but it does so before it sends the next message.
+        let start = earlier.iter().rposition(|step| step.action == Action::Start).unwrap();
+        let previous = earlier.iter().rposition(|step| matches!(step.action, Action::Start | Action::Broadcast(_)));
+        let previous = previous.unwrap();
+        let is_in_time = match self.setup.view {
+            View::Flushed => earlier[previous].second <= second,
+            View::Buffered => earlier[start].second <= second,
+            View::Adapter | View::Files => true,
+        };
+
+        let needed = if self.setup.promises("causal-order") { line } else { previous + 1 };
+        is_in_time && done[sender] >= needed
+    }
+}
+
+/// Adds a copy of each log for every sequence of these messages that it can deliver for the first time before a kill.
+fn add_lost_lines(logs: &mut Vec<Log>, kill: Sighting, messages: &BTreeSet<usize>) {
+    let mut next = 0;
+    while let Some(log) = logs.get(next).cloned() {
+        for &message in messages.iter().filter(|message| !delivers(&log, **message)) {
+            logs.push([&log[..], &[Sighting { action: Action::Deliver(message), ..kill }]].concat());
+        }
+        next += 1;
+    }
+}
+
+fn deliveries(log: &[Sighting]) -> impl Iterator<Item = usize> {
+    log.iter().filter_map(|sighting| match sighting.action {
+        Action::Deliver(message) => Some(message),
+        _ => None,
+    })
+}
+
+fn delivers(log: &[Sighting], message: usize) -> bool {
+    deliveries(log).any(|delivered| delivered == message)
+}
+
+fn first_deliveries(log: &[Sighting]) -> Vec<usize> {
+    let mut known = BTreeSet::new();
+    deliveries(log).filter(|message| known.insert(*message)).collect()
+}
+
+fn position(order: &[usize], message: usize) -> Option<usize> {
+    order.iter().position(|other| *other == message)
+}

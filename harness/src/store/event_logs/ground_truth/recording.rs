@@ -1,0 +1,216 @@
+//! Prints an observation as reports or log lines, and has the real reader and judge check them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::Path;
+
+use serde_json::{Value, json};
+use temblor_checkers::check::check;
+use temblor_checkers::guarantees::Guarantees;
+use temblor_checkers::header::Header;
+use temblor_checkers::options::{FifoGaps, Options};
+use temblor_checkers::verdict::Verdict;
+
+use super::execution::Action;
+use super::observation::{Observation, Sighting};
+use super::setup::{Names, Setup, View};
+use crate::store::decompression::FromStart;
+use crate::store::event_logs::files::{Settings, convert};
+use crate::store::event_logs::reader::LineReader;
+use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::{Arrival, Ending, EventLogs};
+
+const SECOND_NS: u64 = 1_000_000_000;
+
+/// Stands in for an executor: it records ops, and collects log lines.
+struct Run<'a> {
+    seen: &'a Observation,
+    setup: &'a Setup,
+    history: Vec<String>,
+    now_ns: u64,
+    logs: EventLogs,
+    reader: LineReader,
+}
+
+pub(super) fn verdict(seen: &Observation, setup: &Setup) -> Verdict {
+    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let history = match setup.view {
+        View::Files => history_of_files(seen, setup, folder.path()),
+        View::Adapter | View::Flushed | View::Buffered => history_of_run(seen, setup, folder.path()),
+    };
+    check(|| Ok(FromStart { file: &history, at: 0 }), &Options::default()).unwrap()
+}
+
+fn history_of_files(seen: &Observation, setup: &Setup, folder: &Path) -> File {
+    let paths = Vec::from_iter(setup.nodes().map(|node| folder.join(name(node) + ".log")));
+    for (node, path) in paths.iter().enumerate() {
+        let lines = seen.at_node(node).map(|sighting| line(sighting.action, seen, setup) + "\n");
+        fs::write(path, String::from_iter(lines)).unwrap();
+    }
+
+    let texts = patterns(setup).into_iter().chain([(Key::Start, "up")]);
+    let settings = Settings {
+        texts: texts.map(|(key, text)| (key, text.to_owned())).collect(),
+        crashed: names(setup, |node| !seen.is_correct(node)),
+        publishers: names(setup, |node| !setup.receives(node)),
+        is_settled: true,
+        options: options(setup),
+        ..Settings::default()
+    };
+    convert(&paths, &settings).unwrap().0
+}
+
+fn history_of_run(seen: &Observation, setup: &Setup, folder: &Path) -> File {
+    let nodes = names(setup, |_| true);
+    let header = json!({ "format": 1, "system": "", "nodes": nodes, "crashes": "recover", "faulty_max": nodes.len(),
+        "ok": "delivered", "promises": {} });
+    let header = serde_json::from_value::<Header>(header).unwrap().judged_by(&options(setup));
+
+    // Buffered lines don't show which messages were sent before the heal, so their user has to say that all were.
+    let logs = EventLogs::new(&nodes, Naming::of(&patterns(setup)).unwrap(), setup.view == View::Buffered);
+    let reader = LineReader::new(&patterns(setup), str::to_owned);
+    let mut run = Run { seen, setup, history: Vec::new(), now_ns: 0, logs, reader };
+    run.op("nemesis", "info", "run", guarantees(setup).header_with_checksum(&header));
+    for sighting in &seen.sightings {
+        run.observe(*sighting);
+    }
+    run.finish();
+
+    let path = folder.join("history.jsonl");
+    fs::write(&path, run.history.concat()).unwrap();
+    if setup.view != View::Adapter {
+        run.logs.merge_into(&path, &header, &BTreeMap::new()).unwrap();
+    }
+    File::open(path).unwrap()
+}
+
+impl Run<'_> {
+    fn observe(&mut self, Sighting { second, node, action }: Sighting) {
+        self.now_ns = second as u64 * SECOND_NS;
+        let reports = self.setup.view == View::Adapter;
+
+        match action {
+            Action::Start => {
+                self.op(name(node), "info", "start", json!({ "incarnation": 1 }));
+                self.logs.begin(node, self.arrival());
+            }
+            Action::Kill => {
+                let fault = json!({ "id": second, "class": "kill", "node": name(node) });
+                self.op("nemesis", "invoke", "kill", fault.clone());
+                self.logs.end(node, self.arrival(), Ending::Killed);
+                self.op(name(node), "info", "exit", json!({ "status": "signal 9" }));
+                self.op("nemesis", "ok", "kill", fault);
+            }
+            Action::Request(message) => self.request("invoke", node, message),
+            Action::Acknowledge(message) => self.request("ok", node, message),
+            Action::Broadcast(message) if reports => self.op(name(node), "info", "broadcast", json!(message)),
+            Action::Deliver(message) if reports => self.op(name(node), "info", "deliver", json!(message)),
+            Action::Follow { term, leader } if reports => {
+                self.op(name(node), "info", "follows", json!({ "term": term, "leader": name(leader) }));
+            }
+            _ => self.read_line(node, action),
+        }
+    }
+
+    fn read_line(&mut self, node: usize, action: Action) {
+        for fact in self.reader.read(&line(action, self.seen, self.setup)) {
+            // A run records claims to lead at once, because faults aim at leaders.
+            if fact.key == Key::Leader && self.arrival().ops != Arrival::AFTER_STOP {
+                self.op(name(node), "info", "leader", fact.claim());
+            }
+            self.logs.push(node, 0, self.arrival(), fact);
+        }
+    }
+
+    fn finish(&mut self) {
+        self.now_ns = self.seen.end as u64 * SECOND_NS;
+        for node in self.setup.nodes().filter(|node| self.seen.is_correct(*node)) {
+            self.logs.end(node, self.arrival(), Ending::Complete);
+        }
+
+        let publishers = names(self.setup, |node| self.setup.view == View::Adapter && !self.setup.receives(node));
+        self.op("nemesis", "ok", "heal", json!({}));
+        self.op("nemesis", "ok", "drained", json!({ "senders_only": publishers }));
+    }
+
+    fn arrival(&self) -> Arrival {
+        let has_stopped = self.now_ns == self.seen.end as u64 * SECOND_NS;
+        let ops = if has_stopped { Arrival::AFTER_STOP } else { self.history.len() as u32 };
+        Arrival { ops, quote: 0, ns: self.now_ns }
+    }
+
+    fn request(&mut self, kind: &str, node: usize, message: usize) {
+        self.op(message, kind, "broadcast", json!({ "node": name(node), "message": message }));
+    }
+
+    fn op(&mut self, process: impl Into<Value>, kind: &str, f: &str, value: Value) {
+        let op = json!({ "index": self.history.len(), "time": self.now_ns, "process": process.into(), "type": kind,
+            "f": f, "value": value });
+        self.history.push(format!("{op}\n"));
+    }
+}
+
+fn guarantees(setup: &Setup) -> Guarantees {
+    let mut guarantees = Guarantees::default();
+    if setup.view == View::Adapter {
+        return guarantees;
+    }
+
+    for (key, _) in patterns(setup) {
+        let nodes = names(setup, |node| match key {
+            Key::Broadcast => setup.sends(node),
+            Key::Deliver => setup.receives(node),
+            _ => true,
+        });
+        guarantees.logs.insert(key.name().to_owned(), nodes);
+    }
+    guarantees
+}
+
+fn options(setup: &Setup) -> Options {
+    Options {
+        require: Some(setup.promises.iter().map(|name| (*name).to_owned()).collect()),
+        fifo_gaps: setup.allows_gaps.then_some(FifoGaps::Allowed),
+        ..Options::default()
+    }
+}
+
+fn patterns(setup: &Setup) -> [(Key, &'static str); 2] {
+    match setup.names {
+        _ if setup.is_election() => [(Key::Leader, "won <term>"), (Key::Follows, "following <node> in <term>")],
+        Names::Ids => [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")],
+        _ => [(Key::Broadcast, "sent <number>"), (Key::Deliver, "got <number> from <sender>")],
+    }
+}
+
+fn line(action: Action, seen: &Observation, setup: &Setup) -> String {
+    match action {
+        Action::Start => "up".to_owned(),
+        Action::Broadcast(message) => format!("sent {}", label(message, seen, setup)),
+        Action::Deliver(message) => {
+            format!("got {} from {}", label(message, seen, setup), name(seen.messages[message].sender))
+        }
+        Action::Lead { term } => format!("won {term}"),
+        Action::Follow { term, leader } => format!("following {} in {term}", name(leader)),
+        Action::Kill | Action::Request(_) | Action::Acknowledge(_) => String::new(),
+    }
+}
+
+/// The id or the number of a message.
+fn label(message: usize, seen: &Observation, setup: &Setup) -> usize {
+    let own = &seen.messages[message];
+    let of_sender = seen.messages[..=message].iter().filter(|other| other.sender == own.sender);
+    match setup.names {
+        Names::Ids => message,
+        Names::Numbers => of_sender.count(),
+        Names::NumbersPerLife => of_sender.filter(|other| other.life == own.life).count(),
+    }
+}
+
+fn name(node: usize) -> String {
+    format!("n{}", node + 1)
+}
+
+fn names(setup: &Setup, is_meant: impl Fn(usize) -> bool) -> Vec<String> {
+    setup.nodes().filter(|node| is_meant(*node)).map(name).collect()
+}
