@@ -13,6 +13,7 @@ measurements=(
   "false-alarms sweep --seed 2 --frames 20000 --seconds 10 --runs 500"
   "storms storms"
   "sensitivity sensitivity"
+  "ground-truth ground_truth"
   "executors lockstep"
   "machines machines"
   "long-campaigns campaigns growth"

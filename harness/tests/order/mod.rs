@@ -1,9 +1,11 @@
 //! Order and leaders by every way in: a flawed program is red, its twin is OK, and a silent one is not OK.
 
+mod crashes;
 mod cuts;
 mod files;
 mod forms;
 mod logs;
+mod mosquitto;
 mod oracle;
 mod printer;
 mod promises;

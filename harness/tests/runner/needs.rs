@@ -36,6 +36,7 @@ pub enum Need {
 /// The Debian packages whose names differ from their programs'.
 const PACKAGES: &[(&str, &str)] = &[
     ("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server"),
+    ("/usr/sbin/mosquitto", "mosquitto"),
     ("/usr/share/gocode/src/github.com/go-sql-driver/mysql/driver.go", "golang-github-go-sql-driver-mysql-dev"),
     ("/usr/share/java/zookeeper.jar", "zookeeper"),
     ("cc", "gcc"),
@@ -45,6 +46,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("initdb", "postgresql"),
     ("java", "default-jre-headless"),
     ("mariadbd", "mariadb-server"),
+    ("mosquitto_sub", "mosquitto-clients"),
     ("node", "nodejs"),
     ("pg_ctlcluster", "postgresql"),
     ("sbatch", "slurm-client"),

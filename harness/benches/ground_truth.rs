@@ -1,0 +1,132 @@
+//! Compares verdicts on real processes with what really happened: `cargo bench --workspace --bench ground_truth [-- ROUNDS]`.
+//!
+//! The stand-in `tests/order/bus.py` runs under generated kills, pauses and partitions. It has one flaw or none, and records
+//! whether the flaw struck. A round runs each flaw once in each view. The logs of each run are also checked as plain files.
+//! `TEMBLOR_BASELINE` names another temblor program to measure instead.
+#![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
+
+mod figures;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Mutex;
+use std::{env, fs, thread};
+
+use anyhow::Result;
+use temblor_workloads::chance::mix;
+
+const STAND_IN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/order/bus.py");
+const VIEWS: [&str; 3] = ["adapter", "flushed", "buffered"];
+const FLAWS: [&str; 10] = ["none", "none", "none", "none", "lost", "swapped", "repeated", "invented", "deaf", "leader"];
+const PROMISES: [&str; 7] =
+    ["validity", "agreement", "no-creation", "fifo-order", "causal-order", "total-order", "one-leader-per-term"];
+const SECONDS: u64 = 8;
+/// The runs mostly wait.
+const JOBS: usize = 6;
+
+struct Case {
+    seed: u64,
+    view: &'static str,
+    flaw: &'static str,
+}
+
+/// How many verdicts of each kind there were.
+#[derive(Default)]
+struct Verdicts {
+    ok: u32,
+    violation: u32,
+    inconclusive: u32,
+}
+
+/// The verdicts by view, and by whether a flaw struck.
+type Table = BTreeMap<(&'static str, bool), Verdicts>;
+
+fn main() {
+    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(3);
+    figures::heading(&format!("cargo bench --workspace --bench ground_truth -- {rounds}"));
+
+    let kinds = (0..rounds).flat_map(|_| VIEWS).flat_map(|view| FLAWS.map(|flaw| (view, flaw)));
+    let cases = Vec::from_iter((1..).zip(kinds).map(|(seed, (view, flaw))| Case { seed, view, flaw }));
+    let table = Mutex::new(Table::new());
+    thread::scope(|scope| {
+        for share in cases.chunks(cases.len().div_ceil(JOBS).max(1)) {
+            scope.spawn(|| share.iter().for_each(|case| case.measure(&table).expect("a run could not be made")));
+        }
+    });
+
+    println!("| View | Truth | OK | Violation | Inconclusive |\n| --- | --- | --- | --- | --- |");
+    for ((view, is_damaged), Verdicts { ok, violation, inconclusive }) in table.into_inner().unwrap() {
+        let truth = if is_damaged { "damaged" } else { "correct" };
+        println!("| {view} | {truth} | {ok} | {violation} | {inconclusive} |");
+    }
+}
+
+impl Case {
+    /// Runs the case and counts its verdicts. Keeps its files if a verdict differs from the truth.
+    fn measure(&self, table: &Mutex<Table>) -> Result<()> {
+        let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        fs::write(folder.path().join("bus.toml"), self.description())?;
+
+        let run = format!("run bus.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
+        let mut codes = vec![(self.view, temblor(&run, folder.path())?)];
+        if self.view != "adapter" {
+            let logs = ["n1", "n2", "n3"].map(|node| format!("{node}=results/latest/nodes/{node}.bus.stdout.log"));
+            let check = format!("check {} --texts-from bus.toml --settled", logs.join(" "));
+            codes.push(("log files", temblor(&check, folder.path())?));
+        }
+
+        let is_damaged = folder.path().join("harm").exists();
+        for (view, code) in codes {
+            let mut table = table.lock().unwrap();
+            let verdicts = table.entry((view, is_damaged)).or_default();
+            match code {
+                0 => verdicts.ok += 1,
+                1 => verdicts.violation += 1,
+                _ => verdicts.inconclusive += 1,
+            }
+
+            if code != i32::from(is_damaged) {
+                println!("{view}, flaw {}: exit code {code} in {}", self.flaw, folder.path().display());
+                folder.disable_cleanup(true);
+            }
+        }
+        Ok(())
+    }
+
+    fn description(&self) -> String {
+        let Self { seed, view, flaw } = *self;
+        let mut promises = PROMISES.to_vec();
+        let replays = flaw != "repeated" && mix(seed, &[0]).is_multiple_of(3);
+        if !replays {
+            promises.push("no-duplication");
+        }
+
+        let restart = if replays { "replays" } else { "remembers" };
+        let at = 10 + mix(seed, &[1]) % 100;
+        let command = format!(
+            "command = ['{STAND_IN}', '{{here}}', '{{name}}', '{{peers}}', 'view={view}', 'restart={restart}', \
+             'seconds={SECONDS}', 'flaw={flaw}', 'at={at}']"
+        );
+        let program = if view == "adapter" {
+            format!("rate = 30\npromises.broadcast = {promises:?}\n[adapter]\nasks = ['broadcast']\n{command}")
+        } else {
+            format!(
+                "settled = true\nready = ['test', '-e', 'ready']\npromises.logs = {promises:?}\n[[process]]\nname = 'bus'\n\
+                 broadcast = ['broadcast <id>']\ndeliver = ['deliver <id>']\nleader = ['leader <term>']\n\
+                 start = ['started']\n{command}"
+            )
+        };
+        format!("format = 1\nabout = 'a stand-in'\neach.peers = '{{address}}'\nmodel.settle = '3s'\n{program}\n")
+    }
+}
+
+/// Runs temblor in a folder, and returns its exit code.
+fn temblor(arguments: &str, folder: &Path) -> Result<i32> {
+    let program = env::var("TEMBLOR_BASELINE").unwrap_or(env!("CARGO_BIN_EXE_temblor").to_owned());
+    let output = Command::new(program).args(arguments.split(' ')).current_dir(folder).output()?;
+    match output.status.code() {
+        Some(code @ (0 | 1 | 3 | 4)) => Ok(code),
+        _ => anyhow::bail!("temblor {arguments}: {}", String::from_utf8_lossy(&output.stderr)),
+    }
+}
