@@ -227,6 +227,8 @@ fn flushed_logs_are_judged_before_a_left_out_node_returns() {
     // n3 hears only n2, so it falls behind until n2 returns. The partition keeps n2's last messages from it.
     let cut = json!({ "id": 1, "when": { "at_us": 3_000_000 }, "fault": { "partition": { "cut": [["n2", "n3"]] } } });
     let plan = json!({ "faulty": ["n2"], "faults": [cut] });
-    assert_says(&run_bus("only-relay=n2", "", &plan, "--require agreement", 1), "but n3 never did");
+
+    // These deliveries come in batches, which on stdout would look like a buffer.
+    assert_says(&run_bus("only-relay=n2 >&2", "", &plan, "--require agreement", 1), "but n3 never did");
     run_bus("view=buffered", "", &plan, "--require agreement", 0);
 }
