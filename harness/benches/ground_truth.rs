@@ -43,7 +43,7 @@ struct Verdicts {
 type Table = BTreeMap<(&'static str, bool), Verdicts>;
 
 fn main() {
-    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(3);
+    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(2);
     figures::heading(&format!("cargo bench --workspace --bench ground_truth -- {rounds}"));
 
     let kinds = (0..rounds).flat_map(|_| VIEWS).flat_map(|view| FLAWS.map(|flaw| (view, flaw)));

@@ -113,7 +113,7 @@ def recover():
 
 
 bus = os.open(folder / "bus", os.O_WRONLY | os.O_APPEND | os.O_CREAT)
-cursor = os.open("cursor", os.O_WRONLY | os.O_CREAT)
+cursor = os.open(folder / f"cursor-{me}", os.O_WRONLY | os.O_CREAT)
 link = socket.socket(type=socket.SOCK_DGRAM)
 link.bind(("", 7000))
 stopped = []
