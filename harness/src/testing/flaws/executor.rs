@@ -38,7 +38,15 @@ pub fn run_on(
         Task { plan, header: &header, bound_ms: system.bound_ms(plan), init_timeout_us: 10_000_000, is_real: true };
     let layout = description.layout(plan, &header.spares, &description.test);
     let mut conductor = Conductor::new(task, recorder).with_guarantees(guarantees).with_layout(layout);
-    let (mut now_ns, mut pending) = (0, VecDeque::new());
+    conduct(&mut conductor, machines);
+    let observed = conductor.observed();
+    (conductor.into_parts().0.finish().unwrap(), observed)
+}
+
+/// Takes a new conductor to the end of its run.
+pub fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, u64) -> Vec<Input>) {
+    let mut now_ns = 0;
+    let mut pending = VecDeque::new();
     conductor.begin(now_ns);
     while !conductor.is_over() {
         while conductor.wake(now_ns) {}
@@ -57,8 +65,6 @@ pub fn run_on(
             conductor.look(now_ns);
         }
     }
-    let observed = conductor.observed();
-    (conductor.into_parts().0.finish().unwrap(), observed)
 }
 
 /// Executes a command on a store.

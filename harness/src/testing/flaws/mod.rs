@@ -2,6 +2,8 @@
 
 mod executor;
 mod left_out;
+mod machines;
+mod overlaps;
 mod promises;
 mod store;
 

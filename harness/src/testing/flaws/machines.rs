@@ -1,0 +1,204 @@
+//! Stand-ins for the machines of a real system, which answer the orders of every fault.
+//!
+//! A seed decides what goes wrong besides: commands fail or hang, faults miss, and nodes exit by themselves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::json;
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::{Kind, Plan};
+
+use super::executor;
+use super::store::Store;
+use crate::run::commands::Command;
+use crate::run::inputs::Input;
+use crate::run::node_output::{Indication, NodeOutput};
+use crate::run::order::{Admin, Event, Order, Outcome, Signalled};
+use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit};
+use crate::testbed::proxy::{FaultImpact, ResidenceSummary};
+
+/// Seeded choices that depend on no library's version.
+pub struct Choices {
+    seed: u64,
+    count: u64,
+}
+
+impl Choices {
+    pub fn new(seed: u64) -> Self {
+        Self { seed, count: 0 }
+    }
+
+    pub fn below(&mut self, bound: u64) -> u64 {
+        self.count += 1;
+        mix(self.seed, &[self.count]) % bound
+    }
+
+    pub fn one_in(&mut self, count: u64) -> bool {
+        self.below(count) == 0
+    }
+}
+
+pub struct Machines<'a> {
+    plan: &'a Plan,
+    store: Store<'a>,
+    choices: Choices,
+    running: BTreeSet<usize>,
+    /// Nothing goes wrong before the first request, so that every run starts.
+    has_started: bool,
+}
+
+impl<'a> Machines<'a> {
+    pub fn new(plan: &'a Plan) -> Self {
+        let store = Store::new(&plan.workload, "none");
+        Self { plan, store, choices: Choices::new(!plan.seed), running: BTreeSet::new(), has_started: false }
+    }
+
+    /// Executes a command, and returns what follows from it.
+    pub fn obey(&mut self, command: Command, now_ns: u64) -> Vec<Input> {
+        match command {
+            Command::Order(Order::Ask { node, .. }, _) if !self.running.contains(&node) => Vec::new(),
+            Command::Order(Order::Ask { node, .. }, _) if self.goes_wrong(150) => {
+                self.exit(node, "code 1").into_iter().map(Input::Event).collect()
+            }
+            Command::Order(Order::Ask { .. }, _) => {
+                self.has_started = true;
+                executor::obey(command, self.plan, &mut self.store, now_ns)
+            }
+            Command::Order(Order::Weigh, _) => executor::obey(command, self.plan, &mut self.store, now_ns),
+            Command::Order(Order::Administer { node, admin: Admin::Terminate, .. }, _) if self.goes_wrong(3) => {
+                let ended = Input::DaemonTerminated { node, daemon: "d".to_owned(), status: "code 0".to_owned() };
+                [ended].into_iter().chain(self.exit(node, "code 0").into_iter().map(Input::Event)).collect()
+            }
+            Command::Order(order, _) => self.execute(order).into_iter().map(Input::Event).collect(),
+            Command::Job { job, admin, .. } => {
+                Vec::from_iter(self.administer(&admin).map(|outcome| Input::JobEnded { job, outcome }))
+            }
+            Command::Call(id, order) => Vec::from_iter(self.intercept(id, &order).map(Input::Call)),
+            Command::Reread(node) => vec![Input::Reread(node)],
+            Command::Reply { .. } | Command::News(_) => Vec::new(),
+        }
+    }
+
+    fn goes_wrong(&mut self, one_in: u64) -> bool {
+        self.has_started && self.choices.one_in(one_in)
+    }
+
+    fn execute(&mut self, order: Order) -> Vec<Event> {
+        let event = match order {
+            Order::Start { node, .. } => return self.start(node),
+            Order::Kill(node) => return self.exit(node, "signal 9"),
+            Order::Degrade { fault, node, kind } => return self.degrade(fault, node, &kind),
+            Order::Stop { fault, .. } => Event::Stopped(self.signal(fault)),
+            Order::Continue { fault, .. } => Event::Continued(self.signal(fault)),
+            Order::Inspect { fault } => Event::Inspected { fault, restless: u64::from(self.goes_wrong(6)) },
+            Order::Calm { fault, links } | Order::Reset { fault, links } => {
+                Event::Bitten { fault, bites: links.into_iter().map(|link| self.impact(link)).collect() }
+            }
+            Order::Damage { fault, node, .. } => {
+                let files = vec![json!({ "file": "log", "bytes": [9, 4] }); self.choices.below(3) as usize];
+                Event::Damaged { fault, node, files, synced: BTreeMap::new() }
+            }
+            Order::AwaitWrite { fault, .. } if self.choices.one_in(2) => Event::Wrote(fault),
+            Order::AwaitIo { fault, .. } if self.choices.one_in(2) => {
+                Event::Caught { fault, evidence: json!({ "at": { "call": "sync", "file": "log" } }) }
+            }
+            Order::Forget(fault) => Event::Forgotten(fault),
+            Order::Restore { fault, .. } => {
+                let calls = self.choices.below(3);
+                Event::Restored { fault, evidence: json!({ "calls": calls, "offset_us": 7 }), has_bitten: calls > 0 }
+            }
+            Order::Administer { node, admin: Admin::Daemon(..), .. } if self.goes_wrong(8) => {
+                return self.exit(node, "code 1");
+            }
+            Order::Administer { fault, node, admin } => {
+                let Some(outcome) = self.administer(&admin) else { return Vec::new() };
+                Event::Administered { fault, node, outcome }
+            }
+            _ => return Vec::new(),
+        };
+        vec![event]
+    }
+
+    fn start(&mut self, node: usize) -> Vec<Event> {
+        if self.goes_wrong(60) {
+            return vec![Event::NotStarted { node, why: "no such program".to_owned() }];
+        }
+
+        self.running.insert(node);
+        let mut events = vec![Event::Started(node)];
+        if self.goes_wrong(20) {
+            events.extend(self.exit(node, "code 2"));
+        } else if !self.goes_wrong(20) {
+            events.push(Event::Ready { node, reports_syncs: false });
+            if self.choices.one_in(3) {
+                let claim = Indication::Leader(self.choices.count);
+                events.push(Event::Said { node, said: NodeOutput::Indication(claim) });
+            }
+        }
+        events
+    }
+
+    fn exit(&mut self, node: usize, status: &str) -> Vec<Event> {
+        if !self.running.remove(&node) {
+            return Vec::new();
+        }
+        vec![Event::Exited { node, status: status.to_owned(), why: None }]
+    }
+
+    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind) -> Vec<Event> {
+        let is_error = matches!(kind, Kind::DiskFull { .. } | Kind::FsyncError { .. } | Kind::ReadError { .. });
+        if !is_error || self.goes_wrong(4) {
+            return Vec::new();
+        }
+
+        let mut events = vec![Event::Impaired { fault, node }];
+        if self.choices.one_in(3) {
+            events.extend(self.exit(node, "code 1"));
+        }
+        events
+    }
+
+    fn signal(&mut self, fault: u32) -> Signalled {
+        let seen = !self.goes_wrong(10);
+        let restless = u64::from(self.goes_wrong(20));
+        Signalled { fault, seen, after_ns: 5_000, restless, relay: self.goes_wrong(20).then_some("docker") }
+    }
+
+    fn impact(&mut self, (from, to): (usize, usize)) -> FaultImpact {
+        let frames = self.choices.below(3);
+        let residence = ResidenceSummary { frames, p50_ns: 2_000, p99_ns: 4_000, max_ns: 5_000 };
+        FaultImpact { from, to, frames, connections: self.choices.below(2), residence }
+    }
+
+    /// The outcome of an operator's order; `None` if its command hangs.
+    fn administer(&mut self, admin: &Admin) -> Option<Outcome> {
+        let status = match admin {
+            Admin::Cancel => "signal 9",
+            _ if self.goes_wrong(12) => return Some(Outcome::Refused("the machine is busy".to_owned())),
+            Admin::Terminate => {
+                let statuses = BTreeMap::from([("d".to_owned(), "code 0".to_owned())]);
+                return Some(Outcome::Terminated { statuses, is_complete: !self.goes_wrong(6) });
+            }
+            Admin::Daemon(..) => return Some(Outcome::Done("signal 9".to_owned())),
+            Admin::Run { .. } | Admin::Test { .. } if self.goes_wrong(3) => return None,
+            _ if self.goes_wrong(12) => return None,
+            _ if self.goes_wrong(5) => "code 1",
+            _ => "code 0",
+        };
+        Some(Outcome::Ran { status: status.to_owned(), output: "output".to_owned() })
+    }
+
+    fn intercept(&mut self, id: u32, order: &CallOrder) -> Option<CallNotice> {
+        match order {
+            CallOrder::Arm { links, .. } => Some(CallNotice::Held { id, caller: links.first()?.0 }),
+            CallOrder::Release => None,
+            CallOrder::Lift if self.goes_wrong(3) => Some(CallNotice::Ended { id, hit: Err("no such call came") }),
+            CallOrder::Lift => {
+                let mut hit = Hit::default();
+                hit.route.to = 1;
+                hit.got = Some("no reply".to_owned());
+                Some(CallNotice::Ended { id, hit: Ok(Box::new(hit)) })
+            }
+        }
+    }
+}
