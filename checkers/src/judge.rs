@@ -265,7 +265,7 @@ impl Judge {
             self.header.is_none() && self.counts.deliveries == 0 && !self.promises.contains_key("no-creation");
         self.counts.cut_short = self.close.is_none() && !is_bare || tail == Tail::Torn;
         self.counts.indeterminate = self.counts.invoked.saturating_sub(self.counts.acknowledged + self.counts.failed);
-        self.counts.bites = self.ledger.faults.bites.clone();
+        self.counts.bites = self.ledger.faults.effects.by_class.clone();
         findings::weigh(self, &processes, names)
     }
 
@@ -311,8 +311,9 @@ impl Judge {
                 }
             }
             Event::Broadcast(message) => self.broadcast(node, *message),
-            Event::Start { .. } => {
+            Event::Start { incarnation } => {
                 self.start(node);
+                self.ledger.faults.started(names.name(node), *incarnation, self.position());
                 self.recount_majority(names);
             }
             Event::Leader { term } => {

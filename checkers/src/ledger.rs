@@ -7,7 +7,6 @@ pub mod answers;
 pub mod applied;
 pub mod attempts;
 pub mod bits;
-pub mod calls;
 pub mod calm;
 pub mod changes;
 pub mod contact;

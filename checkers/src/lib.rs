@@ -35,6 +35,7 @@ pub mod copies;
 mod delivery;
 mod edn;
 mod excerpt;
+pub mod faults;
 mod flight;
 pub mod foreign;
 pub mod guarantees;

@@ -1,20 +1,61 @@
 //! The status of a process that has ended, in the words of a history: `code 101`, `signal 9`.
 
 /// The signals of a crash, by their numbers on Linux.
-const CRASHES: [(u8, &str); 7] =
+const CRASHES: [(i32, &str); 7] =
     [(4, "SIGILL"), (5, "SIGTRAP"), (6, "SIGABRT"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV"), (31, "SIGSYS")];
 
-/// The name of the signal, if this status shows a crash. A shell reports signal n as the code 128 + n.
-pub fn crash_signal(status: &str) -> Option<&'static str> {
-    let number = match status.split_once(' ')? {
-        ("signal", number) => number.parse::<u8>().ok()?,
-        ("code", number) => number.parse::<u8>().ok()?.checked_sub(128)?,
-        _ => return None,
-    };
-    CRASHES.iter().find(|(its, _)| *its == number).map(|(_, name)| *name)
+/// How a process has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ProcessStatus {
+    /// The process exited with this code.
+    Code(i32),
+    /// The signal with this number ended the process.
+    Signal(i32),
+    /// Any other text, such as `timeout`.
+    Other,
 }
 
-/// Whether this status shows that the program has accessed invalid memory.
+impl ProcessStatus {
+    /// The status after SIGKILL.
+    pub const KILLED: Self = Self::Signal(9);
+
+    /// Reads a status in the words of a history.
+    pub fn parse(status: &str) -> Self {
+        match status.split_once(' ') {
+            Some(("code", number)) => number.parse().map_or(Self::Other, Self::Code),
+            Some(("signal", number)) => number.parse().map_or(Self::Other, Self::Signal),
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether the process exited with 0.
+    pub fn is_success(self) -> bool {
+        self == Self::Code(0)
+    }
+
+    /// The signal that ended the process or its child. A shell reports signal n as the code 128 + n.
+    pub fn signal(self) -> Option<i32> {
+        match self {
+            Self::Signal(number) => Some(number),
+            Self::Code(code @ 129..160) => Some(code - 128),
+            Self::Code(_) | Self::Other => None,
+        }
+    }
+
+    /// The name of the signal, if this status shows a crash.
+    pub fn crash_signal(self) -> Option<&'static str> {
+        let signal = self.signal()?;
+        CRASHES.iter().find(|(number, _)| *number == signal).map(|(_, name)| *name)
+    }
+}
+
+/// The name of the signal, if the status in this text shows a crash.
+pub fn crash_signal(status: &str) -> Option<&'static str> {
+    ProcessStatus::parse(status).crash_signal()
+}
+
+/// Whether the status in this text shows that the program has accessed invalid memory.
 pub fn is_segmentation_fault(status: &str) -> bool {
     crash_signal(status) == Some("SIGSEGV")
 }

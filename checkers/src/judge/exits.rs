@@ -7,10 +7,11 @@ use serde_json::Value;
 
 use super::Judge;
 use super::hold_back::WaitingLine;
+use crate::faults::FaultKind;
 use crate::ledger::nodes::{ExitCause, VersionChange};
 use crate::op::{Kind, Names, Node, Other};
 use crate::property::{Misbehaviour, ReportContent};
-use crate::status::{crash_signal, is_segmentation_fault};
+use crate::status::{ProcessStatus, crash_signal, is_segmentation_fault};
 use crate::text::{quoted, shortened};
 
 /// How many lines of a log a witness shows.
@@ -20,7 +21,7 @@ impl Judge {
     /// Takes the value of a node's `exit`.
     pub(super) fn exit(&mut self, node: Node, value: &Value, names: &Names) {
         let (status, daemon) = (value["status"].as_str(), value["process"].as_str().map(shortened));
-        let by_kill = self.ledger.faults.explains_exit(names.name(node), status);
+        let by_kill = self.ledger.faults.explains_exit(names.name(node), status.map(ProcessStatus::parse));
         let (status, may_stop) = (status.unwrap_or("status unknown"), self.ledger.may_stop(node));
         let crash = self.crash(node, daemon.as_deref(), status);
         let crash = crash.or_else(|| self.memory_error(node, daemon.as_deref(), status, value));
@@ -31,7 +32,7 @@ impl Judge {
         let cause = if by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
         (state.gave_up, state.is_terminating) = (gives_up.then(|| (self.last, status.to_owned())), false);
         self.ledger.exited(node, if gives_up { ExitCause::Itself } else { cause });
-        self.ledger.faults.exited(self.last);
+        self.ledger.faults.exited(names.name(node), self.position());
         if self.held.holds(node) {
             self.held.push(node, WaitingLine::Exit);
         } else {
@@ -146,7 +147,8 @@ impl Judge {
     /// Whether a fault gives a node's daemons a reason to end.
     fn is_disturbed(&self, node: Node) -> bool {
         let state = self.ledger.nodes.get(node);
-        let lacks_daemon = self.ledger.faults.in_force().any(|of| of.f == "kill-process" && of.node == Some(node));
+        let lacks_daemon =
+            self.ledger.faults.in_force().any(|of| of.kind == FaultKind::KillProcess && of.node == Some(node));
         state.impairment.is_some() || state.lacks_process || state.is_terminating || lacks_daemon
     }
 }

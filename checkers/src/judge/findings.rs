@@ -177,7 +177,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
-    let effects = ledger.faults.effects.clone();
+    let effects = ledger.faults.effects.ops.clone();
     let (search, faults, members) = (PointSearch::of(&proofs, held.longest), ledger.faults.into_all(), ledger.members);
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
     Findings {
@@ -252,12 +252,12 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
         reasons.push(Reason::Unresolved { why: "no member that serves is left".to_owned() });
     }
     let requested = judge.header.iter().flat_map(|header| &header.requested);
-    let faults = &judge.ledger.faults;
-    let missed = Vec::from_iter(requested.filter(|name| !faults.bit(name)));
+    let faults = &judge.ledger.faults.effects;
+    let missed = Vec::from_iter(requested.filter(|name| !faults.has(name)));
     for name in &missed {
         reasons.push(Reason::NoEffect { fault: (*name).clone(), why: faults.reasons(Some(name)).join("; ") });
     }
-    if judge.ledger.service.planned_faults > 0 && missed.is_empty() && !faults.has_bitten() {
+    if judge.ledger.service.planned_faults > 0 && missed.is_empty() && !faults.has_any() {
         let why = faults.reasons(None).join("; ");
         let why = if why.is_empty() { "none began in time".to_owned() } else { why };
         reasons.push(Reason::NoFaultHadEffect { why });

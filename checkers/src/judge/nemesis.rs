@@ -6,7 +6,9 @@ use serde_json::Value;
 use super::Judge;
 use super::first_ending::RETURN;
 use crate::copies;
+use crate::faults::{Effect, EndedBy, FaultChange, FaultOp};
 use crate::ledger::contact::CONTACT;
+use crate::ledger::faults::Position;
 use crate::ledger::members::Transition;
 use crate::ledger::nodes::{Impairment, MAX_NODES, VersionChange};
 use crate::logs;
@@ -82,11 +84,24 @@ impl Judge {
             }
             self.transition(transition);
         }
-        let named = self.ledger.messages.len();
-        self.ledger.faults.take(op, other, names, named);
-        if let Some(fault) = over(op, other) {
-            self.ledger.recovery.over(fault, op.time);
+        self.follow_fault(op.kind, other, names);
+    }
+
+    /// Passes an op to the ledger of faults, and begins to measure the recovery from a fault that it lifts.
+    fn follow_fault(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) {
+        for change in self.ledger.faults.take(kind, &FaultOp::read(f, value), value, self.position(), names) {
+            let FaultChange::Ended(fault, by) = change else { continue };
+
+            // There is no recovery from a fault without an effect, and a killed node recovers from its kill.
+            if by == EndedBy::Resume || by == EndedBy::Completion && fault.effect == Effect::Observed {
+                self.ledger.recovery.over(&fault.f, self.last.time);
+            }
         }
+    }
+
+    /// How far the file has been read.
+    pub(super) fn position(&self) -> Position {
+        Position { line: self.last, messages: self.ledger.messages.len() }
     }
 
     pub(super) fn drained(&mut self, close: Close, value: &Value, names: &Names) {
@@ -217,17 +232,4 @@ impl Judge {
 /// The node with this name, if the judge supports it.
 pub(super) fn node_in(name: &Value, names: &Names) -> Option<Node> {
     names.find(name.as_str()?).filter(|node| node.at() < MAX_NODES)
-}
-
-/// The fault that ends with this op of the nemesis, if any.
-fn over<'a>(op: &Op, other: &'a Other) -> Option<&'a str> {
-    let completes = matches!(op.kind, Kind::Ok | Kind::Info) && other.value.get("id").is_some();
-    match other.f.as_str() {
-        // It has begun; `resume` ends it.
-        "pause" => None,
-        "resume" if completes => Some("pause"),
-        // There is no recovery from a fault without effect.
-        fault if completes && op.kind == Kind::Ok => Some(fault),
-        _ => None,
-    }
 }

@@ -320,6 +320,6 @@ fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
         let who = names(&role.faulty);
         return Some(format!("outside the model: without {who}, no majority is left after the faults of disks"));
     }
-    let bitten = header.beyond.iter().find(|class| end.ledger.faults.bit(class))?;
+    let bitten = header.beyond.iter().find(|class| end.ledger.faults.effects.has(class))?;
     Some(format!("outside the model: {bitten}"))
 }

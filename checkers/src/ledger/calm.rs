@@ -88,13 +88,6 @@ impl Calm {
         }
     }
 
-    /// All faults are lifted, except permanent ones.
-    pub fn all_end(&mut self, time_ns: u64) {
-        for at in std::mem::take(&mut self.open).into_values() {
-            self.troubles[at].to_ns = time_ns;
-        }
-    }
-
     /// Whether no fault could have lost a message.
     pub fn is_unbroken(&self) -> bool {
         self.troubles.iter().all(|trouble| trouble.harm == Harm::Delays)
@@ -220,17 +213,12 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_failed_takes_nothing_and_a_heal_ends_all() {
+    fn a_fault_that_failed_takes_nothing() {
         let failed = |calm: &mut Calm| {
             calm.begins(Some(1), Harm::Loses, 3 * SECOND);
             calm.cancelled(1);
         };
         assert_eq!(counting(6, failed), without(6, 0..0));
-        let healed = |calm: &mut Calm| {
-            calm.begins(Some(1), Harm::Loses, 3 * SECOND);
-            calm.all_end(4 * SECOND);
-        };
-        assert_eq!(counting(6, healed), without(6, 19..41));
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Contacts {
             (links, ..) => links.iter().any(|(from, to)| used.contains(from) && used.contains(to)),
         };
         let overlaps = |span: &&Span| {
-            !fault.is_idle
+            fault.had_effect()
                 && fault.onset_ns() <= span.until_ns
                 && fault.ended.is_none_or(|ended| span.from_ns <= ended.time)
         };

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::contact::Contacts;
 use super::faults::Moment;
 use crate::op::{Kind, Node, Other};
+use crate::status::ProcessStatus;
 use crate::text::{quoted, shortened};
 
 /// The `f` of their ops.
@@ -145,7 +146,11 @@ impl Executions {
         match (judges, kind) {
             _ if is_helper => {}
             (true, Kind::Info) => {
-                let what = if text("status") == "code 0" { "decided nothing" } else { "did not run to its end" };
+                let what = if ProcessStatus::parse(text("status")).is_success() {
+                    "decided nothing"
+                } else {
+                    "did not run to its end"
+                };
                 self.undecided = Some(format!("{what} ({}: {})", shortened(name), text("reason")));
                 self.lacks_final |= when != "during";
             }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Ledger;
 use super::attempts::{Attempt, Attempts, Completion};
 use super::faults::{Moment, RecordedFault};
+use crate::faults::FaultKind;
 use crate::guarantees::PartialFailure;
 use crate::op::Node;
 
@@ -153,7 +154,8 @@ impl Ledger {
             return Default::default();
         }
         let members = Vec::from_iter(all.filter(|node| self.members.has(*node)));
-        let cuts = self.faults.in_force().filter(|fault| fault.f == "partition").flat_map(|fault| &fault.links);
+        let cuts =
+            self.faults.in_force().filter(|fault| fault.kind == FaultKind::Partition).flat_map(|fault| &fault.links);
         let cuts: BTreeSet<(Node, Node)> = cuts.map(|link| self.current_link(*link)).collect();
         let is_away = |node: &Node| self.nodes.get(*node).down.is_some() || self.is_paused(*node);
         let mut left = Vec::from_iter(members.iter().copied().filter(|node| !is_away(node)));
@@ -204,13 +206,11 @@ impl Ledger {
             fault.node.iter().chain(&fault.nodes).any(has) || fault.links.iter().any(|(from, to)| has(from) && has(to))
         };
         let is_fit = |node: &Node| !self.service.unready.contains_key(node) && !self.nodes.get(*node).is_excused();
-        group.iter().all(is_fit) && !self.faults.in_force().any(|fault| fault.f != "pause" && hits(fault))
+        group.iter().all(is_fit) && !self.faults.in_force().any(|fault| fault.kind != FaultKind::Pause && hits(fault))
     }
 
-    /// A pause ends with its node's life, and no line says so.
     fn is_paused(&self, node: Node) -> bool {
-        let pauses = |fault: &RecordedFault| fault.f == "pause" && fault.node == Some(node);
-        self.faults.in_force().any(|fault| pauses(fault) && fault.began.index > self.nodes.get(node).started)
+        self.faults.in_force().any(|fault| fault.kind == FaultKind::Pause && fault.node == Some(node))
     }
 
     /// A fault of links outlasts the processes at their ends.

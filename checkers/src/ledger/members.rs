@@ -14,7 +14,7 @@ use crate::op::{Event, Kind, Names, Node, Op, Other, Process};
 /// The class of the faults that change the members.
 const CLASS: &str = "membership";
 /// Their names.
-pub const CHANGES: [&str; 3] = ["leave", "join", "replace"];
+const CHANGES: [&str; 3] = ["leave", "join", "replace"];
 /// Why an order is unknown if the judge forgot messages because it did not expect a new node.
 pub const UNANNOUNCED: &str =
     "a node joined, but the first line does not have `membership` among the `requested` faults";

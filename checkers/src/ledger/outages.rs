@@ -75,7 +75,7 @@ impl Outages {
                 from_us: span.from.time / 1_000,
                 length_us: span.length_ns() / 1_000,
                 has_ended,
-                fault: fault.map(|fault| fault.f.split(' ').next().unwrap_or_default().to_owned()),
+                fault: fault.map(|fault| fault.f.clone()),
                 cause: fault.map(|fault| fault.in_words(names)),
             };
             longest.entry(fault.map(|fault| fault.began.index)).or_insert_with(|| (rank, outage()));
@@ -96,13 +96,13 @@ impl Span {
         let begin_ns = self.from.time + self.length_ns() / 10;
         let recently_ns = self.from.time.saturating_sub(self.length_ns().max(AFTERMATH_NS));
         let (earlier, later): (Vec<_>, Vec<_>) = (faults.iter())
-            .filter(|fault| !fault.is_idle && fault.onset_ns() < self.until_ns)
+            .filter(|fault| fault.may_have_harmed() && fault.onset_ns() < self.until_ns)
             .partition(|fault| fault.onset_ns() <= begin_ns);
         let at_work = |fault: &&RecordedFault| {
             fault.ended.is_none_or(|ended| ended.time >= recently_ns) || self.lacks_node && fault.has_killed
         };
         let mut suspects = earlier.into_iter().rev().filter(at_work).chain(later);
-        suspects.clone().find(|fault| !fault.f.starts_with("action ")).or_else(|| suspects.next())
+        suspects.clone().find(|fault| fault.action.is_none()).or_else(|| suspects.next())
     }
 }
 
@@ -111,6 +111,9 @@ impl RecordedFault {
         let single = self.node.iter().filter(|node| !self.nodes.contains(node));
         let nodes = Vec::from_iter(single.chain(&self.nodes).map(|node| names.name(*node)));
         let place = if nodes.is_empty() { String::new() } else { format!(" ({})", nodes.join(", ")) };
-        format!("{} #{}{place}", self.f.trim_end_matches(" on"), self.id)
+        match &self.action {
+            Some(action) => format!("action {action} #{}{place}", self.id),
+            None => format!("{} #{}{place}", self.f, self.id),
+        }
     }
 }

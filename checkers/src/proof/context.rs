@@ -1,9 +1,10 @@
 //! The faults that a witness shows besides its own ops.
 
-use crate::ledger::calls::CALL;
+use crate::faults::{CallHit, FaultKind};
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::members::Members;
 use crate::op::{Names, Node};
+use crate::text::shortened;
 use crate::verdict::Step;
 
 /// How many faults a witness shows, besides one change of members or versions.
@@ -27,9 +28,9 @@ pub(super) fn steps(
     let matters = |fault: &RecordedFault| match &fault.hit {
         // A witness rarely names both the caller and the server.
         Some(hit) => steps.iter().any(|step| hit.at_ns <= step.time),
-        None => fault.concerns(is_near) && !(fault.f == CALL && fault.is_idle),
+        None => fault.concerns(is_near) && (fault.kind != FaultKind::Call || fault.may_have_harmed()),
     };
-    let others = begun().filter(|fault| !fault.is_change && matters(fault)).filter(lasts);
+    let others = begun().filter(|fault| !fault.kind.is_change() && matters(fault)).filter(lasts);
     let mut shown: Vec<&RecordedFault> = others.collect();
     let is_at_step = |fault: &RecordedFault| {
         // Two steps of one process in a row are usually a request and its reply.
@@ -42,7 +43,7 @@ pub(super) fn steps(
     }
     shown.sort_by_key(|fault| !(fault.hit.is_some() && is_at_step(fault)));
     shown.truncate(SHOWN);
-    let changes = || begun().filter(|fault| fault.is_change);
+    let changes = || begun().filter(|fault| fault.kind.is_change());
     let here = || changes().filter(|fault| fault.concerns(is_named));
     // A node keeps its new disk or version after the change.
     let latest = || here().next_back().or_else(|| changes().find(lasts)).or_else(|| changes().next_back());
@@ -79,9 +80,12 @@ impl RecordedFault {
 
     fn step(&self, names: &Names) -> Step {
         let what = match (self.node, self.links.as_slice()) {
-            (Some(node), _) => match &self.process {
-                Some(process) => format!("{} {process} on {}", self.f.trim_end_matches("-process"), names.name(node)),
-                None => format!("{} {}", self.f, names.name(node)),
+            (Some(node), _) => match (&self.process, &self.action) {
+                (Some(process), _) => {
+                    format!("{} {process} on {}", self.f.trim_end_matches("-process"), names.name(node))
+                }
+                (None, Some(action)) => format!("action {action} on {}", names.name(node)),
+                (None, None) => format!("{} {}", self.f, names.name(node)),
             },
             _ if !self.nodes.is_empty() => {
                 format!("{} {}", self.f, self.nodes.iter().map(|node| names.name(*node)).collect::<Vec<_>>().join(", "))
@@ -90,16 +94,34 @@ impl RecordedFault {
             (None, links) => format!("{} on {} links", self.f, links.len()),
         };
         let fact = match self.ended {
-            _ if self.is_change => self.effect().to_owned(),
+            _ if self.kind.is_change() => self.effect().to_owned(),
             _ if self.f == "shutdown" => "it shuts down here".to_owned(),
             // It may have waited for a write.
             Some(ended) if self.f == "power-failure" => format!("the power is out by {} ms", ended.time / 1_000_000),
-            _ if self.f == "kill" => "it crashes here".to_owned(),
+            _ if self.kind == FaultKind::Kill => "it crashes here".to_owned(),
             Some(ended) => format!("in force until {} ms", ended.time / 1_000_000),
             None => "in force until the end".to_owned(),
         };
-        let fact = self.hit.as_ref().map_or(fact, |hit| hit.fact.clone());
+        let fact = self.hit.as_ref().map_or(fact, call_fact);
         let Moment { index, time } = self.began;
         Step { index, time, process: "nemesis".to_owned(), what, fact }
     }
+}
+
+/// What a witness says about the call that a fault has hit.
+fn call_fact(hit: &CallHit) -> String {
+    let mut parts = Vec::new();
+    if let Some(reply) = &hit.reply {
+        parts.push(format!("the true reply is {}", shortened(reply)));
+    }
+    parts.push(format!("the caller gets {}", shortened(hit.result())));
+    if let Some(reply) = hit.retry.as_ref().and_then(|retry| retry.reply.as_ref()) {
+        parts.push(format!("its retry gets {}", shortened(reply)));
+    }
+    if let Some(late_ns) = hit.late_ns {
+        parts.push(format!("the first call arrives at {} ms", late_ns / 1_000_000));
+    }
+
+    let name = shortened(hit.exact_name());
+    format!("it hits {name} at {} ms: {}", hit.at_ns / 1_000_000, parts.join(", ")).replace('\n', " ")
 }

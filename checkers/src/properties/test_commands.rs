@@ -93,7 +93,7 @@ fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Endi
     let spans = || all.spans.iter().copied().chain(all.unended().map(|(began, _)| (began, u64::MAX)));
     let overlaps = |fault: &&RecordedFault| {
         let (began, ended) = (fault.began.index, fault.ended.map_or(u64::MAX, |ended| ended.index));
-        !fault.is_idle && spans().any(|(first, last)| first < ended && began < last)
+        fault.had_effect() && spans().any(|(first, last)| first < ended && began < last)
     };
     let is_missed = !faults.iter().any(overlaps);
     is_missed.then(|| UnknownKind::FaultsMissedTests.because("no fault that had an effect overlapped a test"))
@@ -116,7 +116,9 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let Failure { name, node, began, ended, part, passed, .. } = failure;
     let (test, place) = (shortened(name), end.name(*node));
     let is_in_force = |fault: &RecordedFault| {
-        fault.began.index < ended.index && fault.ended.is_none_or(|its| its.index > began.index) && !fault.is_idle
+        fault.began.index < ended.index
+            && fault.ended.is_none_or(|its| its.index > began.index)
+            && fault.may_have_harmed()
     };
     let is_under_fault = end.ledger.faults.all().any(is_in_force);
     let is_healed = end.ledger.service.healed.is_some_and(|healed| healed.index < began.index);

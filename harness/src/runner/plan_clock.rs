@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use temblor_checkers::faults::{FaultKind, FaultOp};
 use temblor_checkers::op::{Event, Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_workloads::plan::{Plan, When};
@@ -30,9 +31,11 @@ impl PlanClock {
         while let Some(op) = reader.next()? {
             end_us = op.time / 1_000;
             match (op.process, op.kind, &op.event) {
-                (Process::Nemesis, _, Event::Other(other)) if other.f == "heal" => heal_us = heal_us.or(Some(end_us)),
-                (Process::Nemesis, Kind::Invoke, Event::Other(other)) => {
-                    if let Some(id) = other.value["id"].as_u64().and_then(|id| u32::try_from(id).ok()) {
+                (Process::Nemesis, kind, Event::Other(other)) => {
+                    let fault = FaultOp::read(&other.f, &other.value);
+                    if fault.kind() == FaultKind::Heal {
+                        heal_us.get_or_insert(end_us);
+                    } else if let (Kind::Invoke, Some(Ok(id))) = (kind, fault.id.map(u32::try_from)) {
                         happened.faults.entry(id).or_insert(end_us);
                     }
                 }

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read};
 
 use serde::Deserialize;
-use serde_json::Value;
+use temblor_checkers::faults::evidence::{self, PauseEvidence};
+use temblor_checkers::faults::{Effect, FaultChange, FaultTimeline};
 use temblor_checkers::op::{Event, Kind as Stage, Op, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_workloads::plan::{Anchor, Bite, Fault, Kind, Link, Operation, Plan, PlannedFate, Seen, When};
@@ -29,7 +30,7 @@ struct Moments {
     /// When each message was requested, in ns.
     requests: BTreeMap<u64, u64>,
     /// When each fault began, by its id, and when it ended, ns.
-    faults: BTreeMap<u32, (u64, Option<u64>)>,
+    faults: BTreeMap<u64, (u64, Option<u64>)>,
     /// When each node was killed, ns.
     deaths: BTreeMap<String, u64>,
     /// How many deliveries each node reported, and when the last, ns.
@@ -114,13 +115,16 @@ pub fn came_about(history: impl Read) -> Result<Timetable, HistoryError> {
     let Moments { requests, faults, .. } = moments(history)?;
     Ok(Timetable {
         requests: requests.into_iter().map(|(message, asked_ns)| (message, asked_ns / 1_000)).collect(),
-        faults: faults.into_iter().map(|(id, (began_ns, _))| (id, began_ns / 1_000)).collect(),
+        faults: faults
+            .into_iter()
+            .filter_map(|(id, (began_ns, _))| Some((id.try_into().ok()?, began_ns / 1_000)))
+            .collect(),
     })
 }
 
 /// Sets a process fault to its actual course. Returns whether it is such a fault and took place.
 fn stays(fault: &mut Fault, moments: &Moments, frames: &[Frame], us: impl Fn(u64) -> u64) -> bool {
-    let Some((began_ns, ended_ns)) = moments.faults.get(&fault.id) else { return false };
+    let Some((began_ns, ended_ns)) = moments.faults.get(&fault.id.into()) else { return false };
     let comes_back = fault.for_us.is_some();
     match &mut fault.fault {
         Kind::Kill { node } if !comes_back => match moments.deaths.get(node) {
@@ -210,6 +214,7 @@ fn frames(trace: impl Read, until_ns: u64) -> std::io::Result<Vec<Frame>> {
 fn moments(history: impl Read) -> Result<Moments, HistoryError> {
     let (mut reader, mut moments) = (Reader::new(history), Moments { healed_ns: u64::MAX, ..Moments::default() });
     let (mut last_ns, mut over) = (0, BTreeSet::new());
+    let mut timeline = FaultTimeline::default();
     while let Some(op) = reader.next()? {
         last_ns = op.time;
         let name = match op.process {
@@ -217,6 +222,9 @@ fn moments(history: impl Read) -> Result<Moments, HistoryError> {
             _ => None,
         };
         moments.take(&op, name, &mut over);
+        for change in timeline.observe(&op, reader.names()) {
+            moments.follow_fault(change, &op);
+        }
     }
     moments.healed_ns = moments.healed_ns.min(last_ns.saturating_add(1));
     Ok(moments)
@@ -240,30 +248,31 @@ impl Moments {
                 }
             }
             (Event::Other(other), None) if other.f == "heal" => self.healed_ns = self.healed_ns.min(op.time),
-            (Event::Other(other), None) => self.fault(op, &other.f, &other.value),
             _ => {}
         }
     }
 
-    /// A nemesis line about the fault with this id. A separate line, or the last one, shows its end.
-    fn fault(&mut self, op: &Op, f: &str, value: &Value) {
-        let Some(id) = value["id"].as_u64().and_then(|id| u32::try_from(id).ok()) else { return };
-        match (f, op.kind) {
-            (_, Stage::Invoke) if f != "resume" => {
-                self.faults.insert(id, (op.time, None));
+    /// Records what `op` does to a fault.
+    fn follow_fault(&mut self, change: FaultChange, op: &Op) {
+        match change {
+            FaultChange::Began(fault) => {
+                self.faults.insert(fault.id, (op.time, None));
             }
-            // The evidence comes at its end, and has the time until the node stopped.
-            ("pause", Stage::Ok) => {
-                let after_ns = value["after_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
-                self.faults.entry(id).and_modify(|(begun_ns, _)| *begun_ns = begun_ns.saturating_add(after_ns));
+            FaultChange::NotApplied(fault) => {
+                self.faults.remove(&fault.id);
             }
-            (_, Stage::Fail) => {
-                self.faults.remove(&id);
+            // The evidence of a pause has the time that its node took to stop.
+            FaultChange::Completed(id, Effect::Observed) => {
+                if let (Some((began_ns, _)), Event::Other(other)) = (self.faults.get_mut(&id), &op.event) {
+                    let after_us = evidence::read::<PauseEvidence>(&other.value).after_us.unwrap_or(0);
+                    *began_ns = began_ns.saturating_add(after_us.saturating_mul(1_000));
+                }
             }
-            ("pause", _) => {}
-            _ => {
-                self.faults.entry(id).and_modify(|(_, ended_ns)| *ended_ns = ended_ns.or(Some(op.time)));
+            FaultChange::Ended(fault, _) => {
+                let ended_ns = fault.resumed.map_or(op.time, |resumed| resumed.time);
+                self.faults.entry(fault.id).and_modify(|(_, end)| *end = Some(ended_ns));
             }
+            _ => {}
         }
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read};
 
 use memchr::memmem::Finder;
+use temblor_checkers::faults::FaultKind;
 use temblor_checkers::header::Header;
+use temblor_checkers::op::Kind;
 
 use super::export::moments::Op;
 use crate::host::sort::SortCold;
@@ -100,27 +102,38 @@ impl Roster {
     }
 
     fn take(&mut self, op: &Op) {
-        let is_change = op.process == "nemesis" && op.value["class"] == "membership";
-        let name = if is_change { &op.value["node"] } else { &op.process };
-        let Some(entry) = self.nodes.iter_mut().find(|entry| *name == entry.name) else { return };
-        match (is_change, op.f.as_str(), op.kind.as_str(), entry.is_out()) {
-            (true, "leave", "invoke", false) => entry.absences.push(Period { from: op.time, to: None }),
-            (true, "leave", "fail", true) if entry.is_leaving => drop(entry.absences.pop()),
-            (true, "join", "invoke", true) => entry.joins.push(op.time),
-            (true, "join", "ok", true) => entry.absences.iter_mut().for_each(|of| of.to = of.to.or(Some(op.time))),
-            (false, "start", ..) => {
-                let version = op.value["version"].as_str().filter(|new| entry.version_at(op.time) != Some(new));
-                entry.versions.extend(version.map(|version| (op.time, version.to_owned())));
+        if let Some((kind, fault)) = op.fault() {
+            if let Some(entry) = self.nodes.iter_mut().find(|entry| fault.node.as_ref() == Some(&entry.name)) {
+                entry.take_change(fault.kind(), kind, op.time);
             }
-            _ => {}
-        }
-        if is_change && op.f == "leave" {
-            entry.is_leaving = op.kind == "invoke" && entry.absences.last().is_some_and(|last| last.from == op.time);
+        } else if op.f == "start"
+            && let Some(entry) = self.nodes.iter_mut().find(|entry| op.process == entry.name)
+            && let Some(version) = op.value["version"].as_str()
+            && entry.version_at(op.time) != Some(version)
+        {
+            entry.versions.push((op.time, version.to_owned()));
         }
     }
 }
 
 impl RosterEntry {
+    /// Records an op of the nemesis about this node.
+    fn take_change(&mut self, change: FaultKind, kind: Kind, time: u64) {
+        match (change, kind, self.is_out()) {
+            (FaultKind::Leave, Kind::Invoke, false) => self.absences.push(Period { from: time, to: None }),
+            (FaultKind::Leave, Kind::Fail, true) if self.is_leaving => drop(self.absences.pop()),
+            (FaultKind::Join, Kind::Invoke, true) => self.joins.push(time),
+            (FaultKind::Join, Kind::Ok, true) => {
+                self.absences.iter_mut().for_each(|absence| absence.to = absence.to.or(Some(time)));
+            }
+            _ => {}
+        }
+
+        if change == FaultKind::Leave {
+            self.is_leaving = kind == Kind::Invoke && self.absences.last().is_some_and(|last| last.from == time);
+        }
+    }
+
     /// Whether it is no member in the end.
     pub(crate) fn is_out(&self) -> bool {
         self.absences.last().is_some_and(|last| last.to.is_none())

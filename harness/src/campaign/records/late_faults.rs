@@ -5,6 +5,7 @@ use std::io::BufRead;
 
 use serde::Deserialize;
 use serde_json::Value;
+use temblor_checkers::faults::{FaultKind, FaultOp};
 
 /// What counts of a line of a history.
 #[derive(Deserialize)]
@@ -17,17 +18,29 @@ struct Line<'a> {
 
 /// Whether clients sent requests before the first fault, but none between it and the heal. A test may run through all of that.
 pub fn came_too_late(history: impl BufRead) -> bool {
-    let (mut is_asked, mut is_disturbed, mut tests) = (false, false, 0);
+    let mut is_asked = false;
+    let mut is_disturbed = false;
+    let mut running_tests = 0;
     for line in history.lines().map_while(Result::ok) {
         let Ok(Line { process, kind, f }) = serde_json::from_str(&line) else { return false };
-        tests += i64::from(process.is_number() && f == "test") * if kind == "invoke" { 1 } else { -1 };
-        match (process.is_number(), kind.as_ref()) {
-            (false, "invoke") if tests > 0 => return false,
-            (false, _) if f == "heal" => break,
-            (false, "invoke") => is_disturbed = true,
-            (true, "invoke") if is_disturbed => return false,
-            (true, "invoke") => is_asked = true,
-            _ => {}
+        let is_invocation = kind == "invoke";
+
+        if process.is_number() {
+            if is_invocation && is_disturbed {
+                return false;
+            }
+            is_asked |= is_invocation;
+            if f == "test" {
+                running_tests += if is_invocation { 1 } else { -1 };
+            }
+        } else if process == "nemesis" {
+            if is_invocation && running_tests > 0 {
+                return false;
+            }
+            if FaultOp::read(&f, &Value::Null).kind() == FaultKind::Heal {
+                break;
+            }
+            is_disturbed |= is_invocation;
         }
     }
     is_asked && is_disturbed

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use temblor_checkers::copies;
+use temblor_checkers::op::Kind;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
@@ -17,7 +18,7 @@ use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
-use crate::store::record::events::{self, Event, Stage};
+use crate::store::record::events::{self, Event};
 
 /// The wait is so many times as long as it was, or at least the second number if time is short.
 const TIMES: u32 = 6;
@@ -123,9 +124,9 @@ fn wait_in(events: &[Event], cause: &Cause) -> Result<(Duration, Duration)> {
                     waits.push(wait(begun_ns, *time_ns));
                 }
             }
-            Event::Fault(restart) if awaits_restart && restart.name == "restart" => {
-                let key = (restart.node.as_deref(), restart.undoes);
-                if restart.stage == Stage::Began {
+            Event::Fault(restart) if awaits_restart && restart.op.f == "restart" => {
+                let key = (restart.op.node.as_deref(), restart.op.of);
+                if restart.kind == Kind::Invoke {
                     open.insert(key, restart.time_ns);
                 } else if let Some(begun_ns) = open.remove(&key) {
                     waits.push(wait(begun_ns, restart.time_ns));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
+use temblor_checkers::faults::evidence::CallEvidence;
 
 use super::{answer, answer_json, complain};
 use crate::cli::args::up::CtlArgs;
@@ -13,7 +14,7 @@ use crate::config::durations::parse_us;
 use crate::host::exit::{Exit, UsageError, usage};
 use crate::host::files::by_short_path;
 use crate::host::relay::Relay;
-use crate::report::diagram::calls::Hit;
+use crate::report::diagram::calls;
 use crate::testbed::images::beside;
 use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE, line};
 
@@ -143,7 +144,9 @@ fn in_words(reply: &Value) -> String {
         (_, Some(id), None) => format!("fault {id} is active\n"),
         (_, Some(id), Some(true)) => format!("fault {id} has ended\n"),
         (_, Some(id), Some(false)) => format!("fault {id} has ended and had no effect\n"),
-        _ => Hit::of(&reply["hit"]).map_or(String::new(), |hit| format!("It hit {}.\n", hit.in_words())),
+        _ => {
+            CallEvidence::read(reply).map_or(String::new(), |call| format!("It hit {}.\n", calls::in_words(&call.hit)))
+        }
     }
 }
 

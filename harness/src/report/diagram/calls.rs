@@ -1,6 +1,6 @@
 //! The remote call that a `call` fault has hit, as arrows and in words.
 
-use serde_json::Value;
+use temblor_checkers::faults::{CallHit, CallerResult};
 use temblor_checkers::verdict::Witness;
 
 use super::evidence::Evidence;
@@ -13,26 +13,6 @@ const TEXT_MAX: usize = 120;
 /// The same for the name on an arrow.
 const LABEL_MAX: usize = 32;
 
-/// The `hit` of such a fault (`checkers/HISTORY.md`), with texts that are safe to show.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hit {
-    from: String,
-    name: String,
-    first: Attempt,
-    got: String,
-    got_ns: Option<u64>,
-    late_ns: Option<u64>,
-    held_for: Option<String>,
-    retry: Option<Attempt>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Attempt {
-    to: String,
-    at_ns: u64,
-    reply: Option<String>,
-}
-
 /// One arrow.
 struct Leg<'a> {
     ends: (&'a str, &'a str),
@@ -42,95 +22,77 @@ struct Leg<'a> {
     note: String,
 }
 
-fn text(value: &Value) -> Option<String> {
-    Some(clipped(&harmless(value.as_str()?).replace('\n', " "), TEXT_MAX))
+/// A text from a history that is safe to show on one line.
+fn safe(text: &str) -> String {
+    clipped(&harmless(text).replace('\n', " "), TEXT_MAX)
 }
 
-impl Attempt {
-    fn of(value: &Value) -> Option<Self> {
-        Some(Self { to: text(&value["to"])?, at_ns: value["at_ns"].as_u64()?, reply: text(&value["reply"]) })
-    }
+/// `POST /charges from client1 to web1: web1 replied 200, but client1 got 500`, and the retry.
+pub(crate) fn in_words(hit: &CallHit) -> String {
+    let [from, to, name, got] = [&hit.from, &hit.to, hit.exact_name(), hit.result()].map(safe);
+    let server = match (hit.late_ns, hit.reply.as_deref().map(safe)) {
+        (Some(_), Some(reply)) => format!("{to} got it late and replied {reply}"),
+        (Some(_), None) => format!("{to} got it late"),
+        (None, Some(reply)) => format!("{to} replied {reply}"),
+        (None, None) => format!("{to} did not reply"),
+    };
+
+    let but = if hit.reply.is_some() && !got_true_reply(hit) { "but" } else { "and" };
+    let retry = hit.retry.as_ref().map_or(String::new(), |retry| {
+        let reply = retry.reply.as_ref().map_or(String::new(), |reply| format!(", which replied {}", safe(reply)));
+        format!(". The retry went to {}{reply}", safe(&retry.to))
+    });
+    format!("{name} from {from} to {to}: {server}, {but} {from} got {got}{}{retry}", hold(hit))
 }
 
-impl Hit {
-    pub(crate) fn of(hit: &Value) -> Option<Self> {
-        Some(Self {
-            from: text(&hit["from"])?,
-            name: text(&hit["full_name"]).or(text(&hit["name"]))?,
-            first: Attempt::of(hit)?,
-            got: text(&hit["got"])?,
-            got_ns: hit["got_ns"].as_u64(),
-            late_ns: hit["late_ns"].as_u64(),
-            held_for: text(&hit["held_for"]),
-            retry: Attempt::of(&hit["retry"]),
-        })
+fn got_true_reply(hit: &CallHit) -> bool {
+    matches!(hit.got, Some(CallerResult::Reply | CallerResult::Slices))
+}
+
+fn hold(hit: &CallHit) -> String {
+    hit.held_for.as_ref().map_or(String::new(), |what| format!(", held for {}", safe(what)))
+}
+
+/// The arrows of a hit. A history has no times of true replies, so each follows its call at once.
+fn legs<'a>(hit: &'a CallHit, fault: &FaultSpan) -> Vec<Leg<'a>> {
+    let there = (hit.from.as_str(), hit.to.as_str());
+    let back = (hit.to.as_str(), hit.from.as_str());
+    let name = safe(hit.exact_name());
+    let label = clipped(&name, LABEL_MAX);
+    let mut legs = Vec::new();
+    let mut add =
+        |ends: (&'a str, &'a str), time, arrived, label, note| legs.push(Leg { ends, time, arrived, label, note });
+
+    let fate = match (hit.late_ns, &*fault.mode) {
+        (Some(_), _) | (_, "late") => ", held back",
+        (_, "never") => ", dropped",
+        _ => "",
+    };
+    add(there, hit.at_ns, fate.is_empty(), format!("{label}{fate}"), format!("calls {name}{fate}"));
+    if let Some(late_ns) = hit.late_ns {
+        add(there, late_ns, true, format!("{label}, late"), "the first call arrives late".to_owned());
     }
 
-    /// `POST /charges from client1 to web1: web1 replied 200, but client1 got 500`, and the retry.
-    pub(crate) fn in_words(&self) -> String {
-        let Self { from, name, got, first: Attempt { to, reply, .. }, .. } = self;
-        let server = match (self.late_ns, reply) {
-            (Some(_), Some(reply)) => format!("{to} got it late and replied {reply}"),
-            (Some(_), None) => format!("{to} got it late"),
-            (None, Some(reply)) => format!("{to} replied {reply}"),
-            (None, None) => format!("{to} did not reply"),
-        };
-        let but = if reply.is_some() && !self.got_true_reply() { "but" } else { "and" };
-        let retry = self.retry.as_ref().map_or(String::new(), |Attempt { to, reply, .. }| {
-            let reply = reply.as_ref().map_or(String::new(), |reply| format!(", which replied {reply}"));
-            format!(". The retry went to {to}{reply}")
-        });
-        format!("{name} from {from} to {to}: {server}, {but} {from} got {got}{}{retry}", self.hold())
-    }
-
-    /// When the call was made.
-    pub(super) fn at_ns(&self) -> u64 {
-        self.first.at_ns
-    }
-
-    fn got_true_reply(&self) -> bool {
-        matches!(&*self.got, "the reply" | "the reply in slices")
-    }
-
-    fn hold(&self) -> String {
-        self.held_for.as_ref().map_or(String::new(), |what| format!(", held for {what}"))
-    }
-
-    /// A history has no times of true replies, so each follows its call at once.
-    fn legs<'a>(&'a self, fault: &FaultSpan) -> Vec<Leg<'a>> {
-        let Self { from, name, got, first: Attempt { to, at_ns, reply }, .. } = self;
-        let (there, back, label) = ((&**from, &**to), (&**to, &**from), clipped(name, LABEL_MAX));
-        let mut legs = Vec::new();
-        let mut add =
-            |ends: (&'a str, &'a str), time, arrived, label, note| legs.push(Leg { ends, time, arrived, label, note });
-        let fate = match (self.late_ns, &*fault.mode) {
-            (Some(_), _) | (_, "late") => ", held back",
-            (_, "never") => ", dropped",
-            _ => "",
-        };
-        add(there, *at_ns, fate.is_empty(), format!("{label}{fate}"), format!("calls {name}{fate}"));
-        if let Some(late_ns) = self.late_ns {
-            add(there, late_ns, true, format!("{label}, late"), "the first call arrives late".to_owned());
+    let mut got = safe(hit.result());
+    match hit.reply.as_deref().map(safe) {
+        Some(reply) if got_true_reply(hit) => got = format!("{got} ({reply})"),
+        Some(reply) => {
+            let words = format!("true reply: {reply}");
+            add(back, hit.late_ns.unwrap_or(hit.at_ns), false, words.clone(), words);
         }
-        let mut got = got.clone();
-        match reply {
-            Some(reply) if self.got_true_reply() => got = format!("{got} ({reply})"),
-            Some(reply) => {
-                let words = format!("true reply: {reply}");
-                add(back, self.late_ns.unwrap_or(*at_ns), false, words.clone(), words);
-            }
-            None => {}
-        }
-        let note = format!("the caller gets {got}{}", self.hold());
-        add(back, self.got_ns.unwrap_or(*at_ns), !matches!(&*got, "no reply" | "SIGKILL"), got, note);
-        if let Some(Attempt { to, at_ns, reply }) = &self.retry {
-            add((from, to), *at_ns, true, format!("{label}, again"), "retries the call".to_owned());
-            if let Some(reply) = reply {
-                add((to, from), *at_ns, true, reply.clone(), format!("the retry gets {reply}"));
-            }
-        }
-        legs
+        None => {}
     }
+    let note = format!("the caller gets {got}{}", hold(hit));
+    let has_arrived = !matches!(hit.got, Some(CallerResult::NoReply | CallerResult::Killed));
+    add(back, hit.got_ns.unwrap_or(hit.at_ns), has_arrived, got, note);
+
+    if let Some(retry) = &hit.retry {
+        add((&hit.from, &retry.to), retry.at_ns, true, format!("{label}, again"), "retries the call".to_owned());
+        if let Some(reply) = retry.reply.as_deref().map(safe) {
+            add((&retry.to, &hit.from), retry.at_ns, true, reply.clone(), format!("the retry gets {reply}"));
+        }
+    }
+    legs
 }
 
 /// The faults to draw call by call: the steps of the witness, and those at the `blamed` positions.
@@ -144,7 +106,7 @@ pub(in crate::report) fn shown<'e>(witness: &Witness, evidence: &'e Evidence, bl
 pub(in crate::report) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
     faults
         .iter()
-        .filter_map(|fault| Some(format!("Call #{} hit {}", fault.id, fault.hit.as_ref()?.in_words())))
+        .filter_map(|fault| Some(format!("Call #{} hit {}", fault.id, in_words(fault.hit.as_ref()?))))
         .collect()
 }
 
@@ -170,5 +132,5 @@ pub(super) fn passages(fault: &FaultSpan, nodes: &[String]) -> Vec<Passage> {
             why,
         })
     };
-    fault.hit.iter().flat_map(|hit| hit.legs(fault)).filter_map(passage).collect()
+    fault.hit.iter().flat_map(|hit| legs(hit, fault)).filter_map(passage).collect()
 }

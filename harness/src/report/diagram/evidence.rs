@@ -244,9 +244,9 @@ impl Reading {
         if past && !self.silence.lasts() && !self.goes_on(op.index - last) {
             return false;
         }
+        self.faults.take(op, names);
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
-                self.faults.take(op, other, names);
                 self.start_anew(op, other, names);
                 let drained = matches!(&*other.f, "drained" | "return") && self.steps.contains(&op.index);
                 if drained {

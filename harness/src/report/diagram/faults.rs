@@ -1,11 +1,14 @@
-//! The faults in a history: their kind, their place, and when they began and ended.
+//! The faults of the [`FaultTimeline`] as a diagram shows them: their places, and their evidence in words.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use temblor_checkers::op::{Kind, Names, Op, Other};
+use temblor_checkers::faults::evidence::{self, ActionEvidence, CallEvidence, CrashEvidence, LinkEvidence};
+use temblor_checkers::faults::{
+    CallHit, Effect, EndedBy, FaultChange, FaultInterval, FaultKind, FaultOp, FaultTimeline, Moment,
+};
+use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
 
-use super::calls::Hit;
 use crate::host::text::{clipped, counted, harmless, listed};
 
 /// The most links to name one by one.
@@ -54,12 +57,15 @@ pub struct FaultSpan {
     /// Whether it left connections half open or hit a call, which may show much later.
     pub(crate) lingers: bool,
     /// The remote call that it hit.
-    pub(crate) hit: Option<Hit>,
+    pub(crate) hit: Option<CallHit>,
+    /// Whether it is a pause whose node exited instead of continuing.
+    pub(crate) ends_with_node: bool,
 }
 
 /// The faults that have been read so far.
 #[derive(Debug, Default)]
 pub struct Faults {
+    timeline: FaultTimeline,
     all: Vec<FaultSpan>,
     kills: Vec<Kill>,
     /// Whether temblor served the disks.
@@ -78,39 +84,30 @@ pub struct Kill {
 }
 
 impl Faults {
-    /// Takes a line of the nemesis.
-    pub fn take(&mut self, op: &Op, other: &Other, names: &Names) {
-        let id = other.value.get("id").and_then(Value::as_u64);
-        match (other.f.as_str(), op.kind, id) {
-            ("run", ..) => self.has_disks = other.value["disk"].is_string(),
-            ("heal", Kind::Ok, _) => self.all.iter_mut().for_each(|fault| fault.end(op)),
-            ("resume", Kind::Ok | Kind::Info, Some(id)) => self.end(op, id, 0),
-            ("heal" | "resume" | "drained" | "interrupted" | "pause", Kind::Ok | Kind::Info, _) => {}
-            ("heal" | "resume", Kind::Invoke, _) => {}
-            (_, Kind::Invoke, Some(id)) => self.begin(op, id, other, names),
-            ("kill", Kind::Invoke, None) => self.kills.extend(self.kill(op, other, names)),
-            // A fault that could not be applied had no effect.
-            (_, Kind::Fail, Some(id)) => self.all.retain(|fault| fault.id != id || fault.ended.is_some()),
-            (_, _, Some(id)) => {
-                self.end(op, id, struck(&other.value));
-                let class = other.value["class"].as_str().unwrap_or_default();
-                let is_of_machine = class == "clock" || self.has_disks && matches!(class, "disk" | "io");
-                if !is_of_machine {
-                    self.damage(id, &other.value);
-                }
-                if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
-                    fault.result = result(op.kind, other);
-                    fault.hit = Hit::of(&other.value["hit"]).filter(|_| fault.is_call() && op.kind == Kind::Ok);
-                    let end = |key: &str| Some(names.find(other.value["hit"][key].as_str()?)?.at());
-                    if let (Some(_), Some(link)) = (&fault.hit, end("from").zip(end("to"))) {
-                        fault.links = vec![link];
-                    }
-                    fault.lingers =
-                        fault.hit.is_some() || fault.f == "silent-drop" && other.value["closed"].get(0).is_some();
-                    fault.evidence = (is_of_machine && op.kind == Kind::Ok).then(|| other.value.clone());
-                }
+    /// Reads any op of a history.
+    pub fn take(&mut self, op: &Op, names: &Names) {
+        let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) else {
+            for change in self.timeline.observe(op, names) {
+                self.end(&change, op);
             }
-            _ => {}
+            return;
+        };
+
+        let Other { f, value } = &**other;
+        let fault = FaultOp::read(f, value);
+        if f == "run" {
+            self.has_disks = value["disk"].is_string();
+        }
+        if fault.kind() == FaultKind::Kill && op.kind == Kind::Invoke && fault.id.is_none() {
+            self.kills.extend(self.kill(op.index, &fault, names));
+        }
+
+        for change in self.timeline.observe_nemesis(Moment::of(op), op.kind, &fault) {
+            match change {
+                FaultChange::Began(began) => self.add(FaultSpan::new(&began, &fault, names)),
+                FaultChange::Completed(id, effect) => self.complete(id, effect, &fault, value, names),
+                change => self.end(&change, op),
+            }
         }
     }
 
@@ -129,74 +126,88 @@ impl Faults {
         (self.all, self.kills)
     }
 
-    fn kill(&self, op: &Op, other: &Other, names: &Names) -> Option<Kill> {
-        let of = other.value.get("of").and_then(Value::as_u64)?;
-        let node = names.find(other.value.get("node")?.as_str()?)?.at();
-        let of = self.all.iter().rev().find(|fault| fault.id == of)?.name();
-        Some(Kill { index: op.index, node, of })
+    fn kill(&self, index: u64, op: &FaultOp, names: &Names) -> Option<Kill> {
+        let node = names.find(op.node.as_ref()?)?.at();
+        let of = self.all.iter().rfind(|fault| Some(fault.id) == op.of)?.name();
+        Some(Kill { index, node, of })
     }
 
-    fn begin(&mut self, op: &Op, id: u64, other: &Other, names: &Names) {
+    fn add(&mut self, fault: FaultSpan) {
         if self.all.len() == KEPT {
             let over = self.all.iter().position(|fault| fault.ended.is_some()).unwrap_or(0);
             self.all.remove(over);
         }
-        let text = |key| other.value.get(key).and_then(Value::as_str);
-        let node = text("node").and_then(|name| names.find(name)).map(|node| node.at());
-        let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
-        let nodes = other.value["nodes"].as_array().into_iter().flatten().filter_map(|name| names.find(name.as_str()?));
-        let (f, mode) =
-            (other.f.clone(), text(if other.f == "call" { "server" } else { "mode" }).unwrap_or_default().to_owned());
-        self.all.push(FaultSpan {
-            f,
-            id,
-            began: (op.index, op.time),
-            ended: None,
-            node,
-            links,
-            mode,
-            struck: 0,
-            damage: String::new(),
-            action: text("name").filter(|_| other.f == "action").map_or_else(String::new, shortened),
-            result: String::new(),
-            nodes: nodes.map(|node| node.at()).collect(),
-            evidence: None,
-            lingers: false,
-            hit: None,
-            process: text("process").filter(|_| matches!(&*other.f, "kill-process" | "pause-process")).map(shortened),
-            on: text("on").map_or_else(String::new, shortened),
-            is_change: matches!(
-                (text("class"), other.f.as_str()),
-                (Some("membership"), "leave" | "join" | "replace") | (Some("version"), "upgrade" | "downgrade")
-            ),
-        });
+        self.all.push(fault);
     }
 
-    fn damage(&mut self, id: u64, value: &Value) {
-        let Some(files) = value.get("files").and_then(Value::as_array) else { return };
-        let change = |file: &Value| {
-            let [before, after] = [0, 1].map(|at| file.get("bytes")?.get(at)?.as_u64());
-            let name = file.get("file")?.as_str()?;
-            Some(match (before?, after?) {
-                (before, after) if before == after => format!("changed {name}"),
-                (before, after) => format!("cut {name} from {before} to {after} bytes"),
-            })
-        };
-        let changes: Vec<String> = files.iter().filter_map(change).collect();
-        if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
-            fault.damage = if changes.is_empty() { "left its files intact".to_owned() } else { changes.join(", ") };
+    /// Adds the evidence in `value` to the fault with this id.
+    fn complete(&mut self, id: u64, effect: Effect, op: &FaultOp, value: &Value, names: &Names) {
+        let Some(fault) = self.all.iter_mut().rfind(|fault| fault.id == id) else { return };
+        let links: LinkEvidence = evidence::read(value);
+        fault.struck = fault.struck.max(links.messages());
+        fault.result = result(effect, op, value);
+        fault.lingers = fault.f == "silent-drop" && links.closed.is_some_and(|closed| !closed.is_empty());
+
+        let class = op.class.as_deref().unwrap_or_default();
+        let is_of_machine = class == "clock" || self.has_disks && matches!(class, "disk" | "io");
+        if is_of_machine {
+            fault.evidence = (effect == Effect::Observed).then(|| value.clone());
+        } else if let Some(files) = evidence::read::<CrashEvidence>(value).files {
+            fault.damage = damage(&files);
+        }
+
+        if fault.is_call()
+            && effect == Effect::Observed
+            && let Some(CallEvidence { hit, .. }) = CallEvidence::read(value)
+        {
+            if let Some(link) = link(&hit.from, &hit.to, names) {
+                fault.links = vec![link];
+            }
+            fault.lingers = true;
+            fault.hit = Some(hit);
         }
     }
 
-    fn end(&mut self, op: &Op, id: u64, struck: u64) {
-        if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
-            fault.struck = fault.struck.max(struck);
-            fault.end(op);
+    fn end(&mut self, change: &FaultChange, op: &Op) {
+        match change {
+            FaultChange::Ended(ended, by) => {
+                if let Some(fault) = self.all.iter_mut().rfind(|fault| fault.began.0 == ended.began.index) {
+                    fault.ended = Some((op.index, op.time));
+                    fault.ends_with_node = *by == EndedBy::Exit;
+                }
+            }
+            FaultChange::NotApplied(failed) => self.all.retain(|fault| fault.began.0 != failed.began.index),
+            _ => {}
         }
     }
 }
 
 impl FaultSpan {
+    fn new(fault: &FaultInterval, op: &FaultOp, names: &Names) -> Self {
+        let mode = op.setting(if fault.kind == FaultKind::Call { "server" } else { "mode" });
+        Self {
+            f: fault.f.clone(),
+            id: fault.id,
+            began: (fault.began.index, fault.began.time),
+            ended: None,
+            node: op.node.as_ref().and_then(|name| names.find(name)).map(Node::at),
+            links: op.all_links().filter_map(|(from, to)| link(from, to, names)).collect(),
+            mode: mode.unwrap_or_default().to_owned(),
+            struck: 0,
+            damage: String::new(),
+            action: op.action.as_deref().map_or_else(String::new, shortened),
+            result: String::new(),
+            nodes: op.nodes.iter().filter_map(|name| names.find(name)).map(Node::at).collect(),
+            evidence: None,
+            process: op.process.as_deref().map(shortened),
+            on: op.on.as_deref().map_or_else(String::new, shortened),
+            is_change: fault.kind.is_change(),
+            lingers: false,
+            hit: None,
+            ends_with_node: false,
+        }
+    }
+
     /// `partition #3`, as the notes of a diagram call it; `action compact #4`.
     pub fn name(&self) -> String {
         if self.is_action() {
@@ -280,38 +291,48 @@ impl FaultSpan {
             more => format!("{shown} and {}", counted(more, "more link", "more links")),
         }
     }
-
-    fn end(&mut self, op: &Op) {
-        self.ended = self.ended.or(Some((op.index, op.time)));
-    }
 }
 
 /// What the completion of an action or a shutdown says.
-fn result(kind: Kind, Other { f, value }: &Other) -> String {
-    let took = |key: &str| value[key].as_u64().map_or_else(String::new, |us| format!("in {} ms", us.div_ceil(1_000)));
-    let said = ["output", "reason", "status"].iter().filter_map(|key| value[key].as_str());
-    let said = said.filter_map(|text| text.lines().rfind(|line| !line.trim().is_empty())).next();
-    let said = said.map_or_else(String::new, |line| format!(": {}", shortened(line.trim())));
-    match (f.as_str(), kind) {
-        ("shutdown", _) => took("stopped_us"),
-        ("action", Kind::Ok) => format!("done {}", took("took_us")).trim_end().to_owned() + &said,
-        ("action", _) => format!("failed{said}"),
-        _ => String::new(),
+fn result(effect: Effect, op: &FaultOp, value: &Value) -> String {
+    if op.f == "shutdown" {
+        return took(evidence::read::<CrashEvidence>(value).stopped_us);
     }
+    if op.kind() != FaultKind::Action {
+        return String::new();
+    }
+
+    let action: ActionEvidence = evidence::read(value);
+    let mut texts = [&action.output, &op.reason, &action.status].into_iter().flatten();
+    let last_line = texts.find_map(|text| text.lines().rfind(|line| !line.trim().is_empty()));
+    let detail = last_line.map_or_else(String::new, |line| format!(": {}", shortened(line.trim())));
+    match effect {
+        Effect::Observed => format!("done {}", took(action.took_us)).trim_end().to_owned() + &detail,
+        _ => format!("failed{detail}"),
+    }
+}
+
+fn took(us: Option<u64>) -> String {
+    us.map_or_else(String::new, |us| format!("in {} ms", us.div_ceil(1_000)))
+}
+
+/// What a fault did to these files, in words.
+fn damage(files: &[Value]) -> String {
+    let changes = Vec::from_iter(files.iter().filter_map(file_change));
+    if changes.is_empty() { "left its files intact".to_owned() } else { changes.join(", ") }
+}
+
+fn file_change(file: &Value) -> Option<String> {
+    let name = file["file"].as_str()?;
+    let before = file["bytes"][0].as_u64()?;
+    let after = file["bytes"][1].as_u64()?;
+    Some(if before == after { format!("changed {name}") } else { format!("cut {name} from {before} to {after} bytes") })
 }
 
 fn shortened(text: &str) -> String {
     clipped(&harmless(text), TEXT_MAX)
 }
 
-/// The frames that a completion counts: the third part of each triple in `blocked` or `bites`.
-fn struck(value: &Value) -> u64 {
-    let counted = ["blocked", "bites"].iter().filter_map(|key| value.get(key)?.as_array()).flatten();
-    counted.filter_map(|triple| triple.get(2)?.as_u64()).sum()
-}
-
-fn links(value: &Value, key: &str, names: &Names) -> Vec<(usize, usize)> {
-    let end = |link: &Value, at: usize| Some(names.find(link.get(at)?.as_str()?)?.at());
-    let pair = |link: &Value| Some((end(link, 0)?, end(link, 1)?));
-    value.get(key).and_then(Value::as_array).into_iter().flatten().filter_map(pair).collect()
+fn link(from: &str, to: &str, names: &Names) -> Option<(usize, usize)> {
+    Some((names.find(from)?.at(), names.find(to)?.at()))
 }

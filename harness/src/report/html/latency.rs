@@ -7,7 +7,8 @@ use std::collections::HashMap;
 use std::io::Read;
 
 use maud::{Markup, html};
-use temblor_checkers::op::{Event, Kind, Process};
+use temblor_checkers::faults::{FaultChange, FaultInterval, FaultTimeline};
+use temblor_checkers::op::{Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 
 use super::safe_text;
@@ -46,12 +47,13 @@ pub struct LatencySeries {
 pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     let mut reader = Reader::new(input);
     let mut latency = LatencySeries { every: 1, ..LatencySeries::default() };
-    let (mut asked, mut open) = (HashMap::<u64, u64>::new(), HashMap::<u64, (String, u64)>::new());
+    let mut asked = HashMap::<u64, u64>::new();
+    let mut timeline = FaultTimeline::default();
     let mut count = 0_u64;
     while let Some(op) = reader.next()? {
         latency.length = latency.length.max(op.time);
-        match (&op.process, &op.event) {
-            (Process::Client(client), _) => match op.kind {
+        match &op.process {
+            Process::Client(client) => match op.kind {
                 Kind::Invoke => drop(asked.insert(u64::from(*client), op.time)),
                 Kind::Ok => {
                     if let Some(begun) = asked.remove(&u64::from(*client)) {
@@ -63,27 +65,28 @@ pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
                 }
                 Kind::Fail | Kind::Info => drop(asked.remove(&u64::from(*client))),
             },
-            (Process::Nemesis, Event::Other(other)) => {
-                let Some(id) = other.value.get("id").and_then(serde_json::Value::as_u64) else { continue };
-                if op.kind == Kind::Invoke {
-                    let action = other.value["name"].as_str().filter(|_| other.f == "action");
-                    let name = action.map_or_else(|| other.f.clone(), |name| format!("action {name}"));
-                    open.entry(id).or_insert((name, op.time));
-                } else if other.f != "pause" || op.kind == Kind::Fail {
-                    let over = open.remove(&id);
-                    latency.faults.extend(over.map(|(name, from)| (format!("{name} #{id}"), from, op.time)));
+            Process::Nemesis | Process::Node(_) => {
+                for change in timeline.observe(&op, reader.names()) {
+                    if let FaultChange::Ended(fault, _) | FaultChange::NotApplied(fault) = change {
+                        latency.shade(&fault, op.time);
+                    }
                 }
             }
-            _ => {}
         }
     }
-    let length = latency.length;
-    latency.faults.extend(open.into_iter().map(|(id, (name, from))| (format!("{name} #{id}"), from, length)));
+
+    for fault in timeline.in_force() {
+        latency.shade(fault, latency.length);
+    }
     latency.faults.sort_cold_by_key(|(_, from, to)| (*from, *to));
     Ok(latency)
 }
 
 impl LatencySeries {
+    fn shade(&mut self, fault: &FaultInterval, until_ns: u64) {
+        self.faults.push((fault.label(), fault.began.time, until_ns));
+    }
+
     /// Records a reply; if there are too many, drops every other one.
     fn note(&mut self, time: u64, latency: u64) {
         self.answers.push((time, latency));

@@ -11,6 +11,7 @@
 //! of each event as evidence. gzip compresses the lines to a tenth, and a browser parses a hundred thousand lines of JSON in a
 //! fraction of a second. A trace of more than 2 MB is sampled, but never around the violation, and the page says so.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::sync::LazyLock;
 
@@ -20,10 +21,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use memchr::memmem::Finder;
 use serde::Serialize;
+use temblor_checkers::faults::{FaultChange, FaultTimeline};
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "a released name")]
 pub use crate::compat::nested::{About, Shown};
+use crate::store::export::moments::Op;
 
 /// The greatest size of a compressed trace, in bytes.
 const PACKED_MAX: usize = 2_000_000;
@@ -93,7 +96,19 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
     about.every = if bytes > RAW_MAX { bytes.div_ceil(RAW_MAX_SAMPLED) } else { 1 };
     for attempt in 0.. {
         let choice = Choice::of(&about, attempt < TRIES);
-        let ops = || copy(history, |index, line| choice.keeps_op(index, line));
+        let mut faults = FaultEnds::default();
+        let ops = || {
+            copy(history, |number, line| {
+                let is_kept = choice.keeps_op(number, line);
+                if is_telling(line) {
+                    faults.read(number, line);
+                    if !is_kept {
+                        faults.leave_out(number);
+                    }
+                }
+                is_kept
+            })
+        };
         let mut whole = FRAMES_WHOLE;
         let mut frames = || copy(messages, |index, line| choice.keeps_frame(index, line, &mut whole));
         let (frames, ops) = std::thread::scope(|scope| {
@@ -107,7 +122,7 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
         for part in [&ops.kept, END, &frames.kept, END] {
             packer.write_all(part)?;
         }
-        serde_json::to_writer(&mut packer, &about)?;
+        serde_json::to_writer(&mut packer, &LastLine { about: &about, faults: faults.by_line })?;
         let packed = packer.finish()?;
         if packed.len() <= PACKED_MAX || about.every > about.lines.0 + about.lines.1 {
             return Ok(Packed { text: STANDARD.encode(packed), about });
@@ -116,6 +131,46 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
         about.every *= factor.max(2);
     }
     unreachable!("the numbers of attempts have no end")
+}
+
+/// The line of JSON at the end of the compressed text.
+#[derive(Serialize)]
+struct LastLine<'a> {
+    #[serde(flatten)]
+    about: &'a TraceInfo,
+    faults: BTreeMap<u64, Option<u64>>,
+}
+
+/// Finds the faults for the page, whose script does not work out when they end.
+#[derive(Default)]
+struct FaultEnds {
+    timeline: FaultTimeline,
+    /// By the line with which a fault begins: when it ends, in ns.
+    by_line: BTreeMap<u64, Option<u64>>,
+}
+
+impl FaultEnds {
+    fn read(&mut self, number: u64, line: &[u8]) {
+        let Ok(line) = serde_json::from_slice(line) else { return };
+        let op = Op { index: number, ..Op::of(&line) };
+
+        for change in op.advance(&mut self.timeline) {
+            match change {
+                FaultChange::Began(_) => {
+                    self.by_line.insert(number, None);
+                }
+                FaultChange::Ended(fault, _) | FaultChange::NotApplied(fault) => {
+                    self.by_line.entry(fault.began.index).and_modify(|end| *end = Some(op.time));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Forgets the fault that begins with a line that is not in the sample.
+    fn leave_out(&mut self, number: u64) {
+        self.by_line.remove(&number);
+    }
 }
 
 /// The selected lines of a file.
@@ -257,7 +312,7 @@ mod tests {
     #[test]
     fn a_small_trace_is_there_as_it_is() {
         let text = unpacked(&pack_text("{\"a\":1}\n{\"a\":2}\n", Some("{\"in\":3}\n"), TraceInfo::default()));
-        let about = r#"{"nodes":[],"violations":[],"lines":[2,1],"every":1}"#;
+        let about = r#"{"nodes":[],"violations":[],"lines":[2,1],"every":1,"faults":{}}"#;
         assert_eq!(text, format!("{{\"a\":1}}\n{{\"a\":2}}\n=\n{{\"in\":3}}\n=\n{about}"));
     }
 

@@ -9,7 +9,7 @@ use temblor_workloads::plan::{Fault, Plan};
 
 use crate::store::history::History;
 use crate::store::record::RunRecord;
-use crate::store::record::events::{self, Event, Stage};
+use crate::store::record::events::{self, Event};
 use crate::store::record::facts::{RunFacts, RunFile};
 
 /// What happened in a run.
@@ -31,8 +31,8 @@ impl Effects {
 
     fn new(events: &[Event], facts: &RunFacts) -> Self {
         // A power failure that finds nothing unsynced has still happened. That is what a fix looks like.
-        let happened = events::faults(events).filter(|fault| fault.stage == Stage::TookEffect || fault.has_killed);
-        let mut faults = BTreeSet::from_iter(happened.filter_map(|fault| fault.id));
+        let happened = events::faults(events).filter(|fault| fault.shows_effect() || fault.has_killed);
+        let mut faults = BTreeSet::from_iter(happened.filter_map(|fault| fault.op.id));
         for id in &facts.off_target_faults {
             faults.remove(&u64::from(*id));
         }

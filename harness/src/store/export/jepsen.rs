@@ -10,8 +10,10 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 use serde_json::{Value, json};
+use temblor_checkers::faults::{EndedBy, FaultChange, FaultTimeline};
 
 use super::edn::{is_word, text_of};
+use super::moments::Op;
 
 /// An export in progress.
 struct Export<'a, W> {
@@ -21,11 +23,21 @@ struct Export<'a, W> {
     finals: BTreeMap<String, [u64; 2]>,
     /// By client: the first parts of the list that it is reading.
     parts: BTreeMap<u64, Vec<Value>>,
+    faults: FaultTimeline,
+    /// By id: the value with which each fault in force began. The line that ends it may be about something else.
+    invocations: BTreeMap<u64, String>,
 }
 
 /// Writes a history, which `open` returns from its beginning. Returns the number of reports of nodes that were left out.
 pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl Write) -> io::Result<u64> {
-    let mut export = Export { out, index: 0, finals: finals(open()?)?, parts: BTreeMap::new() };
+    let mut export = Export {
+        out,
+        index: 0,
+        finals: finals(open()?)?,
+        parts: BTreeMap::new(),
+        faults: FaultTimeline::default(),
+        invocations: BTreeMap::new(),
+    };
     let (mut left_out, mut is_rewriting) = (0, false);
     for op in ops(open()?) {
         let op = op?;
@@ -34,8 +46,13 @@ pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl W
         match &op["process"] {
             Value::Number(_) if is_rewriting && op["f"] == "send" => {}
             Value::Number(_) => export.request(op)?,
-            process if process == "nemesis" => export.fault(&op)?,
-            _ => left_out += 1,
+            process if process == "nemesis" && op["f"] == "part" => export.keep_part(&op["value"]),
+            process => {
+                if process != "nemesis" {
+                    left_out += 1;
+                }
+                export.start_and_stop_faults(&op)?;
+            }
         }
     }
     Ok(left_out)
@@ -95,22 +112,41 @@ impl<W: Write> Export<'_, W> {
         self.write(&op, kind, f, &rest)
     }
 
-    fn fault(&mut self, op: &Value) -> io::Result<()> {
-        let (f, value) = (op["f"].as_str().unwrap_or_default(), &op["value"]);
-        let f = match (f, op["type"].as_str()) {
-            ("part", _) => {
-                let items = value.get("messages").unwrap_or(&value["value"]).as_array().into_iter().flatten();
-                self.parts.entry(value["client"].as_u64().unwrap_or_default()).or_default().extend(items.cloned());
-                return Ok(());
+    /// Keeps the first part of a long list until its client's reply.
+    fn keep_part(&mut self, value: &Value) {
+        let items = value.get("messages").unwrap_or(&value["value"]).as_array().into_iter().flatten();
+        self.parts.entry(value["client"].as_u64().unwrap_or_default()).or_default().extend(items.cloned());
+    }
+
+    /// Writes a `start-` for each fault that begins with this op, and a `stop-` for each that ends.
+    fn start_and_stop_faults(&mut self, op: &Value) -> io::Result<()> {
+        for change in Op::of(op).advance(&mut self.faults) {
+            let (verb, fault, value) = match change {
+                FaultChange::Began(fault) => {
+                    self.invocations.insert(fault.id, text_of(&op["value"]));
+                    ("start", fault, text_of(&op["value"]))
+                }
+                // The stop was written when the node was told to continue.
+                FaultChange::Ended(fault, _) if fault.resumed.is_some() => continue,
+                FaultChange::Resuming(fault)
+                | FaultChange::NotApplied(fault)
+                | FaultChange::Ended(fault, EndedBy::Completion | EndedBy::Resume) => {
+                    self.invocations.remove(&fault.id);
+                    ("stop", fault, text_of(&op["value"]))
+                }
+                FaultChange::Ended(fault, _) => {
+                    let value = self.invocations.remove(&fault.id).unwrap_or_else(|| "nil".to_owned());
+                    ("stop", fault, value)
+                }
+                _ => continue,
+            };
+
+            // Jepsen records each action of its nemesis before and after it.
+            for _ in 0..2 {
+                self.write(op, "info", &format!("{verb}-{}", fault.f), &value)?;
             }
-            _ if value.get("id").is_none() => return Ok(()),
-            ("resume", Some("invoke")) => "stop-pause".to_owned(),
-            ("resume", _) | ("pause", Some("ok" | "info")) => return Ok(()),
-            (_, Some("invoke")) => format!("start-{f}"),
-            _ => format!("stop-{f}"),
-        };
-        // Jepsen records each action of its nemesis before and after it.
-        (0..2).try_for_each(|_| self.write(op, "info", &f, &text_of(value)))
+        }
+        Ok(())
     }
 
     /// Writes an op with the time and the process of `op`. `rest` is its value and any further keys.

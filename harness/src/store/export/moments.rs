@@ -9,6 +9,8 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use serde::Deserialize;
 use serde_json::Value;
+use temblor_checkers::faults::{self, FaultChange, FaultOp, FaultTimeline};
+use temblor_checkers::op::Kind;
 use temblor_checkers::reader::LINE_MAX;
 
 /// An op, as its line says it.
@@ -78,6 +80,44 @@ impl Op {
             Value::String(name) => name.clone(),
             Value::Number(client) => format!("client {client}"),
             other => other.to_string(),
+        }
+    }
+
+    /// The type and the common part of an op of the nemesis.
+    pub(crate) fn fault(&self) -> Option<(Kind, FaultOp)> {
+        if self.process != "nemesis" {
+            return None;
+        }
+        let kind = match self.kind.as_str() {
+            "invoke" => Kind::Invoke,
+            "ok" => Kind::Ok,
+            "fail" => Kind::Fail,
+            _ => Kind::Info,
+        };
+        Some((kind, FaultOp::read(&self.f, &self.value)))
+    }
+
+    /// Passes this op to a timeline, and returns what it does to the faults.
+    pub(crate) fn advance(&self, timeline: &mut FaultTimeline) -> Vec<FaultChange> {
+        if let Some((kind, fault)) = self.fault() {
+            return timeline.observe_nemesis(faults::Moment::new(self.index, self.time), kind, &fault);
+        }
+        match (self.process.as_str(), self.f.as_str()) {
+            (Some(node), "exit") => timeline.observe_exit(node),
+            (Some(node), "start") => timeline.observe_start(node, self.value["incarnation"].as_u64().unwrap_or(1)),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The op in a parsed line, in which a missing or mistyped field counts as empty.
+    pub(crate) fn of(line: &Value) -> Self {
+        Self {
+            index: line["index"].as_u64().unwrap_or(0),
+            time: line["time"].as_u64().unwrap_or(0),
+            process: line["process"].clone(),
+            kind: line["type"].as_str().unwrap_or_default().to_owned(),
+            f: line["f"].as_str().unwrap_or_default().to_owned(),
+            value: line["value"].clone(),
         }
     }
 

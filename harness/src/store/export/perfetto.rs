@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 
 use serde_json::{Value, json};
+use temblor_checkers::faults::{EndedBy, FaultChange, FaultInterval, FaultTimeline};
 
 use super::moments::{Moment, Op, walk};
 
@@ -17,7 +18,7 @@ const FAULTS: u64 = 2;
 /// # Errors
 /// The run can't be read, or the output not be written.
 pub fn perfetto(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
-    let mut tracks = Tracks { out, known: BTreeMap::new(), open: BTreeMap::new(), last: 0, first: true };
+    let mut tracks = Tracks { out, known: BTreeMap::new(), faults: FaultTimeline::default(), last: 0, first: true };
     tracks.out.write_all(b"{\"displayTimeUnit\":\"ns\",\"traceEvents\":[\n")?;
     tracks.event(&json!({ "ph": "M", "name": "process_name", "pid": NODES, "args": { "name": "nodes" } }))?;
     tracks.event(&json!({ "ph": "M", "name": "process_name", "pid": FAULTS, "args": { "name": "faults" } }))?;
@@ -30,8 +31,7 @@ struct Tracks<W> {
     out: W,
     /// The track of each node.
     known: BTreeMap<String, u64>,
-    /// Faults in force, by number: when each began, and its name.
-    open: BTreeMap<u64, (u64, String)>,
+    faults: FaultTimeline,
     last: u64,
     first: bool,
 }
@@ -41,9 +41,10 @@ impl<W: Write> Tracks<W> {
         match moment {
             Moment::Op(op) => {
                 self.last = op.time;
+                self.end_faults(&op)?;
                 match op.process.as_str() {
                     Some("nemesis") if op.f == "run" => self.roles(&op),
-                    Some("nemesis") => self.fault(&op),
+                    Some("nemesis") => Ok(()),
                     Some(name) => self.instant(name, &op),
                     None => match op.value["node"].as_str().map(str::to_owned) {
                         Some(name) => self.instant(&name, &op),
@@ -81,31 +82,31 @@ impl<W: Write> Tracks<W> {
         header.roles().try_for_each(|(node, role)| self.named_track(node, &format!("{node} ({role})")).map(drop))
     }
 
-    /// A fault lasts from its invocation to its end; a pause to the end of its resume.
-    fn fault(&mut self, op: &Op) -> io::Result<()> {
-        let Some(id) = op.value["id"].as_u64() else { return Ok(()) };
-        if op.kind == "invoke" {
-            let aim = op.value["on"].as_str().map_or_else(String::new, |aim| format!(" on {aim}"));
-            self.open.entry(id).or_insert_with(|| (op.time, format!("{} #{id}{aim}", op.f)));
-            return Ok(());
-        }
-        if op.f == "pause" && op.kind != "fail" {
-            return Ok(());
-        }
-        match self.open.remove(&id) {
-            Some((began, name)) => {
-                self.slice((FAULTS, id), (began, op.time.saturating_sub(began)), (&name, op.value.clone()))
+    /// Draws the faults that end with this op.
+    fn end_faults(&mut self, op: &Op) -> io::Result<()> {
+        for change in op.advance(&mut self.faults) {
+            match change {
+                FaultChange::Ended(fault, EndedBy::Completion | EndedBy::Resume) | FaultChange::NotApplied(fault) => {
+                    self.fault(&fault, op.value.clone())?;
+                }
+                FaultChange::Ended(fault, _) => self.fault(&fault, Value::Null)?,
+                _ => {}
             }
-            None => Ok(()),
-        }
-    }
-
-    /// What is still in force at the end.
-    fn close(&mut self) -> io::Result<()> {
-        for (id, (began, name)) in std::mem::take(&mut self.open) {
-            self.slice((FAULTS, id), (began, self.last.saturating_sub(began)), (&name, Value::Null))?;
         }
         Ok(())
+    }
+
+    /// Draws the faults that are still in force at the end.
+    fn close(&mut self) -> io::Result<()> {
+        std::mem::take(&mut self.faults).in_force().try_for_each(|fault| self.fault(fault, Value::Null))
+    }
+
+    /// Draws a fault from its beginning to the latest op.
+    fn fault(&mut self, fault: &FaultInterval, evidence: Value) -> io::Result<()> {
+        let aim = fault.on.as_ref().map_or_else(String::new, |aim| format!(" on {aim}"));
+        let name = format!("{} #{}{aim}", fault.f, fault.id);
+        let length = self.last.saturating_sub(fault.began.time);
+        self.slice((FAULTS, fault.id), (fault.began.time, length), (&name, evidence))
     }
 
     fn instant(&mut self, node: &str, op: &Op) -> io::Result<()> {

@@ -7,7 +7,11 @@ use std::io::{BufRead as _, BufReader};
 
 use anyhow::{Context, Result};
 use serde_json::Value;
+use temblor_checkers::faults::evidence::{self, CrashEvidence};
+use temblor_checkers::faults::{FaultKind, FaultOp};
+use temblor_checkers::op::Kind;
 
+use crate::store::export::moments::Op;
 use crate::store::history::History;
 
 /// The ops of nodes that are events, by their `f`.
@@ -35,19 +39,12 @@ pub(crate) enum Event {
     },
 }
 
-/// The beginning or the end of a fault, or of another action of the nemesis such as a restart.
+/// An op of a fault, or of one of its steps. Only the `FaultTimeline` knows whether a completion ends the fault.
 #[derive(Clone, Debug)]
 pub(crate) struct FaultEvent {
     pub time_ns: u64,
-    /// The op's `f`: `kill`, `partition`, `restart`.
-    pub name: String,
-    pub stage: Stage,
-    /// The id of the fault in the plan.
-    pub id: Option<u64>,
-    /// The node that it acts on, if that is a single one.
-    pub node: Option<String>,
-    /// The id of the fault that this action undoes.
-    pub undoes: Option<u64>,
+    pub kind: Kind,
+    pub op: Box<FaultOp>,
     /// Whether a power failure or a crash at a disk call has killed a node.
     pub has_killed: bool,
     /// The file of the disk call that it hit. For a rename, this is the new name.
@@ -56,13 +53,11 @@ pub(crate) struct FaultEvent {
     pub lost_files: Vec<Value>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    Began,
-    /// It has ended, and had an effect.
-    TookEffect,
-    /// It has ended without a known effect.
-    Ended,
+impl FaultEvent {
+    /// Whether the op shows that its fault had an effect. A `resume` succeeds also after a pause that stopped nothing.
+    pub fn shows_effect(&self) -> bool {
+        self.kind == Kind::Ok && self.op.kind().is_fault()
+    }
 }
 
 /// A change in the life of a node or of one of its daemons.
@@ -98,7 +93,7 @@ pub(crate) fn read(history: &History) -> Result<Vec<Event>> {
         // Most lines are requests, and parsing them all would take as long as judging them.
         let may_be_event = line.contains("\"nemesis\"") || node_ops.iter().any(|op| line.contains(op));
         if may_be_event && let Ok(op) = serde_json::from_str::<Value>(&line) {
-            events.extend(event(&op));
+            events.extend(event(&Op::of(&op)));
         }
     }
     Ok(events)
@@ -112,47 +107,42 @@ pub(crate) fn faults(events: &[Event]) -> impl DoubleEndedIterator<Item = &Fault
     })
 }
 
-fn event(op: &Value) -> Option<Event> {
-    let process = op["process"].as_str()?;
-    let name = op["f"].as_str()?;
-    let time_ns = op["time"].as_u64().unwrap_or(0);
-    let value = &op["value"];
-    Some(match (process, name) {
-        ("nemesis", "heal") => Event::Heal { time_ns },
-        ("nemesis", "drained") => {
-            let errors = value["errors"].as_object().into_iter().flatten();
-            let errors = errors.filter_map(|(node, error)| Some((node.clone(), text(error)?))).collect();
-            Event::Drained { time_ns, errors }
-        }
-        ("nemesis", _) => Event::Fault(FaultEvent {
-            time_ns,
-            name: name.to_owned(),
-            stage: stage(op),
-            id: value["id"].as_u64(),
-            node: text(&value["node"]),
-            undoes: value["of"].as_u64(),
-            has_killed: value["kills"].as_u64() > Some(0),
-            hit_file: hit_file(&value["at"]),
-            lost_files: value["files"].as_array().cloned().unwrap_or_default(),
-        }),
-        (node, _) => Event::Node(NodeEvent {
-            index: op["index"].as_u64().unwrap_or(0),
-            time_ns,
-            node: node.to_owned(),
-            change: NODE_OPS.iter().find(|(known, _)| *known == name)?.1,
-            daemon: text(&value["process"]),
-            status: text(&value["status"]),
-            lines: value["lines"].as_array().into_iter().flatten().filter_map(text).collect(),
-        }),
-    })
+fn event(op: &Op) -> Option<Event> {
+    let value = &op.value;
+    if let Some((kind, fault)) = op.fault() {
+        return Some(nemesis_event(op.time, kind, fault, value));
+    }
+
+    Some(Event::Node(NodeEvent {
+        index: op.index,
+        time_ns: op.time,
+        node: text(&op.process)?,
+        change: NODE_OPS.iter().find(|(known, _)| *known == op.f)?.1,
+        daemon: text(&value["process"]),
+        status: text(&value["status"]),
+        lines: value["lines"].as_array().into_iter().flatten().filter_map(text).collect(),
+    }))
 }
 
-fn stage(op: &Value) -> Stage {
-    match op["type"].as_str() {
-        Some("invoke") => Stage::Began,
-        Some("ok") => Stage::TookEffect,
-        _ => Stage::Ended,
+fn nemesis_event(time_ns: u64, kind: Kind, op: FaultOp, value: &Value) -> Event {
+    if op.kind() == FaultKind::Heal {
+        return Event::Heal { time_ns };
     }
+    if op.f == "drained" {
+        let errors = value["errors"].as_object().into_iter().flatten();
+        let errors = errors.filter_map(|(node, error)| Some((node.clone(), text(error)?))).collect();
+        return Event::Drained { time_ns, errors };
+    }
+
+    let crash: CrashEvidence = evidence::read(value);
+    Event::Fault(FaultEvent {
+        time_ns,
+        kind,
+        op: Box::new(op),
+        has_killed: crash.kills > Some(0),
+        hit_file: hit_file(&value["at"]),
+        lost_files: crash.files.unwrap_or_default(),
+    })
 }
 
 fn hit_file(call: &Value) -> Option<String> {

@@ -103,7 +103,7 @@ impl Scene<'_> {
     fn before_end(&self) -> Vec<usize> {
         let (faults, end) = (&self.evidence.faults, self.last_step());
         let is_idle = |fault: &FaultSpan| match &fault.hit {
-            Some(hit) => hit.at_ns() > self.window().1,
+            Some(hit) => hit.at_ns > self.window().1,
             None => (fault.degrades() || fault.is_call()) && fault.ended.is_some() && fault.evidence.is_none(),
         };
         (0..faults.len()).filter(|at| faults[*at].began.0 <= end && !is_idle(&faults[*at])).collect()

@@ -231,11 +231,8 @@ impl Acts {
         if self.probes.have(op) || self.is_repeated(op) {
             return;
         }
+        self.faults.take(op, names);
         let done = match (&op.process, &op.event) {
-            (Process::Nemesis, Event::Other(other)) => {
-                self.faults.take(op, other, names);
-                None
-            }
             (Process::Node(node), event) => self.by_node(*node, event).map(|what| (node.at(), what)),
             (Process::Client(client), event) => {
                 self.bar(*client, op, names);

@@ -174,6 +174,7 @@ fn words(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
         ("delay", _) => (format!("messages are late: {place}"), "the delay ends"),
         ("duplicate", _) => (format!("messages arrive twice: {place}"), "no more duplicates"),
         ("stutter", _) => (format!("{} stutters: many short pauses", nodes[fault.node.unwrap_or(0)]), "that ends"),
+        _ if fault.ends_with_node => (format!("{} is paused", nodes[fault.node.unwrap_or(0)]), "that ends the pause"),
         _ if fault.pauses() => (format!("{} is paused", nodes[fault.node.unwrap_or(0)]), "it continues"),
         (name, _) => (format!("{name}: {place}"), "that ends"),
     }

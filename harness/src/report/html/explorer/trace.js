@@ -74,6 +74,7 @@ class Trace {
     this.events = [];  // {line, time, lane, kind, message, f, raw}
     this.frames = [];  // {line, sent, out, from, to, fate, fault, message, raw}
     this.faults = [];  // {id, f, node, links, from, to, event}
+    this.faultEnds = about.faults;  // by the line with which a fault begins
     this.downs = [];  // {lane, from, to}
     this.roles = [];  // by lane
     this.absences = [];  // {lane, from, to}: the node is not a member
@@ -92,7 +93,7 @@ class Trace {
     if (!Number.isFinite(event.time)) return;
     this.length = Math.max(this.length, event.time);
     const at = this.events.push(event) - 1;
-    if (op.process === "nemesis") this.takeFault(op, value, at);
+    if (line in this.faultEnds) this.takeFault(op, value, at, this.faultEnds[line]);
     if (op.process === "nemesis" && op.f === "run") this.takeHeader(value);
     if (op.process === "nemesis" && value.class === "membership") this.takeChange(op, this.lane.get(value.node));
     if (op.f === "exit" && event.lane >= 0) this.downs.push({ lane: event.lane, from: event.time, to: Infinity });
@@ -125,18 +126,11 @@ class Trace {
     this.versions.push({ lane, from: time, to: Infinity, version });
   }
 
-  takeFault(op, value, at) {
-    if (!Number.isInteger(value.id)) return;
-    // A pause is over when its resume is; its own completion says only that it has begun.
-    const open = this.faults.findLast((fault) => fault.id === value.id && fault.to === Infinity);
-    if (open === undefined && op.type === "invoke") {
-      const links = value.links ?? value.cut ?? [];
-      const f = op.f === "action" ? `action ${value.name}` : nameOfFault(op.f, value);
-      const fault = { id: value.id, f, node: this.lane.get(value.node) ?? -1, links, from: op.time, to: Infinity, event: at };
-      this.faults.push(fault);
-    } else if (open && op.type !== "invoke" && (op.f !== "pause" || op.type === "fail")) {
-      open.to = op.time;
-    }
+  // Takes the line with which a fault begins. A fault that never ends has null for `to`.
+  takeFault(op, value, at, to) {
+    const links = value.links ?? value.cut ?? [];
+    const f = op.f === "action" ? `action ${value.name}` : nameOfFault(op.f, value);
+    this.faults.push({ id: value.id, f, node: this.lane.get(value.node) ?? -1, links, from: op.time, to: to ?? Infinity, event: at });
   }
 
   // Takes a line of the messages.

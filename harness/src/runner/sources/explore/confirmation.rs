@@ -16,7 +16,7 @@ use super::runs::{Finding, Run};
 use super::states::State;
 use crate::executor::processes::Continuation;
 use crate::host::pattern::template;
-use crate::store::record::events::{self, Stage};
+use crate::store::record::events;
 use crate::testbed::disk::served::{Period, RecordedCall, is_meant};
 
 /// This many real kills at one kind of call have to hold to refute a failure.
@@ -99,12 +99,12 @@ impl<'w> Worker<'w, '_> {
 /// period.
 fn has_hit_its_calls(suspect: &Suspect, run: &Run<'_>) -> Result<bool> {
     let faults = events::faults(run.execution.record.events()?);
-    let struck = Vec::from_iter(faults.filter(|fault| fault.stage == Stage::TookEffect && fault.hit_file.is_some()));
+    let struck = Vec::from_iter(faults.filter(|fault| fault.shows_effect() && fault.hit_file.is_some()));
     if !has_crashed_in_same_period(suspect, run) || struck.len() != suspect.lineage().faults.len() {
         return Ok(false);
     }
     let Some(state) = suspect.state() else { return Ok(false) };
-    let last_crash = struck.iter().rfind(|fault| fault.name == "crash-at-io");
+    let last_crash = struck.iter().rfind(|fault| fault.op.f == "crash-at-io");
     Ok(last_crash.is_some_and(|crash| is_similar_file(state.call(), crash.hit_file.as_deref().unwrap_or_default())))
 }
 

@@ -8,6 +8,8 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use serde_json::Value;
+use temblor_checkers::faults::FaultKind;
+use temblor_checkers::op;
 use temblor_workloads::plan::{Call, Crash, Fault, Kind};
 
 use super::KeptFor;
@@ -16,7 +18,7 @@ use super::runs::Run;
 use crate::host::text::{clipped, counted, harmless, wrap};
 use crate::store::logs::{last_lines, names};
 use crate::store::ranking::violations;
-use crate::store::record::events::{self, Event, FaultEvent, Stage};
+use crate::store::record::events::{self, Event, FaultEvent};
 use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::testbed::disk::served::{DiskState, RecordedCall};
 
@@ -106,7 +108,8 @@ fn add_last_calls(text: &mut String, suspect: &Suspect, scene: &Scene<'_>) {
 /// Lists what each crash, and each failed sync, took from the files.
 fn add_file_losses(text: &mut String, events: &[Event], scene: &Scene<'_>) {
     let is_crash = |fault: &&FaultEvent| {
-        fault.stage != Stage::Began && (fault.has_killed || fault.name == "kill" && fault.id.is_some())
+        fault.kind != op::Kind::Invoke
+            && (fault.has_killed || fault.op.kind() == FaultKind::Kill && fault.op.id.is_some())
     };
     let crashes = Vec::from_iter(events::faults(events).filter(is_crash));
     let mut lines = Vec::new();
