@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
-use temblor_checkers::status::crash_signal;
+use temblor_checkers::status::{ProcessStatus, crash_signal};
 
 use super::backtrace::crashed_function;
 use super::error_line::{self, ErrorLine, SEGFAULT, Severity};
@@ -218,8 +218,8 @@ fn logs_between(run: &Path, prefix: &str, begin_ns: u64, end_ns: u64) -> Vec<Str
 
 /// The line that explains this end. A signal can come at any moment, so the last line says nothing about it.
 fn reason(log: &str, status: Option<&str>) -> Option<ErrorLine> {
-    let least = match status.map(|status| (status.starts_with("code "), crash_signal(status))) {
-        Some((true, None) | (_, Some("SIGABRT"))) => Severity::Plain,
+    let least = match status.map(ProcessStatus::parse).map(|status| (status, status.crash_signal())) {
+        Some((ProcessStatus::Code(_), None) | (_, Some("SIGABRT"))) => Severity::Plain,
         _ => Severity::Fatal,
     };
     let found = error_line::last(log).filter(|found| found.severity >= least)?;

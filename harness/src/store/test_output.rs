@@ -1,5 +1,7 @@
 //! Finds the message that says why a test failed.
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::event_logs::reader::without_colours;
 use super::failure_kinds::{FailureKind, exception_type};
 use crate::host::pattern::is_stack_frame;
@@ -146,10 +148,10 @@ fn ends_message(line: &str) -> bool {
 
 /// The signal that ended a test. A shell or a container reports it as an exit code; Mocha's code is its number of failures.
 pub(crate) fn signal(status: &str, output: &str) -> Option<u32> {
-    let code = status.strip_prefix("code ").filter(|code| !output.contains(&format!("{code} fail")));
-    let passed_on =
-        code.and_then(|code| code.parse::<u32>().ok()?.checked_sub(128)).filter(|signal| (1..32).contains(signal));
-    status.strip_prefix("signal ").and_then(|signal| signal.parse().ok()).or(passed_on)
+    match ProcessStatus::parse(status) {
+        ProcessStatus::Code(code) if output.contains(&format!("{code} fail")) => None,
+        status => status.signal()?.try_into().ok(),
+    }
 }
 
 /// The name of a crash: of this signal, or of one that a runner reports for its child.

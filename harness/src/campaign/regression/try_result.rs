@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::draw::items::Step;
 use temblor_workloads::plan::{Anchor, Ask, Fault, Kind, Plan, Seen, When};
@@ -254,8 +255,7 @@ fn has_run(shape: &str, test: &str, passed: &BTreeSet<String>) -> bool {
     let test =
         test.char_indices().nth(TEST_NAME_MAX).map_or(test.to_owned(), |(end, _)| format!("{}...", &test[..end]));
     let Some(part) = shape.strip_prefix(&format!("{test}: ")) else { return shape == test };
-    let status = part.strip_prefix("code ").or(part.strip_prefix("signal "));
-    if ["timeout", "more cases"].contains(&part) || status.is_some_and(|number| number.parse::<i32>().is_ok()) {
+    if ["timeout", "more cases"].contains(&part) || ProcessStatus::parse(part) != ProcessStatus::Other {
         return true;
     }
     passed.iter().map(|case| format!("{test}: {case}")).any(|now| {

@@ -129,7 +129,7 @@ impl Screening {
                 "{prefix}{}: {}: started alone, the node {}; {result}",
                 example.situation,
                 example.state.in_words(),
-                clipped(failure, FAILURE_MAX)
+                clipped(&failure.text, FAILURE_MAX)
             ));
         }
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 use temblor_checkers::faults::evidence::CallEvidence;
+use temblor_checkers::status::ProcessStatus;
 
 use super::{answer, answer_json, complain};
 use crate::cli::args::up::CtlArgs;
@@ -152,10 +153,12 @@ fn in_words(reply: &Value) -> String {
 
 /// That of a command as in shells, or that of a fault.
 fn exit_code(reply: &Value) -> u8 {
-    let number = |word: &str| reply["status"].as_str()?.strip_prefix(word)?.parse::<u8>().ok();
-    let is_undecided = reply["status"].is_string() || reply["effect"] == false;
-    let usual = if is_undecided { Exit::Inconclusive } else { Exit::Clean };
-    number("code ").or(number("signal ").map(|signal| signal.saturating_add(128))).unwrap_or(usual.code())
+    match reply["status"].as_str().map(ProcessStatus::parse) {
+        Some(ProcessStatus::Code(code @ 0..256)) => code as u8,
+        Some(ProcessStatus::Signal(signal @ 0..128)) => 128 + signal as u8,
+        None if reply["effect"] != false => Exit::Clean.code(),
+        _ => Exit::Inconclusive.code(),
+    }
 }
 
 #[cfg(test)]

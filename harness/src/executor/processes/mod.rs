@@ -63,7 +63,7 @@ pub(crate) use interrupts::Stopper;
 pub use processor::Waits;
 pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
-pub(crate) use solo::{Recovery, Solo};
+pub(crate) use solo::{FailureKind, Recovery, RecoveryFailure, Solo};
 pub use start_check::{StartCheck, check_start};
 
 use super::create;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::net::SocketAddr;
 
+use temblor_checkers::status::ProcessStatus;
 use tokio::task::JoinSet;
 
 use super::child::NodeProcess;
@@ -61,7 +62,7 @@ impl NodeHandle {
     /// Takes a response of its machine.
     pub fn note_finished(&mut self, response: &Response) {
         if let Response::Ended { daemon, status, .. } = response
-            && status == "code 0"
+            && ProcessStatus::parse(status).is_success()
         {
             self.finished.insert(daemon.clone());
         }

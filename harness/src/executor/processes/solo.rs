@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+use temblor_checkers::status::ProcessStatus;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -29,9 +31,6 @@ const TIME_MAX: Duration = Duration::from_secs(8);
 const STEPS_MAX: usize = 400;
 /// More calls a second are work, such as copying a file, and not the ticks of a timer.
 const BUSY_CALLS: f64 = 100.0;
-const BUSY: &str = "is still busy";
-/// Starts the failure of a node that exits. Learned files store failures as these texts, so this is a part of their format.
-const EXITS_WITH: &str = "exits with";
 /// The least idle time of a node that has not got to its files yet. The start of a machine can sleep in the kernel.
 const START_QUIET: Duration = Duration::from_secs(1);
 
@@ -49,8 +48,7 @@ pub(crate) struct Solo<'a> {
 /// What a node did after its start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recovery {
-    /// Its exit or its crash, in words and without numbers.
-    pub failure: Option<String>,
+    pub failure: Option<RecoveryFailure>,
     /// Whether it answered `init`. Only a store that lives in its adapter is asked.
     pub is_ready: bool,
     /// The kinds of its log lines and of its calls.
@@ -59,6 +57,27 @@ pub(crate) struct Recovery {
     /// The longest wait after which it read more of its files, became ready or exited.
     pub longest_pause: Duration,
     pub cpu: Duration,
+}
+
+/// How a node failed to recover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RecoveryFailure {
+    pub kind: FailureKind,
+    /// The failure in words, with the node's last error, whose numbers are masked. It tells failures of one kind apart.
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum FailureKind {
+    /// The node exits with a code, which is how a program refuses to start.
+    Refusal,
+    /// The node never becomes idle.
+    Endless,
+    /// The node does not answer `init`, although it does on a quiet state.
+    Unready,
+    /// The node dies of a signal, logs a crash, or fails only at its second start.
+    Crash,
 }
 
 /// A recovery that is being watched.
@@ -74,13 +93,14 @@ struct Watch {
 }
 
 impl Recovery {
-    /// Whether a failure is an exit with a code, by which a program refuses to start, and not a crash or a hang.
-    pub fn is_refusal(failure: &str) -> bool {
-        failure.strip_prefix(EXITS_WITH).is_some_and(|status| status.starts_with(" code"))
-    }
-
     pub fn is_endless(&self) -> bool {
-        self.failure.as_deref() == Some(BUSY)
+        self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Endless)
+    }
+}
+
+impl RecoveryFailure {
+    pub fn new(kind: FailureKind, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into() }
     }
 }
 
@@ -104,7 +124,7 @@ impl<'a> Solo<'a> {
                 self.handle(event, &mut watch);
             }
             if begun.elapsed() > TIME_MAX {
-                watch.recovery.failure = Some(BUSY.to_owned());
+                watch.recovery.failure = Some(RecoveryFailure::new(FailureKind::Endless, "is still busy"));
             }
         }
         if !watch.has_exited {
@@ -173,7 +193,11 @@ impl<'a> Solo<'a> {
         };
         watch.note_progress();
         let error = last_error(&log, 0, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
-        watch.recovery.failure.get_or_insert(format!("{EXITS_WITH} {status}{error}"));
+        let kind = match ProcessStatus::parse(&status) {
+            ProcessStatus::Code(_) => FailureKind::Refusal,
+            _ => FailureKind::Crash,
+        };
+        watch.recovery.failure.get_or_insert(RecoveryFailure::new(kind, format!("exits with {status}{error}")));
     }
 
     fn name(&self) -> &str {
@@ -200,7 +224,8 @@ impl Watch {
                 Sign::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
                 Sign::Hit(hit) if hit.is_forbidden && !hit.is_of_connection => {
                     let line = hit.lines.first().unwrap_or(&hit.text);
-                    self.recovery.failure.get_or_insert(format!("logs \"{}\"", template(line)));
+                    let text = format!("logs \"{}\"", template(line));
+                    self.recovery.failure.get_or_insert(RecoveryFailure::new(FailureKind::Crash, text));
                 }
                 _ => {}
             }

@@ -1,7 +1,7 @@
 //! What a fault of a disk excuses. A node may then exit or crash, and the run lists that. A memory error may still be a violation.
 
 use serde_json::Value;
-use temblor_checkers::status::{crash_signal, is_segmentation_fault};
+use temblor_checkers::status::{ProcessStatus, crash_signal, is_segmentation_fault};
 use temblor_workloads::faults::name_of;
 
 use crate::run::conductor::Conductor;
@@ -50,7 +50,8 @@ impl Conductor<'_> {
         let is_cause = |logged: &mut Dereference| {
             logged.process == daemon.unwrap_or(Hit::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
         };
-        let logged = self.nodes[node].dereference.take_if(is_cause).filter(|_| status != "code 0");
+        let logged =
+            self.nodes[node].dereference.take_if(is_cause).filter(|_| !ProcessStatus::parse(status).is_success());
         let is_violation = (logged.is_some() || is_segmentation_fault(status)) && self.note_memory_error(node);
         match (logged, self.disk_excuse(node)) {
             (Some(logged), _) if is_violation => value["memory_error"] = logged.line.into(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 
 use super::turns::Slot;
@@ -143,7 +144,9 @@ impl Conductor<'_> {
         if !printed.last_line.is_empty() {
             background.last_lines.insert(slot.test, printed.last_line);
         }
-        background.next_ns.insert(slot, self.now_ns + PAUSES_NS[usize::from(status != "code 0")]);
+        background
+            .next_ns
+            .insert(slot, self.now_ns + PAUSES_NS[usize::from(!ProcessStatus::parse(status).is_success())]);
     }
 
     /// How often each kind that the run has sent succeeded. Kinds of several tests have their test's name in front.

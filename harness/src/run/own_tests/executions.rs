@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 
 use super::results::{RUNNING, Results, has_reported_failure};
@@ -253,7 +254,7 @@ impl Conductor<'_> {
             Outcome::Ran { status, output } if status == FLOODED => {
                 (&**status, &**output, Some(format!("it wrote {status}")))
             }
-            Outcome::Ran { status, output } if execution.is_cancelled && status != "code 0" => {
+            Outcome::Ran { status, output } if execution.is_cancelled && !ProcessStatus::parse(status).is_success() => {
                 ("timeout", &**output, None)
             }
             Outcome::Ran { status, output } => (&**status, &**output, None),

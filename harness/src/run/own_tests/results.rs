@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use temblor_checkers::status::ProcessStatus;
 
 use super::executions::Execution;
 use crate::host::pattern::contains;
@@ -39,7 +40,7 @@ impl Results {
         let none = Junit::default();
         let (test, junit) = (&of.test, of.junit.as_ref().unwrap_or(&none));
         let has_reported = of.junit.is_none() && has_reported_failure(test, output);
-        let is_clean = status == "code 0" || status == RUNNING && !has_reported;
+        let is_clean = ProcessStatus::parse(status).is_success() || status == RUNNING && !has_reported;
         let has_failed_case = junit.failed().next().is_some();
         let signal = signal(status, output);
         let crash = crash(signal, if is_clean || has_failed_case { "" } else { output });

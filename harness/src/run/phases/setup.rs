@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::Phase;
 use crate::host::text::seconds;
 use crate::run::commands::Command;
@@ -203,7 +205,7 @@ impl Conductor<'_> {
 /// How a command has failed, if it has.
 pub(in crate::run) fn failure(outcome: &Outcome) -> Option<String> {
     match outcome {
-        Outcome::Ran { status, .. } if status == "code 0" => None,
+        Outcome::Ran { status, .. } if ProcessStatus::parse(status).is_success() => None,
         Outcome::Ran { status, output } => match output.lines().next_back() {
             Some(line) => Some(format!("{status}: {line}")),
             None => Some(status.clone()),

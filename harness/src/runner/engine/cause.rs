@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use temblor_checkers::copies;
+use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::steps::Details;
 
 use self::masking::without_data;
@@ -62,8 +63,11 @@ pub(crate) struct Signature {
 impl Signature {
     pub fn of(details: &Details) -> Self {
         // The exit code of a test runner may count its failed cases, so it only matters without a message.
-        let is_telling =
-            |status: &String| status.starts_with("signal ") || details.message.is_none() && status.starts_with("code ");
+        let is_telling = |status: &String| match ProcessStatus::parse(status) {
+            ProcessStatus::Signal(_) => true,
+            ProcessStatus::Code(_) => details.message.is_none(),
+            _ => false,
+        };
         // The names of saved regressions are hashes of errors that were masked with a closing quote.
         let message = details.message.as_ref().map_or(String::new(), |message| format!("{message}\""));
         Self {

@@ -21,7 +21,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2, sync};
-use temblor_checkers::status::crash_signal;
+use temblor_checkers::status::ProcessStatus;
 
 use super::control::{Channel, SDK_VARIABLE, STDOUT_LOG, STDOUT_VARIABLE, VARIABLE};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
@@ -119,7 +119,7 @@ fn work(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, Stri
         if !status.success() {
             let usual = failed(&obituary(machine_spec, program, status));
             // The history has to show a fatal signal, because a crash at a start is never tolerated.
-            let is_crash = crash_signal(&format!("code {}", code(status))).is_some();
+            let is_crash = ProcessStatus::Code(code(status).into()).crash_signal().is_some();
             return Ok(if is_crash { code(status) } else { usual });
         }
     }

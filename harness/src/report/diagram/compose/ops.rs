@@ -1,5 +1,7 @@
 //! The rows of what nodes and clients did.
 
+use temblor_checkers::status::ProcessStatus;
+
 use super::super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::passage::Passage;
@@ -124,7 +126,7 @@ impl Scene<'_> {
         let all = own.map(|fault| (fault.began.0, fault)).chain(of_many).filter(|(index, _)| *index < seen.index);
         all.max_by_key(|(index, _)| *index)
             .map(|(_, fault)| fault)
-            .filter(|_| status.is_empty() || status == "signal 9")
+            .filter(|_| status.is_empty() || ProcessStatus::parse(status) == ProcessStatus::KILLED)
     }
 
     /// What is wrong at a step: what the node did to break the property, or failed to do.

@@ -6,6 +6,7 @@ use std::io::Read;
 use serde_json::Value;
 use temblor_checkers::op::{Event, Kind, Message, NULL, Names, Node, Op, Other, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
+use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::verdict::Bar;
 
 use super::super::Sort;
@@ -144,7 +145,7 @@ impl ActKind {
             Self::TimesOut => format!("timeout: {name} hears no leader"),
             Self::Charges => format!("{name} charges the card"),
             Self::Crashes(status) if status.is_empty() => format!("{name} crashes"),
-            Self::Crashes(status) if status == "code 0" => format!("{name} exits"),
+            Self::Crashes(status) if ProcessStatus::parse(status).is_success() => format!("{name} exits"),
             Self::Crashes(status) => format!("{name} crashes: {status}"),
             Self::Recovers => format!("{name} starts again"),
             Self::Asked(note) | Self::Replied(note, _) | Self::Silent(note) => note.clone(),
@@ -283,7 +284,11 @@ impl Acts {
                     "exit" => {
                         self.leaders.retain(|leader| *leader != node.at());
                         let status = other.value["status"].as_str().unwrap_or_default();
-                        ActKind::Crashes(if status == "signal 9" { String::new() } else { status.to_owned() })
+                        ActKind::Crashes(if ProcessStatus::parse(status) == ProcessStatus::KILLED {
+                            String::new()
+                        } else {
+                            status.to_owned()
+                        })
                     }
                     "process-exit" => {
                         self.leaders.retain(|leader| *leader != node.at() || other.value["steps_down"] != true);

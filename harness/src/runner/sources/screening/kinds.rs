@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use temblor_workloads::chance::of_bytes;
 use temblor_workloads::draw::items::CrashState;
 
-use crate::executor::processes::Recovery;
+use super::migration::StoredDifference;
+use crate::executor::processes::{FailureKind, Recovery, RecoveryFailure};
 
 /// The most kinds that start, kinds that fail, examples of one kind, and steps that come by chance.
 const KINDS_MAX: usize = 150;
@@ -17,12 +18,12 @@ const BY_CHANCE_MAX: usize = 12;
 
 /// How a recovery differs from that of a quiet state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(from = "StoredDifference", into = "StoredDifference")]
 pub(crate) struct Difference {
     /// If it fails in a way of its own, its steps don't matter.
-    pub failure: Option<String>,
+    pub failure: Option<RecoveryFailure>,
     pub added: BTreeSet<String>,
-    missing: BTreeSet<String>,
+    pub(super) missing: BTreeSet<String>,
 }
 
 /// The states of one role with the same recovery.
@@ -58,19 +59,27 @@ impl Difference {
     /// Whether a recovery in another run is of this kind. It may do more, since that run had other data.
     pub fn is_shown_by(&self, recovery: &Recovery) -> bool {
         match &self.failure {
-            Some(failure) if failure == UNREADY => !recovery.is_ready,
+            Some(failure) if failure.kind == FailureKind::Unready => !recovery.is_ready,
             Some(failure) => recovery.failure.as_ref() == Some(failure),
             None => self.added.is_subset(&recovery.steps) && self.missing.is_disjoint(&recovery.steps),
         }
     }
-}
 
-const UNREADY: &str = "does not become ready";
+    /// The id of the recoveries of a role with this difference. Learned files have these ids, so the hashed text is frozen.
+    fn id(&self, role: usize) -> u32 {
+        let Self { failure, added, missing } = self;
+        let failure = failure.as_ref().map(|failure| &failure.text);
+        let text = format!("{role} Difference {{ failure: {failure:?}, added: {added:?}, missing: {missing:?} }}");
+        of_bytes(text.as_bytes()) as u32
+    }
+}
 
 impl Kinds {
     pub fn difference(&self, recovery: &Recovery, quiet: &Recovery) -> Difference {
-        let failure = recovery.failure.clone().filter(|_| recovery.failure != quiet.failure);
-        let failure = failure.or_else(|| (quiet.is_ready && !recovery.is_ready).then(|| UNREADY.to_owned()));
+        let mut failure = if recovery.failure == quiet.failure { None } else { recovery.failure.clone() };
+        if quiet.is_ready && !recovery.is_ready {
+            failure.get_or_insert_with(|| RecoveryFailure::new(FailureKind::Unready, "does not become ready"));
+        }
         if failure.is_some() {
             return Difference { failure, ..Difference::default() };
         }
@@ -104,7 +113,7 @@ impl Kinds {
 
     /// Adds so many states, and the ways to them.
     pub fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
-        let id = of_bytes(format!("{role} {difference:?}").as_bytes()) as u32;
+        let id = difference.id(role);
         self.merge(RecoveryKind { id, role, difference, states, examples, tries: 0 });
     }
 
@@ -130,7 +139,7 @@ impl RecoveryKind {
     /// Whether its node fails to start. To refuse a damaged file is no failure.
     pub fn fails(&self) -> bool {
         let needs_damage = self.examples.iter().all(|example| matches!(example.state, CrashState::Damaged { .. }));
-        self.difference.failure.as_ref().is_some_and(|how| !needs_damage || !Recovery::is_refusal(how))
+        self.difference.failure.as_ref().is_some_and(|failure| !needs_damage || failure.kind != FailureKind::Refusal)
     }
 
     /// Counts a run in a cluster. Unless that has brought it about, the next one takes another way.
@@ -150,17 +159,22 @@ impl RecoveryKind {
 
 #[cfg(test)]
 mod tests {
-    use super::{Kinds, Recovery};
+    use super::{FailureKind, Kinds, Recovery, RecoveryFailure};
 
     fn recovery(steps: &str, failure: Option<&str>) -> Recovery {
         let steps = steps.split(' ').map(str::to_owned).collect();
-        Recovery { steps, failure: failure.map(str::to_owned), ..Recovery::default() }
+        Recovery {
+            steps,
+            failure: failure.map(|text| RecoveryFailure::new(FailureKind::Crash, text)),
+            ..Recovery::default()
+        }
     }
 
     #[test]
     fn only_a_failure_that_the_quiet_state_lacks_is_a_suspect() {
         let quiet = recovery("open", Some("no peers"));
-        let failure = |words| Kinds::default().difference(&recovery("open", words), &quiet).failure;
+        let failure =
+            |words| Kinds::default().difference(&recovery("open", words), &quiet).failure.map(|failure| failure.text);
         assert_eq!([None, Some("no peers"), Some("bad log")].map(failure), [None, None, Some("bad log".to_owned())]);
     }
 

@@ -4,6 +4,7 @@
 
 mod candidates;
 mod kinds;
+mod migration;
 mod queue;
 mod recoveries;
 

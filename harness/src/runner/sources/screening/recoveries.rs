@@ -9,7 +9,7 @@ use temblor_workloads::plan::Crash;
 
 use super::candidates::Candidate;
 use super::{Recording, Screener};
-use crate::executor::processes::{Interrupts, Recovery, Setup, Solo};
+use crate::executor::processes::{FailureKind, Interrupts, Recovery, RecoveryFailure, Setup, Solo};
 use crate::runner::execution::block_on;
 use crate::store::folder::RunFolder;
 use crate::testbed::disk::served::DiskState;
@@ -163,8 +163,8 @@ async fn recover(solo: &mut Solo<'_>, disk: &DiskState, boots: u64, idle: Durati
     if left.digest() != disk.digest() && !left.is_empty() && !recovery.is_endless() {
         let (second, _) = solo.recover(&left, boots, idle).await?;
         if let Some(failure) = second.failure.filter(|failure| recovery.failure.as_ref() != Some(failure)) {
-            let first = recovery.failure.as_deref().unwrap_or("starts");
-            recovery.failure = Some(format!("{first}, and at the next start {failure}"));
+            let first = recovery.failure.get_or_insert(RecoveryFailure::new(FailureKind::Crash, "starts"));
+            first.text = format!("{}, and at the next start {}", first.text, failure.text);
         }
         recovery.is_ready &= second.is_ready;
         recovery.steps.extend(second.steps);
