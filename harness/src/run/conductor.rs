@@ -62,7 +62,7 @@ pub struct Conductor<'a> {
     pub(super) schedule: Schedule,
     pub(super) obligations: Obligations,
     pub(super) guarantees: Guarantees,
-    pub(super) triggers: Triggers<'a>,
+    pub(super) triggers: Triggers,
     pub(super) reached: Reached,
     pub(super) sightings: Sightings,
     /// The exits and crashes that faults have excused.
@@ -166,7 +166,7 @@ impl<'a> Conductor<'a> {
             Event::Caught { fault, evidence } => self.caught(fault, evidence),
             Event::Restored { fault, evidence, has_bitten } => self.restored(fault, evidence, has_bitten),
             Event::Impaired { fault, node } => self.impair(fault, node),
-            Event::Overflowed { node, what } => self.overflowed(node, &what),
+            Event::Overflowed { node, what } => self.end_by_harness(&format!("the disk of {} {what}", self.name(node))),
             Event::Forgotten(fault) => self.forgotten(fault),
             Event::Administered { fault, outcome, .. } => self.administered(fault, outcome),
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),

@@ -211,7 +211,7 @@ impl Conductor<'_> {
             Input::Dispatch => self.with_own_tests(|tests, cx| tests.excuse_executions(cx)),
             Input::NewExecutor => self.start_the_others(),
             Input::NodeStep { node, count } => {
-                let leads = self.leader_of(0) == Some(node);
+                let leads = self.cluster().leader_of(0) == Some(node);
                 applied.cuts = self.schedule.within_input(now_ns, node, count, leads);
             }
             Input::Follow { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),

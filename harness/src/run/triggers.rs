@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use temblor_workloads::plan::{Anchor, Behaviour, OPERATIONS_DONE, Plan, READY, STARTS, Seen, WRITE, When};
 
 use super::conductor::Conductor;
-use super::schedule::ScheduleEntry;
+use super::schedule::{Schedule, ScheduleEntry};
 
 /// The entries that wait for their events.
 #[derive(Debug, Default)]
-pub(super) struct Triggers<'a> {
+pub(super) struct Triggers {
     /// By the entry that waits.
-    open: BTreeMap<ScheduleEntry, Wait<'a>>,
+    open: BTreeMap<ScheduleEntry, Wait>,
     /// When all that ended waits have begun is over, in ns.
     busy_until_ns: u64,
     /// The ids of the faults whose event never came.
@@ -19,8 +19,8 @@ pub(super) struct Triggers<'a> {
 }
 
 #[derive(Debug)]
-struct Wait<'a> {
-    event: &'a str,
+struct Wait {
+    event: String,
     /// The node at which it counts; `None` for any.
     node: Option<usize>,
     until_ns: u64,
@@ -29,7 +29,7 @@ struct Wait<'a> {
     bursts: u32,
 }
 
-impl Triggers<'_> {
+impl Triggers {
     /// The earliest end of a wait, in ns.
     pub fn next_ns(&self) -> Option<u64> {
         self.open.values().map(|wait| wait.until_ns).min()
@@ -44,9 +44,27 @@ impl Triggers<'_> {
     pub fn are_over(&self, now_ns: u64) -> bool {
         self.open.is_empty() && now_ns >= self.busy_until_ns
     }
+
+    /// Schedules the entries that wait for this event at this node.
+    pub fn fire(&mut self, event: &str, node: usize, now_ns: u64, plan: &Plan, schedule: &mut Schedule) {
+        self.end_waits(now_ns, plan, schedule, |wait| wait.node.is_none_or(|its| its == node) && wait.event == event);
+    }
+
+    fn end_waits(&mut self, now_ns: u64, plan: &Plan, schedule: &mut Schedule, is_over: impl Fn(&Wait) -> bool) {
+        self.open.retain(|entry, wait| {
+            if !is_over(wait) {
+                return true;
+            }
+            let due_ns = now_ns + wait.delay_ns;
+            let for_us = if let ScheduleEntry::Fault(at) = entry { plan.faults[*at].for_us } else { None };
+            self.busy_until_ns = self.busy_until_ns.max(due_ns + for_us.unwrap_or(0) * 1_000 + 1);
+            schedule.push(due_ns, *entry);
+            false
+        });
+    }
 }
 
-impl<'a> Conductor<'a> {
+impl Conductor<'_> {
     /// Lets an entry that has come due wait for its event, if it has to. Returns whether it waits.
     pub(super) fn begin_wait(&mut self, entry: ScheduleEntry) -> bool {
         let Some(When::After(Anchor { seen: Seen::Next { event, node, within_us, .. }, delay_us })) =
@@ -57,8 +75,10 @@ impl<'a> Conductor<'a> {
         if !self.schedule.waited.insert(entry) {
             return false;
         }
-        let (node, until_ns) = (node.as_ref().map(|name| self.meant(name)), self.now_ns + within_us * 1_000);
-        self.triggers.open.insert(entry, Wait { event, node, until_ns, delay_ns: delay_us * 1_000, bursts: 0 });
+        let (node, until_ns) = (node.as_ref().map(|name| self.cluster().meant(name)), self.now_ns + within_us * 1_000);
+        self.triggers
+            .open
+            .insert(entry, Wait { event: event.clone(), node, until_ns, delay_ns: delay_us * 1_000, bursts: 0 });
         true
     }
 
@@ -67,7 +87,7 @@ impl<'a> Conductor<'a> {
         if ![WRITE, STARTS, READY, OPERATIONS_DONE].contains(&event) {
             self.took_step(node, event, 1);
         }
-        self.happened_if(node, |awaited| awaited == event);
+        self.triggers.fire(event, node, self.now_ns, self.task.plan, &mut self.schedule);
     }
 
     /// Ends the waits for which this burst of packets is the last one.
@@ -77,7 +97,7 @@ impl<'a> Conductor<'a> {
             .values_mut()
             .filter(|wait| wait.node.is_none_or(|its| its == node))
             .for_each(|wait| wait.bursts += 1);
-        self.end_waits(|wait| Behaviour::parse(wait.event) == Some(Behaviour::Burst(wait.bursts)));
+        self.end_waits(|wait| Behaviour::parse(&wait.event) == Some(Behaviour::Burst(wait.bursts)));
     }
 
     /// Ends the wait of the fault with this id, which then never begins.
@@ -88,7 +108,7 @@ impl<'a> Conductor<'a> {
 
     /// Ends the waits for the events that `fits` accepts.
     pub(super) fn happened_if(&mut self, node: usize, fits: impl Fn(&str) -> bool) {
-        self.end_waits(|wait| wait.node.is_none_or(|its| its == node) && fits(wait.event));
+        self.end_waits(|wait| wait.node.is_none_or(|its| its == node) && fits(&wait.event));
     }
 
     /// Ends the waits that have reached their bounds.
@@ -109,18 +129,8 @@ impl<'a> Conductor<'a> {
         self.end_waits(|_| true);
     }
 
-    fn end_waits(&mut self, is_over: impl Fn(&Wait<'a>) -> bool) {
-        let Self { triggers: Triggers { open, busy_until_ns, .. }, schedule, task, now_ns, .. } = self;
-        open.retain(|entry, wait| {
-            if !is_over(wait) {
-                return true;
-            }
-            let due_ns = *now_ns + wait.delay_ns;
-            let for_us = if let ScheduleEntry::Fault(at) = entry { task.plan.faults[*at].for_us } else { None };
-            *busy_until_ns = (*busy_until_ns).max(due_ns + for_us.unwrap_or(0) * 1_000 + 1);
-            schedule.push(due_ns, *entry);
-            false
-        });
+    fn end_waits(&mut self, is_over: impl Fn(&Wait) -> bool) {
+        self.triggers.end_waits(self.now_ns, self.task.plan, &mut self.schedule, is_over);
     }
 }
 

@@ -95,6 +95,7 @@ pub(in crate::run) struct Sightings {
     pub expired: Vec<usize>,
     pub crashes: Vec<u64>,
     pub awaited: Option<Awaited>,
+    pub calls: super::calls::RemoteCalls,
 }
 
 impl Conductor<'_> {
@@ -147,9 +148,9 @@ impl Conductor<'_> {
     /// Notes who leads the main role of a real system as this fault begins.
     pub(in crate::run) fn note_leader_at(&mut self, fault: u32) {
         if self.task.is_real
-            && let Some(leader) = self.leader_of(0)
+            && let Some(leader) = self.cluster().leader_of(0)
         {
-            self.sightings.leaders.insert(fault, self.name(self.meant(self.name(leader))).to_owned());
+            self.sightings.leaders.insert(fault, self.name(self.cluster().meant(self.name(leader))).to_owned());
         }
     }
 
@@ -158,7 +159,7 @@ impl Conductor<'_> {
         // A talkative log must leave room for the calls.
         let most = if event.starts_with("log:") { STEPS_MAX / 2 } else { STEPS_MAX };
         if self.records_steps() && self.sightings.steps.len() < most {
-            let key = (self.phases.scenes_begun(), self.meant(self.name(node)), event.to_owned());
+            let key = (self.phases.scenes_begun(), self.cluster().meant(self.name(node)), event.to_owned());
             self.sightings.steps.entry(key).or_insert((self.now_ns / 1_000, 0)).1 += times;
         }
     }
@@ -168,7 +169,7 @@ impl Conductor<'_> {
         let state = &self.nodes[node];
         let stage = match (state.stage, state.incarnation) {
             (state::Stage::Ready, _) => Stage::Service,
-            (_, 1) if self.is_member(node) => Stage::FirstStart,
+            (_, 1) if self.cluster().is_member(node) => Stage::FirstStart,
             _ => Stage::Recovery,
         };
         let (key, scene) = ((stage, behaviour), self.present_scene());
@@ -178,7 +179,7 @@ impl Conductor<'_> {
             let mut spot = Spot::default();
             // Two names that have changed places stand for each other.
             (spot.behaviour, spot.stage, spot.node) =
-                (key.1.clone(), stage, self.name(self.meant(self.name(node))).to_owned());
+                (key.1.clone(), stage, self.name(self.cluster().meant(self.name(node))).to_owned());
             (spot.after_us, spot.times) = (scene.map_or(0, |(_, after_us)| after_us), times);
             spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
             self.sightings.first.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
@@ -230,7 +231,7 @@ impl Conductor<'_> {
                 .filter(|id| !self.sightings.incomplete.contains(id))
                 .collect(),
             start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
-            is_unstarted: self.is_in_first_start(),
+            is_unstarted: self.phases.is_in_first_start(),
             has_mistake: self.own_tests.has_failed_before_faults() || self.phases.has_never_agreed(),
             has_unread_writes: self.has_unread_writes(),
             crashes: self.sightings.crashes.clone(),
@@ -239,7 +240,7 @@ impl Conductor<'_> {
             steps: self.sightings.steps.iter().map(step).collect(),
             scenes: self.phases.scenes_begun(),
             expired: self.sightings.expired.clone(),
-            calls: self.nemesis.calls().recorded.clone(),
+            calls: self.sightings.calls.clone(),
             awaited: self.sightings.awaited.clone(),
         }
     }

@@ -8,6 +8,9 @@ use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Access, Occurrence, RemoteCall, Step};
 
 use crate::host::pattern::folded;
+use crate::run::conductor::Conductor;
+use crate::run::order::Places;
+use crate::run::schedule::position;
 use crate::testbed::machines::calls::SeenCall;
 
 /// The most calls of a recording.
@@ -32,6 +35,32 @@ struct Recorded {
     circumstances: Circumstances,
     /// Once it has a reply: what it looked like, and the id of the latest call by then.
     answer: Option<(u64, u64)>,
+}
+
+impl Conductor<'_> {
+    /// All links, or those that a fault of the plan may mean: within a role, names can change places.
+    pub(crate) fn links_with_calls(&self, all: bool) -> Places {
+        let (plan, count) = (self.task.plan, self.nodes.len());
+        let role = |name: &String| self.layout.role_of(position(plan, name));
+        let links = plan.faults.iter().filter(|of| of.fault.remote_call().is_some()).flat_map(|of| of.fault.links());
+        let roles = Vec::from_iter(links.map(|(from, to)| (role(from), role(to))));
+        let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+        pairs
+            .filter(|(from, to)| all || roles.contains(&(self.layout.role_of(*from), self.layout.role_of(*to))))
+            .collect()
+    }
+
+    pub(in crate::run) fn record_call(&mut self, call: SeenCall) {
+        let role = |node| self.layout.roles[self.layout.role_of(node)].name.clone();
+        let circumstances = Circumstances {
+            scene: self.phases.scenes_begun(),
+            roles: (role(call.route.from), role(call.route.to)),
+            tests: self.own_tests.running_names(),
+        };
+        if self.sightings.calls.add(call, circumstances) {
+            self.report.notes.push(format!("only the first {CALLS_MAX} remote calls were recorded"));
+        }
+    }
 }
 
 impl RemoteCalls {

@@ -28,8 +28,11 @@ impl Conductor<'_> {
     pub(super) fn act_on(&mut self, fault: &Fault) -> Result<(), String> {
         let kind @ Kind::Action { name, node, peer } = &fault.fault else { unreachable!("it is an action") };
         let (id, node) = (fault.id, self.target(node)?);
-        let members = self.members_beside(node);
-        let peer = peer.as_ref().map(|peer| self.meant(peer)).filter(|peer| *peer != node && self.is_member(*peer));
+        let members = self.cluster().members_beside(node);
+        let peer = peer
+            .as_ref()
+            .map(|peer| self.cluster().meant(peer))
+            .filter(|peer| *peer != node && self.cluster().is_member(*peer));
         let peer = peer.or(members.iter().find(|other| **other > node).or(members.first()).copied()).unwrap_or(node);
         let (f, here, there) = (name_of(kind), self.name(node), self.name(peer));
         let value = json!({ "id": id, "class": class_of(kind), "node": here, "name": name, "peer": there });
@@ -54,9 +57,11 @@ impl Conductor<'_> {
     /// Kills a command whose time is over.
     pub(super) fn lift_action(&mut self, id: u32) {
         let Some(Active { what: What::Action(action), .. }) = self.faults.get(&id) else { return };
-        if let Some(until_ns) = action.until_ns.filter(|until_ns| self.now_ns < *until_ns && !self.is_in_a_hurry()) {
+        if let Some(until_ns) =
+            action.until_ns.filter(|until_ns| self.now_ns < *until_ns && !self.phases.is_in_a_hurry())
+        {
             self.schedule.push(until_ns, ScheduleEntry::Lift(id));
-            return self.prolong_heal(until_ns);
+            return self.phases.prolong_heal(until_ns);
         }
         self.orders.push(Order::Administer { fault: id, node: action.node, admin: Admin::Cancel });
         self.give_up_action(id, "it was still running when its time was over");

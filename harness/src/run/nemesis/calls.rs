@@ -9,11 +9,10 @@ use temblor_workloads::plan::{Fault, Kind, When};
 use super::{AWAITED_NS, Active, What};
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
-use crate::run::coverage::calls::{CALLS_MAX, Circumstances, RemoteCalls};
 use crate::run::nemesis::fault_ids;
 use crate::run::order::Places;
-use crate::run::schedule::{ScheduleEntry, position};
-use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit, SeenCall};
+use crate::run::schedule::ScheduleEntry;
+use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit};
 
 /// The longest wait for another client's write, in ns. Its adapter may make it wait for the very call that is held.
 const WRITE_NS: u64 = 3_000_000_000;
@@ -23,7 +22,6 @@ const ID_GAP: usize = 10_000;
 /// The remote calls of a run.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Calls {
-    pub recorded: RemoteCalls,
     /// The evidence of the faults that have ended, by their ids.
     pub hits: BTreeMap<u32, Value>,
     actions: usize,
@@ -50,18 +48,6 @@ enum Wait {
 }
 
 impl Conductor<'_> {
-    /// All links, or those that a fault of the plan may mean: within a role, names can change places.
-    pub(crate) fn links_with_calls(&self, all: bool) -> Places {
-        let (plan, count) = (self.task.plan, self.nodes.len());
-        let role = |name: &String| self.layout.role_of(position(plan, name));
-        let links = plan.faults.iter().filter(|of| of.fault.remote_call().is_some()).flat_map(|of| of.fault.links());
-        let roles = Vec::from_iter(links.map(|(from, to)| (role(from), role(to))));
-        let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
-        pairs
-            .filter(|(from, to)| all || roles.contains(&(self.layout.role_of(*from), self.layout.role_of(*to))))
-            .collect()
-    }
-
     /// Lets a fault wait for its call. Its op has begun with this value.
     pub(super) fn await_remote_call(&mut self, id: u32, fault: Call, links: Places, value: Value) {
         let ports = self.nemesis.aim.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
@@ -77,7 +63,7 @@ impl Conductor<'_> {
         match notice {
             CallNotice::Seen(call) if self.is_in_main_phase() => self.record_call(*call),
             CallNotice::Answered { id, latest, likeness, access } => {
-                self.nemesis.calls.recorded.answer(id, likeness, latest, access)
+                self.sightings.calls.answer(id, likeness, latest, access)
             }
             CallNotice::Held { id, caller } => self.begin_hold(id, caller),
             CallNotice::Written(id)
@@ -90,18 +76,6 @@ impl Conductor<'_> {
         }
     }
 
-    fn record_call(&mut self, call: SeenCall) {
-        let role = |node| self.layout.roles[self.layout.role_of(node)].name.clone();
-        let circumstances = Circumstances {
-            scene: self.phases.scenes_begun(),
-            roles: (role(call.route.from), role(call.route.to)),
-            tests: self.own_tests.running_names(),
-        };
-        if self.nemesis.calls.recorded.add(call, circumstances) {
-            self.report.notes.push(format!("only the first {CALLS_MAX} remote calls were recorded"));
-        }
-    }
-
     fn call_fault(&mut self, id: u32) -> Option<&mut CallFault> {
         if let What::Call(fault) = &mut self.faults.get_mut(&id)?.what { Some(fault) } else { None }
     }
@@ -110,7 +84,7 @@ impl Conductor<'_> {
         let wait = match self.call_fault(id).and_then(|of| of.fault.hold.clone()) {
             Some(Hold::Write) => {
                 let nodes = (0..self.nodes.len())
-                    .filter(|node| self.takes_requests(*node) && !self.task.plan.operations.is_empty());
+                    .filter(|node| self.cluster().takes_requests(*node) && !self.task.plan.operations.is_empty());
                 let (node, since) = (
                     nodes.min_by_key(|node| (*node == caller, self.requests.clients().busy_at(*node))),
                     self.requests.clients().latest(),
@@ -132,7 +106,7 @@ impl Conductor<'_> {
                         on: None,
                         fault: Kind::Action {
                             name,
-                            node: self.name(self.meant(self.name(node))).to_owned(),
+                            node: self.name(self.cluster().meant(self.name(node))).to_owned(),
                             peer: None,
                         },
                     },
@@ -151,7 +125,8 @@ impl Conductor<'_> {
         let role =
             self.layout.roles.iter().position(|role| role.actions.iter().any(|action| action == name)).unwrap_or(0);
         let nodes = self.layout.roles[role].nodes.iter().copied();
-        self.leader_of(role)
+        self.cluster()
+            .leader_of(role)
             .or(nodes.min_by_key(|node| (!self.nodes[*node].is_up(), *node == caller)))
             .unwrap_or(caller)
     }
@@ -161,7 +136,8 @@ impl Conductor<'_> {
         let has_happened = match self.call_fault(id).and_then(|of| of.wait) {
             Some(Wait::Write { since, .. }) if self.phases.last_write() > since => true,
             Some(Wait::Write { node, since, until_ns })
-                if self.now_ns >= until_ns || node.is_some_and(|node| !self.is_asked_since(node, since)) =>
+                if self.now_ns >= until_ns
+                    || node.is_some_and(|node| !self.requests.clients().is_asked_since(node, since)) =>
             {
                 false
             }

@@ -84,7 +84,7 @@ impl Conductor<'_> {
 
     /// Handles the effect of the first order, or of the last one.
     pub(super) fn daemon_obeyed(&mut self, id: u32, outcome: Outcome) {
-        let ready_ns = self.now_ns + self.ready_ns();
+        let ready_ns = self.now_ns + self.task.ready_ns();
         let Some(Active { what: What::Daemon(fault), value, .. }) = self.faults.get_mut(&id) else { return };
         match (outcome, fault.hit_ns) {
             (outcome, _) if fault.is_restarted => match failure(&outcome) {

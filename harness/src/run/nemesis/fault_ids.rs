@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use temblor_workloads::plan::Plan;
+use temblor_workloads::plan::{Fault, Plan};
+
+use crate::run::phases::state::Phases;
+use crate::run::scripts::Scripts;
 
 /// The `nth` id, from 0, that the plan does not use. They count up from its highest one, and wrap around.
 pub(crate) fn unused(plan: &Plan, nth: usize) -> u32 {
@@ -10,4 +13,12 @@ pub(crate) fn unused(plan: &Plan, nth: usize) -> u32 {
     let highest = used.last().copied().unwrap_or(0);
     let mut ids = (highest..=u32::MAX).skip(1).chain(1..highest).filter(|id| !used.contains(id));
     ids.nth(nth).expect("a plan has far fewer faults than there are ids")
+}
+
+/// The fault of the plan or of a script that has this id, or that was repeated under it.
+pub(in crate::run) fn find<'a>(id: u32, plan: &'a Plan, phases: &Phases, scripts: &'a Scripts) -> Option<&'a Fault> {
+    if let Some(at) = phases.repeated_fault(id) {
+        return Some(&plan.faults[at]);
+    }
+    plan.faults.iter().find(|fault| fault.id == id).or_else(|| scripts.faults.get(&id).map(|fault| &**fault))
 }

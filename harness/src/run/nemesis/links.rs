@@ -179,7 +179,7 @@ impl Conductor<'_> {
         let plan = self.task.plan;
         let links = match kind {
             Kind::Partition { around_leader: Some(group), .. } => {
-                let planned = (0..plan.nodes.len()).filter(|node| !self.is_spared(*node));
+                let planned = (0..plan.nodes.len()).filter(|node| !self.cluster().is_spared(*node));
                 around(
                     &Vec::from_iter(planned.map(|node| plan.nodes[node].clone())),
                     self.name(self.named(LEADER)?),
@@ -190,10 +190,10 @@ impl Conductor<'_> {
             kind => kind.links().to_vec(),
         };
         let has_true_names = matches!(kind, Kind::Partition { around_leader: Some(_), .. } | Kind::Bites { .. });
-        let at = |name: &String| if has_true_names { position(plan, name) } else { self.meant(name) };
+        let at = |name: &String| if has_true_names { position(plan, name) } else { self.cluster().meant(name) };
         let mut unique: BTreeSet<(usize, usize)> = links.iter().map(|(from, to)| (at(from), at(to))).collect();
         if let Some((aim, peer)) = self.nemesis.aim.as_ref().and_then(|aim| Some((aim, aim.peer.as_ref()?))) {
-            let ends = [self.role_named(&aim.role), self.role_named(peer)];
+            let ends = [self.cluster().role_named(&aim.role), self.cluster().role_named(peer)];
             let roles = |(from, to): &(usize, usize)| [self.layout.role_of(*from), self.layout.role_of(*to)];
             unique.retain(|link| roles(link) == ends || roles(link) == [ends[1], ends[0]]);
         }

@@ -136,17 +136,6 @@ impl Conductor<'_> {
             }
         }
     }
-
-    /// Ends the run, because a disk has stopped serving.
-    pub(in crate::run) fn overflowed(&mut self, node: usize, what: &str) {
-        self.end_by_harness(&format!("the disk of {} {what}", self.name(node)));
-    }
-
-    /// Ends the run for a reason that is not the system's fault.
-    pub(in crate::run) fn end_by_harness(&mut self, reason: &str) {
-        self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "harness": true }));
-        self.end_at_once();
-    }
 }
 
 /// Adds the keys of one object to another.

@@ -101,14 +101,14 @@ impl Conductor<'_> {
     }
 
     fn check_change(&self, kind: &Kind, node: usize) -> Result<(), String> {
-        let (name, members) = (self.name(node), self.members_beside(node).len());
+        let (name, members) = (self.name(node), self.cluster().members_beside(node).len());
         let is_away = |active: &Active| matches!(&active.what, What::Change(change) if change.node == node);
         match kind {
-            Kind::Join { .. } if self.is_member(node) || self.faults.values().any(is_away) => {
+            Kind::Join { .. } if self.cluster().is_member(node) || self.faults.values().any(is_away) => {
                 Err(format!("{name} has joined"))
             }
             Kind::Join { .. } => Ok(()),
-            _ if !self.is_member(node) => Err(format!("{name} is not a member")),
+            _ if !self.cluster().is_member(node) => Err(format!("{name} is not a member")),
             Kind::Leave { .. } if members <= self.layout.roles[self.layout.role_of(node)].min_members => {
                 Err("too few members would be left".to_owned())
             }
@@ -142,7 +142,7 @@ impl Conductor<'_> {
         let settle_ns = self.task.bound_ms.saturating_mul(1_000_000);
         let joining = self.change(id).map(|change| (change.node, change.keeps_exiting(now_ns, settle_ns)));
         if self.phases.heals()
-            && joining.is_some_and(|(node, keeps_exiting)| keeps_exiting || self.has_failed_to_join(node))
+            && joining.is_some_and(|(node, keeps_exiting)| keeps_exiting || self.cluster().has_failed_to_join(node))
         {
             self.give_up_change();
         } else if self.change(id).is_some_and(|change| change.look_ns <= now_ns) {
@@ -314,7 +314,8 @@ impl Conductor<'_> {
             "join" => self.nodes[node].membership = MemberState::Member,
             _ => drop(self.view.absent.insert(node)),
         }
-        let members: Vec<&str> = self.members_beside(node).into_iter().map(|member| self.name(member)).collect();
+        let members: Vec<&str> =
+            self.cluster().members_beside(node).into_iter().map(|member| self.name(member)).collect();
         (value["members"], value["attempts"]) = (json!(members), json!(change.attempts));
         self.recorder.nemesis(Type::Ok, part, &value);
     }
@@ -329,8 +330,8 @@ impl Conductor<'_> {
             }
             return false;
         }
-        let mut able = self.members_beside(change.node);
-        able.retain(|node| self.is_reached(*node) && self.nodes[*node].stopped_by.is_none());
+        let mut able = self.cluster().members_beside(change.node);
+        able.retain(|node| self.cluster().is_reached(*node) && self.nodes[*node].stopped_by.is_none());
         if !able.is_empty() && self.now_ns >= change.retry_ns {
             let node = able[change.attempts % able.len()];
             (change.running, change.attempts) = (Some((node, self.now_ns)), change.attempts + 1);
@@ -357,7 +358,7 @@ impl Conductor<'_> {
         if self.nodes[node].membership == MemberState::Out {
             // An operator installs the version that all others have.
             let versions: BTreeSet<bool> =
-                self.members_beside(node).into_iter().map(|other| self.is_upgraded(other)).collect();
+                self.cluster().members_beside(node).into_iter().map(|other| self.is_upgraded(other)).collect();
             let state = &mut self.nodes[node];
             state.is_upgraded = versions.first().copied().filter(|_| versions.len() == 1).unwrap_or(state.is_upgraded);
             (state.membership, state.impaired_by, state.deliveries) = (MemberState::Joining, None, 0);
@@ -366,7 +367,7 @@ impl Conductor<'_> {
                 self.obligations.joined(node);
             }
         }
-        let is_due = self.now_ns >= change.restart_ns && !self.has_failed_to_join(node);
+        let is_due = self.now_ns >= change.restart_ns && !self.cluster().has_failed_to_join(node);
         if self.nodes[node].stage == Stage::Down && !self.is_kept_down(node) && is_due {
             self.begin_life(node);
         }

@@ -365,25 +365,20 @@ impl Conductor<'_> {
         }
     }
 
-    /// The position of the role with this name.
-    pub(super) fn role_named(&self, name: &str) -> usize {
-        self.layout.roles.iter().position(|role| role.name == name).unwrap_or(0)
-    }
-
     /// The nodes that the beginning fault hits if it names none.
     fn all_aimed_at(&self) -> Vec<usize> {
         self.nemesis.aim.as_ref().filter(|aim| !aim.role.is_empty()).map_or_else(
-            || (0..self.nodes.len()).filter(|node| !self.is_spared(*node)).collect(),
-            |aim| self.layout.roles[self.role_named(&aim.role)].nodes.clone(),
+            || (0..self.nodes.len()).filter(|node| !self.cluster().is_spared(*node)).collect(),
+            |aim| self.layout.roles[self.cluster().role_named(&aim.role)].nodes.clone(),
         )
     }
 
     /// The position of a node or of the leader.
     fn named(&self, name: &str) -> Result<usize, String> {
         if name == LEADER {
-            let role = self.nemesis.aim.as_ref().map_or(0, |aim| self.role_named(&aim.role));
-            return self.leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
+            let role = self.nemesis.aim.as_ref().map_or(0, |aim| self.cluster().role_named(&aim.role));
+            return self.cluster().leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
         }
-        Ok(self.meant(name))
+        Ok(self.cluster().meant(name))
     }
 }

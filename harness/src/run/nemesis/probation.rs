@@ -42,13 +42,14 @@ impl Conductor<'_> {
         };
         let (state, most) = (&self.nodes[node], self.faulty_max_beside(node));
         let takes_writes = state.written > since && state.unwritten <= since;
-        let others = Vec::from_iter(self.members_beside(node).into_iter().filter(|other| *other != node));
-        let is_away = |other: &&usize| !self.is_reached(**other) || self.nodes[**other].stage != Stage::Ready;
+        let others = Vec::from_iter(self.cluster().members_beside(node).into_iter().filter(|other| *other != node));
+        let is_away = |other: &&usize| !self.cluster().is_reached(**other) || self.nodes[**other].stage != Stage::Ready;
         let is_gone = |other: &&usize| {
-            self.stays_faulty(**other) || self.nodes[**other].stage == Stage::Down && !self.is_kept_down(**other)
+            self.cluster().stays_faulty(**other)
+                || self.nodes[**other].stage == Stage::Down && !self.is_kept_down(**other)
         };
         let is_busy = state.stopped_by.is_some() || self.stopped_by(node).is_some() || self.has_daemon_fault(node);
-        if takes_writes || !self.is_reached(node) || others.iter().filter(is_gone).count() >= most {
+        if takes_writes || !self.cluster().is_reached(node) || others.iter().filter(is_gone).count() >= most {
             self.faults.remove(&id);
         } else if is_busy || others.iter().filter(is_away).count() >= most {
             self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id));

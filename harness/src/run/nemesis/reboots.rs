@@ -252,7 +252,7 @@ impl Conductor<'_> {
     /// Handles the damage to a killed node's files.
     pub(in crate::run) fn damaged(&mut self, id: u32, node: usize, mut files: Vec<Value>) {
         let name = self.name(node);
-        let is_founded = !self.is_in_first_start();
+        let is_founded = !self.phases.is_in_first_start();
         let Some(Active { what: What::Reboot(reboot), .. }) = self.faults.get_mut(&id) else { return };
         if matches!(reboot.kind, Kind::PowerFailure { .. }) {
             files.iter_mut().for_each(|file| file["node"] = json!(name));
@@ -351,7 +351,7 @@ impl Conductor<'_> {
         }
         if is_quiet && reboot.is_lifted {
             for node in std::mem::take(&mut reboot.down) {
-                if self.stays_faulty(node) {
+                if self.cluster().stays_faulty(node) {
                     self.phases.faulty_nodes().keep_down(node, id, active.f);
                 } else {
                     self.start_again(id, node, reboot);
@@ -359,7 +359,8 @@ impl Conductor<'_> {
             }
         }
         // A real node that is cut off for good may never get ready, and nobody needs it to.
-        let cut_off = reboot.starting.iter().copied().filter(|node| self.task.is_real && self.stays_faulty(*node));
+        let cut_off =
+            reboot.starting.iter().copied().filter(|node| self.task.is_real && self.cluster().stays_faulty(*node));
         for node in cut_off.collect::<Vec<_>>() {
             reboot.starting.remove(&node);
             if self.task.plan.surroundings.faulty_return {
@@ -398,7 +399,7 @@ impl Conductor<'_> {
         // An operator waits for each node. Only a plan with scenes has the time for that.
         if matches!(reboot.kind, Kind::RollingRestart { .. })
             && !self.task.plan.scenes.is_empty()
-            && reboot.starting.iter().any(|node| !self.stays_faulty(*node))
+            && reboot.starting.iter().any(|node| !self.cluster().stays_faulty(*node))
         {
             return true;
         }

@@ -50,7 +50,7 @@ impl Conductor<'_> {
         let (faults, is_upgrade) = (&self.task.plan.faults, self.nodes[node].is_upgraded);
         let changes = || faults.iter().chain(self.scripted_faults()).filter(|fault| fault.fault.changes_version());
         let named = changes().filter_map(|fault| self.named(fault.fault.target()?).ok());
-        let mut members = named.flat_map(|named| self.members_beside(named));
+        let mut members = named.flat_map(|named| self.cluster().members_beside(named));
         let is_complete = members.all(|member| self.nodes[member].is_upgraded == is_upgrade);
         // Finishing an upgrade is what closes the way back, unless a command opens it again.
         let goes_back =
@@ -85,21 +85,21 @@ impl Conductor<'_> {
     /// Begins an attempt or ends one, if it is time for that.
     pub(in crate::run) fn turn_upgrade_command(&mut self) {
         let Some(mut command) = self.upgrade_command().cloned() else { return };
-        if self.is_in_a_hurry() || self.stopped_rollout().is_some() {
+        if self.phases.is_in_a_hurry() || self.stopped_rollout().is_some() {
             self.nemesis.rollout.failure = self.stopped_rollout().or(Some("the run has ended early".to_owned()));
             return self.drop_upgrade_command();
         }
-        let limit_ns = self.layout.upgrade.limit.map_or(self.ready_ns(), |us| us.saturating_mul(1_000));
+        let limit_ns = self.layout.upgrade.limit.map_or(self.task.ready_ns(), |us| us.saturating_mul(1_000));
         let is_changing = self.faults.values().any(|active| matches!(active.f, "upgrade" | "downgrade"));
         if !self.faults.is_empty() {
             command.calm_ns = self.now_ns;
         } else if self.now_ns - command.calm_ns > limit_ns {
             return self.fail_upgrade_command(&format!("within {} s", seconds(limit_ns / 1_000)));
         } else {
-            self.prolong_heal(command.calm_ns.saturating_add(limit_ns));
+            self.phases.prolong_heal(command.calm_ns.saturating_add(limit_ns));
         }
-        let mut members = self.members_beside(command.beside);
-        members.retain(|node| self.nodes[*node].stage == Stage::Ready && self.is_reached(*node));
+        let mut members = self.cluster().members_beside(command.beside);
+        members.retain(|node| self.nodes[*node].stage == Stage::Ready && self.cluster().is_reached(*node));
         match command.running {
             Some((node, since_ns)) if self.now_ns - since_ns > limit_ns && !command.is_cancelled => {
                 command.is_cancelled = true;

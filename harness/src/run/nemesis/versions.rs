@@ -51,7 +51,7 @@ impl Conductor<'_> {
         let is_busy = |node: usize| {
             let state = &self.nodes[node];
             state.stage != Stage::Ready
-                || !self.is_reached(node)
+                || !self.cluster().is_reached(node)
                 || state.stopped_by.is_some()
                 || self.stopped_by(node).is_some()
                 || self.has_daemon_fault(node)
@@ -77,7 +77,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn change_version_late(&mut self) {
         let plan = self.task.plan;
         self.orders.push(Order::Watch);
-        self.phases.enter(Phase::Healing { until_ns: self.now_ns + STOP_NS + self.ready_ns(), again: false });
+        self.phases.enter(Phase::Healing { until_ns: self.now_ns + STOP_NS + self.task.ready_ns(), again: false });
         if let Some(at) =
             self.nemesis.late_versions.pop_first().filter(|at| !self.awaits_version_change(&plan.faults[*at].fault))
         {
@@ -96,7 +96,7 @@ impl Conductor<'_> {
         }
         self.stopped_rollout().map_or(Ok(()), Err)?;
         let named = self.named(kind.target().expect("it names a node"))?;
-        let (mut members, is_upgrade) = (self.members_beside(named), matches!(kind, Kind::Upgrade { .. }));
+        let (mut members, is_upgrade) = (self.cluster().members_beside(named), matches!(kind, Kind::Upgrade { .. }));
         members.sort_by_key(|node| *node < named);
         let missing = || format!("every member has the {} version", if is_upgrade { "new" } else { "old" });
         members.into_iter().find(|node| self.nodes[*node].is_upgraded != is_upgrade).ok_or_else(missing)

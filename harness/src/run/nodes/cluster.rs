@@ -37,7 +37,7 @@ impl Conductor<'_> {
                 self.nodes[node].membership = MemberState::Out;
                 self.view.absent.insert(node);
             }
-            if !self.serves(node) {
+            if !self.cluster().serves(node) {
                 self.obligations.crashed(node);
                 // A second leader may still come, so only a `settled` command shortens the wait. Lines that end a leadership are
                 // read too late even for that.
@@ -46,26 +46,6 @@ impl Conductor<'_> {
                 }
             }
         }
-    }
-
-    pub(in crate::run) fn is_member(&self, node: usize) -> bool {
-        self.nodes[node].membership == MemberState::Member
-    }
-
-    /// Whether a node only sends background requests, so that no fault hits it.
-    pub(in crate::run) fn is_spared(&self, node: usize) -> bool {
-        self.layout.roles[self.layout.role_of(node)].is_spared
-    }
-
-    /// The members with the same role as this node.
-    pub(in crate::run) fn members_beside(&self, node: usize) -> Vec<usize> {
-        let nodes = self.layout.roles[self.layout.role_of(node)].nodes.iter().copied();
-        nodes.filter(|other| self.is_member(*other)).collect()
-    }
-
-    /// Whether a node is a member, and has an adapter.
-    pub(in crate::run) fn serves(&self, node: usize) -> bool {
-        self.is_member(node) && self.has_adapter(node)
     }
 
     /// Whether a program on a node answers requests. Other nodes only answer `init`.
@@ -88,23 +68,13 @@ impl Conductor<'_> {
 
     /// All such nodes.
     pub(in crate::run) fn serving(&self) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|node| self.serves(*node)).collect()
-    }
-
-    /// Whether a request can be sent to a node now.
-    pub(in crate::run) fn takes_requests(&self, node: usize) -> bool {
-        self.is_reached(node) && self.serves(node)
+        (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).collect()
     }
 
     /// The node that gets the requests for a name in the plan. While that one is not a member, the next one does.
     pub(in crate::run) fn addressee(&self, name: &str) -> usize {
-        let (node, count) = (self.meant(name), self.nodes.len());
-        (node..node + count).map(|other| other % count).find(|other| self.serves(*other)).unwrap_or(node)
-    }
-
-    /// The node that has claimed last to lead the role at this position.
-    pub(in crate::run) fn leader_of(&self, role: usize) -> Option<usize> {
-        self.leaders.get(&role).map(|(_, node)| *node)
+        let (node, count) = (self.cluster().meant(name), self.nodes.len());
+        (node..node + count).map(|other| other % count).find(|other| self.cluster().serves(*other)).unwrap_or(node)
     }
 
     /// A claim to lead as the history has it. The terms of each role are its own.

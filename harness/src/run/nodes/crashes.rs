@@ -34,7 +34,7 @@ impl Conductor<'_> {
             return self.note_dead_thread(node, &hit);
         }
         let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
-        let is_member = self.is_member(node);
+        let is_member = self.cluster().is_member(node);
         let is_excused = match self.nodes[node].impaired_by {
             Some(_) => !is_memory_error,
             None => !is_member || self.stopped_by(node).is_some(),
@@ -87,7 +87,8 @@ impl Conductor<'_> {
 
     /// The members that should be ready, and are not.
     pub(crate) fn unready(&self) -> Vec<usize> {
-        let is_owed = |node: usize| self.phases.heals() && self.is_member(node) && !self.stays_faulty(node);
+        let is_owed =
+            |node: usize| self.phases.heals() && self.cluster().is_member(node) && !self.cluster().stays_faulty(node);
         (0..self.nodes.len()).filter(|node| is_owed(*node) && self.nodes[*node].stage != Stage::Ready).collect()
     }
 
@@ -122,15 +123,8 @@ impl Conductor<'_> {
         }
         let life = (self.nodes[node].incarnation, self.last_exit_ns(node));
         self.nodes[node].crashes_in_join.insert(life);
-        if self.has_failed_to_join(node) {
+        if self.cluster().has_failed_to_join(node) {
             self.cut_short_for_exit(node);
         }
-    }
-
-    /// Whether a node has crashed twice in its join, and that decides the verdict.
-    pub(in crate::run) fn has_failed_to_join(&self, node: usize) -> bool {
-        let is_judged =
-            self.task.header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
-        is_judged && self.nodes[node].membership == MemberState::Joining && self.nodes[node].crashes_in_join.len() > 1
     }
 }

@@ -67,7 +67,10 @@ impl Conductor<'_> {
         let of_daemon = self.blame_daemon_fault(node, killed_by.is_none());
         let (mut value, daemon) = (json!({ "status": status }), self.nodes[node].ended_daemon.take());
         let how = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
-        if killed_by.is_none() && self.nodes[node].impaired_by.is_none() && self.is_member(node) && of_daemon.is_none()
+        if killed_by.is_none()
+            && self.nodes[node].impaired_by.is_none()
+            && self.cluster().is_member(node)
+            && of_daemon.is_none()
         {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
             self.explain(node, format!("exited by itself ({how}){why}"));
@@ -107,7 +110,7 @@ impl Conductor<'_> {
         self.change_meets_exit(node, killed_by, (status, &how));
         self.end_probation_of(node);
         self.retry_steps_of(node);
-        if killed_by.is_none() && of_daemon.is_none() && self.is_member(node) {
+        if killed_by.is_none() && of_daemon.is_none() && self.cluster().is_member(node) {
             self.stopped_itself(node, &how);
         }
         if is_unstarted {

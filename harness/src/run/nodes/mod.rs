@@ -9,3 +9,4 @@ mod outputs;
 mod publishers;
 pub(crate) mod restarts;
 pub(super) mod state;
+pub(super) mod view;

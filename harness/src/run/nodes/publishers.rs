@@ -51,7 +51,7 @@ impl Conductor<'_> {
             return node;
         }
         let mut senders = self.senders_beside(node);
-        senders.retain(|sender| !self.stays_faulty(*sender));
+        senders.retain(|sender| !self.cluster().stays_faulty(*sender));
         if senders.is_empty() { node } else { senders[node % senders.len()] }
     }
 

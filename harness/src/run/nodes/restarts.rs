@@ -91,7 +91,9 @@ impl Conductor<'_> {
     /// Whether the drain has to go on: until each such daemon has run for the time to settle and is ready, or one has exited too late.
     pub(in crate::run) fn watches_restarts(&mut self) -> bool {
         let (healed_ns, settle_ns) = (self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
-        let is_owed = |node: usize| self.is_member(node) && self.is_reached(node) && !self.phases.is_interrupted();
+        let is_owed = |node: usize| {
+            self.cluster().is_member(node) && self.cluster().is_reached(node) && !self.phases.is_interrupted()
+        };
         let watched = Vec::from_iter(
             self.exited_daemons().filter(|(node, _, of)| is_owed(*node) && (of.is_watched || of.is_down)),
         );
@@ -109,7 +111,8 @@ impl Conductor<'_> {
         if watched.iter().any(|(.., of)| of.is_down || self.now_ns < of.started_ns + span_ns(of)) {
             return true;
         }
-        let has_time = self.now_ns < (last.started_ns + span_ns(last)).max(healed_ns + settle_ns) + self.ready_ns();
+        let has_time =
+            self.now_ns < (last.started_ns + span_ns(last)).max(healed_ns + settle_ns) + self.task.ready_ns();
         let reason = format!("not all nodes got ready after {daemon} on {} was restarted", self.name(*node));
         let is_ready = self.are_all_ready();
         if !is_ready && !has_time {

@@ -67,7 +67,7 @@ impl Conductor<'_> {
         });
         let now_ns = self.now_ns;
         self.cancel_background(|until_ns| until_ns <= now_ns);
-        if !self.is_in_main_phase() || self.own_tests.background.is_stopped || self.is_in_first_start() {
+        if !self.is_in_main_phase() || self.own_tests.background.is_stopped || self.phases.is_in_first_start() {
             return;
         }
         for slot in self.slots_of(&self.layout.background, |_| true) {

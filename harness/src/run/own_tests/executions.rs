@@ -182,7 +182,7 @@ impl Conductor<'_> {
 
     /// The node whose words a test gets: its own or, on a client machine, one of the main role for each copy.
     pub(super) fn server_of(&self, Slot { node, copy, .. }: Slot) -> usize {
-        let members = self.members_beside(self.layout.roles[0].nodes[0]);
+        let members = self.cluster().members_beside(self.layout.roles[0].nodes[0]);
         let up =
             Vec::from_iter(members.iter().copied().filter(|node| !self.phases.heals() || self.nodes[*node].is_up()));
         let has_daemons = self.layout.roles[self.layout.role_of(node)].has_daemons;
@@ -205,8 +205,8 @@ impl Conductor<'_> {
 
     /// Faults may hold a test up. So one that judges gets the time to settle and its whole limit from the heal.
     fn reach_limit(&mut self, id: u32) {
-        let is_whole =
-            self.is_nemesis_idle() && (0..self.nodes.len()).all(|node| self.is_reached(node) || !self.is_member(node));
+        let is_whole = self.is_nemesis_idle()
+            && (0..self.nodes.len()).all(|node| self.cluster().is_reached(node) || !self.cluster().is_member(node));
         let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
         let (settle_ns, TestLayout { when, judges, limit_us, .. }) = (self.task.bound_ms * 1_000_000, &execution.test);
         let is_disturbed = *when == When::During
@@ -275,7 +275,7 @@ impl Conductor<'_> {
         let lost = (0..self.nodes.len()).filter(|_| matches!(of.test.when, When::After | When::Settled)).find(is_lost);
         of.excuse = of.excuse.or(lost.map(|node| format!("{} is down after a fault of its disk", self.name(node))));
         of.is_disturbed = self.own_tests.executions.disturbed_ns.is_some();
-        if of.test.until_end && status == "timeout" && !self.is_in_a_hurry() {
+        if of.test.until_end && status == "timeout" && !self.phases.is_in_a_hurry() {
             // One that hangs is still running too.
             match self.is_unseen(&of)
                 || of.junit.is_none() && has_reported_failure(&of.test, output)

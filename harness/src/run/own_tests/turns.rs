@@ -109,10 +109,10 @@ impl Conductor<'_> {
     pub(in crate::run) fn look_at_preparation(&mut self, since_ns: u64) {
         self.phases.enter(Phase::Preparing { look_ns: self.now_ns + LOOK_NS, since_ns });
         if self.layout.awaits_setup && !self.own_tests.turns.is_set_up {
-            if self.now_ns < since_ns + self.ready_ns() {
+            if self.now_ns < since_ns + self.task.ready_ns() {
                 return;
             }
-            let within = seconds(self.ready_ns() / 1_000);
+            let within = seconds(self.task.ready_ns() / 1_000);
             let advice = "set antithesis.setup-event = false to start the tests without waiting for it";
             self.report.notes.push(format!("no process called setup_complete within {within} s; {advice}"));
             self.own_tests.turns.is_set_up = true;
@@ -149,7 +149,9 @@ impl Conductor<'_> {
         let mut slots = Vec::new();
         for (test, of) in tests.iter().enumerate().filter(|(_, of)| is_meant(of)) {
             let nodes = self.layout.roles[of.role].nodes.iter().copied();
-            let nodes = nodes.filter(|node| self.is_member(*node) && (!self.phases.heals() || self.is_reached(*node)));
+            let nodes = nodes.filter(|node| {
+                self.cluster().is_member(*node) && (!self.phases.heals() || self.cluster().is_reached(*node))
+            });
             for (_, node) in nodes.enumerate().filter(|(nth, _)| of.which.has(*nth)) {
                 slots.extend((0..of.copies).map(|copy| Slot { test, node, copy }));
             }
@@ -160,7 +162,7 @@ impl Conductor<'_> {
     /// Ends the executions that have had their time, and begins those that run during the faults.
     pub(in crate::run) fn advance_tests(&mut self) {
         self.limit_executions();
-        if !self.is_in_main_phase() || self.own_tests.turns.is_closed || self.is_in_first_start() {
+        if !self.is_in_main_phase() || self.own_tests.turns.is_closed || self.phases.is_in_first_start() {
             return;
         }
         if self.own_tests.turns.has_mistake {
@@ -327,7 +329,7 @@ impl Conductor<'_> {
         self.own_tests.turns.is_closed |= self.scripts.has_faults();
         let is_running =
             self.own_tests.executions.running.values().any(|execution| execution.ends_by_itself(self.now_ns));
-        let goes_on = is_running && self.scripts.has_faults() && !self.is_in_a_hurry();
+        let goes_on = is_running && self.scripts.has_faults() && !self.phases.is_in_a_hurry();
         if goes_on {
             self.phases.enter(Phase::Main(self.now_ns + LOOK_NS));
         }
@@ -338,7 +340,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn heal_tests(&mut self) {
         self.own_tests.turns.healed_ns = self.now_ns;
         let has = |manner| self.layout.tests.iter().any(|test| test.manner == manner);
-        let ends_all = has(Manner::Eventually) && !has(Manner::Finally) || self.is_in_a_hurry();
+        let ends_all = has(Manner::Eventually) && !has(Manner::Finally) || self.phases.is_in_a_hurry();
         let ended = self
             .own_tests
             .executions

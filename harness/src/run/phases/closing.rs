@@ -30,7 +30,8 @@ impl Conductor<'_> {
         let lateness = of_restart.unwrap_or(self.report.lateness);
         // A node that still works through old requests is overloaded, not silent.
         let is_behind = |node: &usize| self.nodes[*node].served_late_ns.is_some_and(|ns| self.now_ns - ns < TIMEOUT_NS);
-        let owes_replies = |node: &usize| !self.nodes[*node].ignored.is_empty() || self.is_asked_since(*node, 0);
+        let owes_replies =
+            |node: &usize| !self.nodes[*node].ignored.is_empty() || self.requests.clients().is_asked_since(*node, 0);
         let overloaded = (0..self.nodes.len()).filter(is_behind).find(owes_replies);
         let is_late = of_restart.is_some()
             || overloaded.is_some()
@@ -144,7 +145,7 @@ impl Conductor<'_> {
                 + self.nodes[node].ignored.len();
             // A node that has not answered its first `init` was judged by that.
             let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
-            if open > 0 && is_known && !self.is_restarting(node) && self.is_reached(node) {
+            if open > 0 && is_known && !self.is_restarting(node) && self.cluster().is_reached(node) {
                 let value = json!({ "reason": "requests had no reply at the end of the run", "requests": open });
                 self.recorder.node(self.name(node), "silent", &value);
                 self.explain(node, format!("left {} unanswered", counted(open, "request", "requests")));

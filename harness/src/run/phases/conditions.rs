@@ -36,7 +36,7 @@ impl Conductor<'_> {
             }
             Condition::Tested => self.has_run_its_load(),
             _ => {
-                !self.is_in_first_start()
+                !self.phases.is_in_first_start()
                     && !self.is_rebooting()
                     && self.nodes.iter().all(|node| node.stage != Stage::Starting)
             }

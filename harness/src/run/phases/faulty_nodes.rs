@@ -149,7 +149,7 @@ impl Conductor<'_> {
         if !judges(self.task.header, "eventual-leadership") || !self.guarantees.logs.contains_key("leader") {
             return false;
         }
-        self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.is_reached(*leader))
+        self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.cluster().is_reached(*leader))
     }
 
     /// Whether the faulty nodes are going to return.
@@ -185,7 +185,7 @@ impl Conductor<'_> {
         }
 
         self.orders.push(Order::Watch);
-        self.phases.current = Phase::Healing { until_ns: self.now_ns + self.ready_ns(), again: false };
+        self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: false };
     }
 
     /// Whether a node that has returned is not ready yet.
@@ -210,18 +210,7 @@ impl Conductor<'_> {
     }
 
     fn absent_nodes(&self) -> Vec<usize> {
-        (0..self.nodes.len()).filter(|node| self.stays_faulty(*node)).collect()
-    }
-
-    /// Whether the heal has left a node out, and it has not returned.
-    pub(in crate::run) fn stays_faulty(&self, node: usize) -> bool {
-        let is_absence = self.phases.heals && !self.phases.faulty.have_returned();
-        is_absence && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
-    }
-
-    /// Whether a node is a running member, and not cut off for good.
-    pub(in crate::run) fn is_reached(&self, node: usize) -> bool {
-        self.nodes[node].is_up() && !self.stays_faulty(node) && self.is_member(node)
+        (0..self.nodes.len()).filter(|node| self.cluster().stays_faulty(*node)).collect()
     }
 }
 

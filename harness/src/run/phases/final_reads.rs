@@ -89,7 +89,7 @@ impl ReadSchedule {
 impl Conductor<'_> {
     /// Reads a node's content.
     pub(in crate::run) fn read(&mut self, node: usize, asked: Asked) {
-        if self.takes_requests(node) {
+        if self.cluster().takes_requests(node) {
             self.ask(node, asked);
         }
     }
@@ -115,7 +115,7 @@ impl Conductor<'_> {
             return;
         }
         for node in 0..self.nodes.len() {
-            if self.takes_requests(node) {
+            if self.cluster().takes_requests(node) {
                 self.phases.finals.rereading.insert(node);
                 self.orders.push(Command::Reread(node));
             }
@@ -220,7 +220,7 @@ impl Conductor<'_> {
     /// Reads each key from beginning to end on every node.
     fn read_series(&mut self, first: fn(u64) -> Asked) {
         for key in self.keys() {
-            for node in (0..self.nodes.len()).filter(|node| self.takes_requests(*node)).collect::<Vec<_>>() {
+            for node in (0..self.nodes.len()).filter(|node| self.cluster().takes_requests(*node)).collect::<Vec<_>>() {
                 let client = self.take_client(node);
                 self.workload_clients().begin_series(client);
                 self.ask_as(client, node, first(key));

@@ -32,14 +32,9 @@ impl Conductor<'_> {
         self.advance_start();
     }
 
-    /// Whether nodes or set-up steps are still awaited.
-    pub(in crate::run) fn is_in_first_start(&self) -> bool {
-        self.phases.first_start == FirstStart::Open
-    }
-
     /// Records the progress of the start.
     pub(super) fn follow_first_start(&mut self) {
-        if self.is_in_first_start() && self.has_started() {
+        if self.phases.is_in_first_start() && self.has_started() {
             self.phases.first_start = FirstStart::Unproven(self.requests.clients().latest());
             self.write_back();
         }
@@ -57,7 +52,7 @@ impl Conductor<'_> {
 
     /// Records that the start is still open after the heal. Unless a restarted node is to blame, the run proves nothing.
     pub(super) fn give_up_first_start(&mut self) {
-        if self.is_in_first_start() {
+        if self.phases.is_in_first_start() {
             let step = self.failed_step(1).map(|(node, what)| format!(": {} {what}", self.name(node)));
             let reason = format!("the first start was not complete after its faults{}", step.unwrap_or_default());
             self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));

@@ -28,7 +28,7 @@ use temblor_workloads::plan::Fault;
 use self::closing::Conclusion;
 use self::drain::Drain;
 use self::scenes::Wait;
-use super::conductor::Conductor;
+use super::conductor::{Conductor, Task};
 use super::nodes::state::Stage;
 use super::order::{Lateness, Order};
 use super::recorder::Type;
@@ -121,6 +121,13 @@ impl Phase {
                 | Self::Comparing(_, Some(_))
                 | Self::Compared(Some(_))
         )
+    }
+}
+
+impl Task<'_> {
+    /// How long a restarted node may take to get ready after the heal, in ns.
+    pub(super) fn ready_ns(&self) -> u64 {
+        HEAL_TIMEOUT_NS.max(self.init_timeout_us.saturating_mul(1_000))
     }
 }
 
@@ -255,7 +262,7 @@ impl Conductor<'_> {
     fn awaits_first_start(&self) -> bool {
         let has_ended =
             self.task.plan.surroundings.closed_loop && self.nodes.iter().any(|node| node.stage == Stage::Down);
-        self.is_in_first_start() && !self.phases.scenes.is_cut_short && !has_ended
+        self.phases.is_in_first_start() && !self.phases.scenes.is_cut_short && !has_ended
     }
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
@@ -284,6 +291,12 @@ impl Conductor<'_> {
         }
     }
 
+    /// Ends the run for a reason that is not the system's fault.
+    pub(super) fn end_by_harness(&mut self, reason: &str) {
+        self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "harness": true }));
+        self.end_at_once();
+    }
+
     /// Ends the run at once.
     pub(super) fn end_at_once(&mut self) {
         (self.phases.current, self.report.aborted) = (Phase::Over, true);
@@ -298,10 +311,10 @@ impl Conductor<'_> {
             Phase::Excusing => self.excuse_start(lateness),
             Phase::ExcusingRestart { again } => {
                 let lateness = if again { lateness.of_settled_nodes() } else { lateness };
-                let is_excused = lateness.excuses(self.ready_ns());
+                let is_excused = lateness.excuses(self.task.ready_ns());
                 if is_excused && !again {
                     self.orders.push(Order::Watch);
-                    self.phases.current = Phase::Healing { until_ns: self.now_ns + self.ready_ns(), again: true };
+                    self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: true };
                     return;
                 }
                 self.phases.restart_lateness = is_excused.then_some(lateness);
@@ -388,36 +401,19 @@ impl Conductor<'_> {
         let may_restart =
             |Fault { fault, .. }: &Fault| fault.ends_lives() || fault.needs_disk() || fault.changes_version();
         let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
-        if self.awaits_recovery() && faults.any(may_restart) || self.is_in_first_start() {
+        if self.awaits_recovery() && faults.any(may_restart) || self.phases.is_in_first_start() {
             self.orders.push(Order::Watch);
-            span_ns = self.ready_ns();
+            span_ns = self.task.ready_ns();
         }
         if self.has_change() {
             // The cluster has to recover before it can remove a node, and again before it can add one, which then has to start.
-            span_ns = 2 * (self.ready_ns() + self.task.bound_ms * 1_000_000);
+            span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
         }
         self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, again: false };
-    }
-
-    /// Lets a heal that is under way wait for a command until this time, in ns.
-    pub(super) fn prolong_heal(&mut self, end_ns: u64) {
-        if let Phase::Healing { until_ns, .. } = &mut self.phases.current {
-            *until_ns = end_ns.saturating_add(HEAL_TIMEOUT_NS).max(*until_ns);
-        }
     }
 
     /// Whether this is the time in which faults come and go.
     pub(super) fn is_in_main_phase(&self) -> bool {
         matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_)) && !self.phases.heals
-    }
-
-    /// Whether the run has to end without waiting for an operator's commands.
-    pub(super) fn is_in_a_hurry(&self) -> bool {
-        self.phases.is_interrupted || self.phases.scenes.is_cut_short
-    }
-
-    /// How long a restarted node may take to get ready after the heal, in ns.
-    pub(super) fn ready_ns(&self) -> u64 {
-        HEAL_TIMEOUT_NS.max(self.task.init_timeout_us.saturating_mul(1_000))
     }
 }

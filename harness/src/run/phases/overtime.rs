@@ -28,7 +28,7 @@ pub(in crate::run) struct Overtime {
     /// The latest end, in ns, once it has begun.
     pub until_ns: Option<u64>,
     /// The position in the plan of each repeated fault, by the id of its repetition.
-    repeated: BTreeMap<u32, usize>,
+    pub repeated: BTreeMap<u32, usize>,
     /// How often each requested name was repeated.
     tries: BTreeMap<String, u32>,
     /// When the next fault for a long suite is due, in ns, and how many there were.
@@ -45,14 +45,7 @@ impl Overtime {
 impl<'a> Conductor<'a> {
     /// The fault of the plan or of a script that has this id, or that was repeated under it.
     pub(in crate::run) fn planned(&self, id: u32) -> Option<&Fault> {
-        let faults = &self.task.plan.faults;
-        self.phases
-            .overtime
-            .repeated
-            .get(&id)
-            .map(|at| &faults[*at])
-            .or_else(|| faults.iter().find(|fault| fault.id == id))
-            .or_else(|| self.scripts.faults.get(&id).map(|fault| &**fault))
+        fault_ids::find(id, self.task.plan, &self.phases, &self.scripts)
     }
 
     /// Goes on for a moment while the first execution of some load has not yet run for as long as it took before the faults. The run
@@ -63,7 +56,7 @@ impl<'a> Conductor<'a> {
             && self.has_only_tests()
             && !plan.scenes.is_empty()
             && self.phases.overtime.until_ns.is_none();
-        if !is_allowed || self.is_in_a_hurry() || self.has_change() || self.scripts.has_faults() {
+        if !is_allowed || self.phases.is_in_a_hurry() || self.has_change() || self.scripts.has_faults() {
             return false;
         }
         let repeatable = Vec::from_iter((0..plan.faults.len()).filter(|at| plan.faults[*at].repeated(0, 4).is_some()));

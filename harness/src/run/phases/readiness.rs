@@ -27,7 +27,8 @@ enum Check {
 impl Conductor<'_> {
     /// Whether all have succeeded since they were last forgotten. Begins those that are due.
     pub(in crate::run) fn are_all_ready(&mut self) -> bool {
-        let is_asked = |node: &usize| self.layout.roles[self.layout.role_of(*node)].has_ready && self.is_reached(*node);
+        let is_asked =
+            |node: &usize| self.layout.roles[self.layout.role_of(*node)].has_ready && self.cluster().is_reached(*node);
         let asked = Vec::from_iter((0..self.nodes.len()).filter(is_asked));
         for node in asked.iter().copied() {
             let check = self.phases.readiness.nodes.entry(node).or_insert(Check::Failed(0));

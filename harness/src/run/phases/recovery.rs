@@ -155,12 +155,13 @@ impl Conductor<'_> {
     }
 
     fn is_every_node_read(&self) -> bool {
-        (0..self.nodes.len()).all(|node| self.phases.recovery.readers.contains(&node) || !self.takes_requests(node))
+        (0..self.nodes.len())
+            .all(|node| self.phases.recovery.readers.contains(&node) || !self.cluster().takes_requests(node))
     }
 
     /// Whether a restarted node still has to get ready.
     pub(super) fn awaits_restart(&self) -> bool {
-        (0..self.nodes.len()).any(|node| self.is_restarting(node) && self.is_reached(node))
+        (0..self.nodes.len()).any(|node| self.is_restarting(node) && self.cluster().is_reached(node))
     }
 
     /// Whether a node's silence is a matter of recovery.
@@ -190,10 +191,10 @@ impl Conductor<'_> {
             Vec::from_iter(unread.range(next_key..).chain(unread.range(..next_key)).copied().take(READS_AT_ONCE));
         let has_more = unread.len() > READS_AT_ONCE;
         for node in 0..self.nodes.len() {
-            if self.is_asked_since(node, self.phases.recovery.since) {
+            if self.requests.clients().is_asked_since(node, self.phases.recovery.since) {
                 continue;
             }
-            if has_more && self.takes_requests(node) {
+            if has_more && self.cluster().takes_requests(node) {
                 self.phases.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
             }
             let mut unread = keys.clone();
@@ -217,12 +218,8 @@ impl Conductor<'_> {
         (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.phases.is_hasty { 0 } else { PAUSE_NS })
     }
 
-    /// Whether a node has an open request that is newer than the one with this number.
-    pub(in crate::run) fn is_asked_since(&self, node: usize, since: u64) -> bool {
-        self.requests.clients().awaited().any(|pending| pending.node == node && pending.msg_id > since)
-    }
-
-    /// The same without renewals. Their holders keep retrying, so at a node that hangs, one is always open.
+    /// Whether a node has an open request after the one with this number. Renewals don't count: their holders keep
+    /// retrying, so at a node that hangs, one is always open.
     pub(super) fn is_busy_since(&self, node: usize, since: u64) -> bool {
         let mut open =
             self.requests.clients().awaited().filter(|pending| !matches!(pending.asked, Asked::Renew { .. }));
@@ -246,7 +243,7 @@ impl Conductor<'_> {
     }
 
     fn probe_key(&mut self, node: usize, key: u64) {
-        if !self.takes_requests(node) {
+        if !self.cluster().takes_requests(node) {
             return;
         }
         let number =

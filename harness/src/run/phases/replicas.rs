@@ -135,12 +135,16 @@ impl Conductor<'_> {
 
     /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be reading from the leader.
     pub(super) fn compare_and_heal(&mut self) {
-        if let Some(until_ns) = self.background_awaited_ns().filter(|_| !self.is_in_a_hurry()) {
+        if let Some(until_ns) = self.background_awaited_ns().filter(|_| !self.phases.is_in_a_hurry()) {
             self.phases.current = Phase::Main(until_ns);
             return;
         }
         if !self.is_comparing_before_heal() {
-            if !self.compares_replicas() || self.is_nemesis_idle() || self.is_in_a_hurry() || self.is_in_first_start() {
+            if !self.compares_replicas()
+                || self.is_nemesis_idle()
+                || self.phases.is_in_a_hurry()
+                || self.phases.is_in_first_start()
+            {
                 return self.heal();
             }
             self.stop_background();
@@ -148,7 +152,7 @@ impl Conductor<'_> {
             self.begin_round();
         }
         if self.end_round() {
-            if !self.phases.replicas.needs_second_round() || self.is_in_a_hurry() {
+            if !self.phases.replicas.needs_second_round() || self.phases.is_in_a_hurry() {
                 return self.heal();
             }
             self.phases.replicas.is_repeated = true;
@@ -255,7 +259,9 @@ impl Conductor<'_> {
 
     /// Whether a node can be asked for its copy now.
     fn has_copy(&self, node: usize) -> bool {
-        self.is_reached(node) && self.nodes[node].stage == Stage::Ready && self.nodes[node].stopped_by.is_none()
+        self.cluster().is_reached(node)
+            && self.nodes[node].stage == Stage::Ready
+            && self.nodes[node].stopped_by.is_none()
     }
 
     fn begin_round(&mut self) {
@@ -288,7 +294,7 @@ impl Conductor<'_> {
     fn parse_answer(&self, node: usize, output: &str) -> Result<Parts, String> {
         let layout = &self.layout.replicas;
         let group = layout.groups.iter().find(|group| group.nodes.contains(&node)).expect("the node was asked");
-        let members = group.nodes.iter().filter(|member| self.is_member(**member));
+        let members = group.nodes.iter().filter(|member| self.cluster().is_member(**member));
         let defaults = answers::Defaults {
             members: members.map(|member| self.name(*member).to_owned()).collect(),
             prefix: &group.prefix,

@@ -73,7 +73,7 @@ impl Conductor<'_> {
 
     /// Sends the requests that are due. Returns whether the phase is over.
     pub(super) fn look_at_rewrite(&mut self) -> bool {
-        if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.takes_requests(node)) {
+        if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node)) {
             return self.requests.clients().awaited().next().is_none();
         }
         if self.is_rewrite_idle() {
@@ -134,7 +134,8 @@ impl Conductor<'_> {
     fn try_key(&mut self, key: u64) {
         let (now_ns, count, server) = (self.now_ns, self.nodes.len(), self.phases.rewrite.server);
         let (settle_ns, pause_ns) = (self.task.bound_ms * 1_000_000, self.pause_ns());
-        let nodes = (server..server + count).map(|node| node % count).filter(|node| self.takes_requests(*node));
+        let nodes =
+            (server..server + count).map(|node| node % count).filter(|node| self.cluster().takes_requests(*node));
         let nodes = Vec::from_iter(nodes);
         let attempts = self.phases.rewrite.tried.iter_mut().find(|of| of.key == key).expect("it is being tried");
         let Some(node) = nodes.into_iter().find(|node| !attempts.refusers.contains(node)) else {

@@ -35,7 +35,7 @@ pub(in crate::run) struct Scenes {
     /// How long the plan's clock has stood still before them, in ns.
     waited_ns: u64,
     /// For each role, the two nodes whose names have changed places.
-    swapped: BTreeMap<usize, (usize, usize)>,
+    pub swapped: BTreeMap<usize, (usize, usize)>,
 }
 
 /// The wait before a scene.
@@ -53,17 +53,9 @@ pub(in crate::run) struct Wait {
 }
 
 impl Conductor<'_> {
-    /// The node that a name in an operation or a fault means now.
-    pub(in crate::run) fn meant(&self, name: &str) -> usize {
-        let node = position(self.task.plan, name);
-        let pairs = self.phases.scenes.swapped.values().filter(|_| !self.phases.heals);
-        let mut partners = pairs.flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
-        partners.find(|(one, _)| *one == node).map_or(node, |(_, other)| other)
-    }
-
     /// That node, as long as so many scenes have begun.
     pub(crate) fn node_in_scenes(&self, name: &str, scenes: &Range<usize>) -> Option<usize> {
-        (scenes.contains(&self.phases.scenes.begun) && !self.phases.heals).then(|| self.meant(name))
+        (scenes.contains(&self.phases.scenes.begun) && !self.phases.heals).then(|| self.cluster().meant(name))
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
@@ -87,12 +79,13 @@ impl Conductor<'_> {
             .scenes
             .get(self.phases.scenes.begun)
             .filter(|scene| scene.at_us < self.task.plan.length_us && !self.phases.scenes.is_cut_short)?;
-        let start_ns =
-            if self.is_in_first_start() && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready)) {
-                self.ready_ns()
-            } else {
-                0
-            };
+        let start_ns = if self.phases.is_in_first_start()
+            && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready))
+        {
+            self.task.ready_ns()
+        } else {
+            0
+        };
         let (until_ns, since) = (self.now_ns + start_ns + scene.wait_us * 1_000, self.requests.clients().latest());
         Some(Wait {
             until_ns,
@@ -151,7 +144,7 @@ impl Conductor<'_> {
 && self.nemesis.queued_changes().iter().all(|at| !plan.faults[*at].fault.changes_members())
             && self.triggers.are_over(self.now_ns);
         let is_ready =
-            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.is_in_first_start();
+            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.phases.is_in_first_start();
         if !is_ready {
             (wait.since, wait.was_ready) = (self.requests.clients().latest(), false);
         }
@@ -170,7 +163,7 @@ impl Conductor<'_> {
             // A plan by hand may wait for less than the system may take, or be about one that never serves.
             let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
             let has_had_its_time =
-                is_fair && (wait.was_ready || self.phases.scenes.was_forced) || self.is_in_first_start();
+                is_fair && (wait.was_ready || self.phases.scenes.was_forced) || self.phases.is_in_first_start();
             if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
                 return self.cut_short("the system was unavailable although no fault was active");
             }
@@ -235,7 +228,7 @@ impl Conductor<'_> {
         let (plan, scene) = (self.task.plan, &self.task.plan.scenes[self.phases.scenes.begun]);
         if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
             let role = self.layout.role_of(node);
-            self.phases.scenes.swapped.extend(self.leader_of(role).map(|leader| (role, (node, leader))));
+            self.phases.scenes.swapped.extend(self.cluster().leader_of(role).map(|leader| (role, (node, leader))));
         }
         (self.phases.scenes.begun, self.phases.scenes.first_request) =
             (self.phases.scenes.begun + 1, self.requests.clients().latest());

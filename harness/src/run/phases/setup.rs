@@ -51,15 +51,16 @@ impl Conductor<'_> {
     pub(in crate::run) fn advance_start(&mut self) {
         self.follow_first_start();
         let is_starting = matches!(self.phases.current, Phase::Starting(_));
-        if !is_starting && (!self.is_in_first_start() || self.is_over()) {
+        if !is_starting && (!self.phases.is_in_first_start() || self.is_over()) {
             return;
         }
         for role in 0..self.layout.roles.len() {
             let is_due = self.layout.roles[role].after.iter().all(|before| self.is_set_up(*before))
                 && self.layout.roles[role].after_start.iter().all(|before| self.is_ahead(*before));
             if is_due && self.phases.startup.started.insert(role) {
-                let members =
-                    Vec::from_iter(self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node)));
+                let members = Vec::from_iter(
+                    self.layout.roles[role].nodes.iter().filter(|node| self.cluster().is_member(**node)),
+                );
                 self.phases.startup.waiting.extend(members);
             }
         }
@@ -152,13 +153,13 @@ impl Conductor<'_> {
 
     fn has_turn(&self, node: usize) -> bool {
         let role = &self.layout.roles[self.layout.role_of(node)];
-        let mut before = role.nodes.iter().filter(|other| **other < node && self.is_member(**other));
+        let mut before = role.nodes.iter().filter(|other| **other < node && self.cluster().is_member(**other));
         !role.in_turn || before.all(|other| self.nodes[*other].stage == Stage::Ready)
     }
 
     /// Whether the nodes of a role have had their head start, or don't need it.
     fn is_ahead(&self, role: usize) -> bool {
-        let members = self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node));
+        let members = self.layout.roles[role].nodes.iter().filter(|node| self.cluster().is_member(**node));
         members.map(|node| &self.nodes[*node]).all(|node| match node.incarnation {
             0 => false,
             1 => node.stage == Stage::Ready || node.started_ns + HEAD_START_NS <= self.now_ns,
@@ -167,7 +168,7 @@ impl Conductor<'_> {
     }
 
     fn is_set_up(&self, role: usize) -> bool {
-        let mut members = self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node));
+        let mut members = self.layout.roles[role].nodes.iter().filter(|node| self.cluster().is_member(**node));
         members.all(|node| self.nodes[*node].stage == Stage::Ready) && self.next_step(role).is_none()
     }
 

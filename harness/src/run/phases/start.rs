@@ -124,7 +124,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn is_unstarted(&self, node: usize) -> bool {
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
         // Any fault but a crash that is still to come may be the cause.
-        let is_untouched = self.is_in_first_start()
+        let is_untouched = self.phases.is_in_first_start()
             && !self.recorder.has_effect
             && self.has_only_crashes()
             && self.nodes[node].killed_by.is_none();

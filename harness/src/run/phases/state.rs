@@ -14,7 +14,7 @@ use super::replicas::Replicas;
 use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::setup::Startup;
-use super::{PATIENCE, Phase};
+use super::{HEAL_TIMEOUT_NS, PATIENCE, Phase};
 use crate::run::client_op::Asked;
 use crate::run::order::Lateness;
 use crate::run::requests::clients::Pending;
@@ -98,6 +98,42 @@ impl Phases {
     /// Whether the main phase is over.
     pub fn heals(&self) -> bool {
         self.heals
+    }
+
+    /// Whether nodes or set-up steps are still awaited.
+    pub fn is_in_first_start(&self) -> bool {
+        self.first_start == FirstStart::Open
+    }
+
+    /// Whether the run has to end without waiting for an operator's commands.
+    pub fn is_in_a_hurry(&self) -> bool {
+        self.is_interrupted || self.scenes.is_cut_short
+    }
+
+    /// Whether the main phase is over, and the plan's faulty nodes have not returned.
+    pub fn leaves_faulty_out(&self) -> bool {
+        self.heals && !self.faulty.have_returned()
+    }
+
+    /// The node with which a scene has made this one swap names, or else the node itself.
+    pub fn swapped_with(&self, node: usize) -> usize {
+        if self.heals {
+            return node;
+        }
+        let mut partners = self.scenes.swapped.values().flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
+        partners.find(|(one, _)| *one == node).map_or(node, |(_, other)| other)
+    }
+
+    /// The position in the plan of the fault that overtime repeats under this id.
+    pub fn repeated_fault(&self, id: u32) -> Option<usize> {
+        self.overtime.repeated.get(&id).copied()
+    }
+
+    /// Lets a heal that is under way wait for a command until this time, in ns.
+    pub fn prolong_heal(&mut self, end_ns: u64) {
+        if let Phase::Healing { until_ns, .. } = &mut self.current {
+            *until_ns = end_ns.saturating_add(HEAL_TIMEOUT_NS).max(*until_ns);
+        }
     }
 
     /// Whether the heal is not complete yet.

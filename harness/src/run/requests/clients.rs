@@ -178,6 +178,11 @@ impl Clients {
         self.pending.values().filter(|pending| pending.asked.request_type().effect != Effect::Stream)
     }
 
+    /// Whether a node has an open request that is newer than the one with this number.
+    pub fn is_asked_since(&self, node: usize, since: u64) -> bool {
+        self.awaited().any(|pending| pending.node == node && pending.msg_id > since)
+    }
+
     /// All open requests, to one node or to all.
     pub fn unanswered(&self, node: Option<usize>) -> Vec<(u32, Pending)> {
         let of_node = |pending: &Pending| node.is_none_or(|node| pending.node == node);

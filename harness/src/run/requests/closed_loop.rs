@@ -26,11 +26,11 @@ impl Conductor<'_> {
     /// Sends the operations that can be sent, and decides when the main phase ends.
     pub(in crate::run) fn advance_loop(&mut self) {
         let plan = self.task.plan;
-        if !plan.surroundings.closed_loop || !self.is_in_main_phase() || self.is_in_a_hurry() {
+        if !plan.surroundings.closed_loop || !self.is_in_main_phase() || self.phases.is_in_a_hurry() {
             return;
         }
         let is_ready = |node: &ClusterNode| node.stage == Stage::Ready && node.is_up();
-        let serves = self.nodes.iter().all(is_ready) && !self.is_in_first_start() && !self.is_handling_a_fault();
+        let serves = self.nodes.iter().all(is_ready) && !self.phases.is_in_first_start() && !self.is_handling_a_fault();
         while serves
             && self.requests.closed_loop.sent < plan.operations.len()
             && self.requests.clients.has_room(plan.clients_max.or(Some(1)))
@@ -52,7 +52,7 @@ impl Conductor<'_> {
             return self.phases.enter(Phase::Main(self.now_ns));
         }
         let starting = self.nodes.iter().filter(|node| node.stage == Stage::Starting);
-        let bounds = starting.map(|node| node.started_ns.saturating_add(self.ready_ns()));
+        let bounds = starting.map(|node| node.started_ns.saturating_add(self.task.ready_ns()));
         // A shutdown has its own limit.
         let is_closing = (0..self.nodes.len()).any(|node| self.stopped_by(node).is_some());
         let bounds =
@@ -74,7 +74,7 @@ impl Conductor<'_> {
         let period = match (state.incarnation, state.stage) {
             _ if self.stopped_by(node).is_some() => Period::Closing,
             _ if state.impaired_by.is_some() => Period::AfterError,
-            (..=1, _) if self.is_in_first_start() => Period::FirstStart,
+            (..=1, _) if self.phases.is_in_first_start() => Period::FirstStart,
             (..=1, _) => Period::Service,
             (_, Stage::Ready) => Period::AfterRecovery,
             _ => Period::Recovery,

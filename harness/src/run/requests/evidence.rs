@@ -73,7 +73,8 @@ impl Conductor<'_> {
         let Some(evidence) = &mut self.requests.evidence else { return };
         for (node, asked) in evidence.take_reads() {
             // A node that starts gets them once it is ready, and the final reads follow the heal.
-            if self.is_in_main_phase() && self.nodes[node].stage == Stage::Ready && self.takes_requests(node) {
+            if self.is_in_main_phase() && self.nodes[node].stage == Stage::Ready && self.cluster().takes_requests(node)
+            {
                 let client = self.take_client(node);
                 self.ask_as(client, node, asked);
                 self.requests.clients.exempt(client);

@@ -194,7 +194,7 @@ impl Conductor<'_> {
         }
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
-        let members = self.members_beside(self.layout.roles[role].nodes[0]);
+        let members = self.cluster().members_beside(self.layout.roles[role].nodes[0]);
         members.get(self.requests.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
     }
 

@@ -16,8 +16,10 @@ impl Conductor<'_> {
     /// Calls the workload's clients with the state of the run.
     fn consult<T>(&mut self, call: impl FnOnce(&mut dyn Clients, &RunState<'_>) -> T) -> T {
         let mut clients = self.requests.workload_clients.take().expect("they don't call the conductor");
-        let result =
-            call(&mut *clients, &RunState::new(self.task.plan, self.phases.heals(), &|node| self.takes_requests(node)));
+        let result = call(
+            &mut *clients,
+            &RunState::new(self.task.plan, self.phases.heals(), &|node| self.cluster().takes_requests(node)),
+        );
         self.requests.workload_clients = Some(clients);
         result
     }
@@ -117,7 +119,7 @@ impl Conductor<'_> {
 
     /// Whether the tasks have got all that they wait for after the heal.
     pub(in crate::run) fn are_tasks_served(&self) -> bool {
-        let is_reached = |node| self.takes_requests(node);
+        let is_reached = |node| self.cluster().takes_requests(node);
         let run = RunState::new(self.task.plan, self.phases.heals(), &is_reached);
         self.requests.workload_clients.as_ref().is_none_or(|clients| clients.are_served(&run))
     }

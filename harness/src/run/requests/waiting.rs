@@ -74,7 +74,7 @@ impl Conductor<'_> {
         if self.requests.waiting.is_empty() || !self.requests.clients.has_room(plan.clients_max) {
             return None;
         }
-        let serving = || (0..self.nodes.len()).filter(|node| self.serves(*node)).count().max(1);
+        let serving = || (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).count().max(1);
         let each = plan.clients_max.map(|most| (most as usize).div_ceil(serving()));
         let has_room = |node: usize| {
             each.is_none_or(|each| self.requests.clients.busy_at(self.addressee(&plan.nodes[node])) < each)

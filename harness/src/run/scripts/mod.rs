@@ -227,7 +227,7 @@ impl Conductor<'_> {
                 fault.for_us = Some(now_us.saturating_sub(begun_us).max(1));
             }
         }
-        let until_ns = self.now_ns + 2 * (self.ready_ns() + self.task.bound_ms * 1_000_000);
+        let until_ns = self.now_ns + 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
         self.wait(connection, Wait::Lifted(ids, until_ns))
     }
 
@@ -294,7 +294,7 @@ impl Conductor<'_> {
     fn status(&self) -> Value {
         let node = |(at, state): (usize, &super::nodes::state::ClusterNode)| {
             let state = match state.stage {
-                _ if !self.is_member(at) => "no member",
+                _ if !self.cluster().is_member(at) => "no member",
                 Stage::Down => "down",
                 _ if state.stopped_by.is_some() => "paused",
                 Stage::Starting => "starting",
@@ -302,11 +302,11 @@ impl Conductor<'_> {
             };
             let (role, address) = (self.layout.role_of(at), crate::testbed::machines::address(at));
             json!({ "name": self.name(at), "role": self.layout.roles[role].name, "address": address.to_string(),
-                    "state": state, "leads": self.leader_of(role) == Some(at) })
+                    "state": state, "leads": self.cluster().leader_of(role) == Some(at) })
         };
         let faults = self.faults.keys().filter_map(|id| Some(json!({ "id": id, "fault": self.planned(*id)?.fault })));
         json!({ "nodes": Vec::from_iter(self.nodes.iter().enumerate().map(node)),
-                "leader": self.leader_of(0).map(|node| self.name(node)), "faults": Vec::from_iter(faults) })
+                "leader": self.cluster().leader_of(0).map(|node| self.name(node)), "faults": Vec::from_iter(faults) })
     }
 
     /// The position of a node, or of the leader of this role.
@@ -317,7 +317,7 @@ impl Conductor<'_> {
             format!("unknown node {name}{meant} (known: {}, leader)", nodes.join(", "))
         };
         match name {
-            "leader" => self.leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned()),
+            "leader" => self.cluster().leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned()),
             name => nodes.iter().position(|node| node == name).ok_or_else(unknown),
         }
     }

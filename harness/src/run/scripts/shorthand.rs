@@ -51,10 +51,11 @@ impl Conductor<'_> {
 
     /// What a plan has for the fault with this name.
     fn written(&self, name: &str, injection: &Injection) -> Result<Value, String> {
-        let role = injection.on.as_ref().map_or(0, |aim| self.role_named(&aim.role));
+        let role = injection.on.as_ref().map_or(0, |aim| self.cluster().role_named(&aim.role));
         let named = |names: &[String]| {
             // Within a scene, two names may have changed places.
-            let each = names.iter().map(|name| Ok(self.name(self.meant(self.name(self.node_named(name, role)?)))));
+            let each =
+                names.iter().map(|name| Ok(self.name(self.cluster().meant(self.name(self.node_named(name, role)?)))));
             each.collect::<Result<Vec<&str>, String>>()
         };
         let (nodes, to) = (named(&injection.nodes)?, injection.to.as_deref().map(named).transpose()?);

@@ -129,6 +129,11 @@ impl Layout {
         }
     }
 
+    /// The role of a node.
+    pub fn role(&self, node: usize) -> &RoleLayout {
+        &self.roles[self.role_of(node)]
+    }
+
     /// The position of a node's role.
     pub fn role_of(&self, node: usize) -> usize {
         self.roles.iter().position(|role| role.nodes.binary_search(&node).is_ok()).unwrap_or(0)
