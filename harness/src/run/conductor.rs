@@ -16,10 +16,10 @@ use super::coverage::behaviours::Sightings;
 use super::coverage::reached::Reached;
 use super::inputs::InputLog;
 use super::jobs::JobTimers;
-use super::nemesis::{Active, Nemesis};
+use super::nemesis::Nemesis;
 use super::nodes::offers::Offers;
 use super::nodes::state::{ClusterNode, Stage};
-use super::order::{Event, Lateness};
+use super::order::{Event, Lateness, Signalled};
 use super::own_tests::OwnTests;
 use super::phases::obligations::Obligations;
 use super::phases::state::Phases;
@@ -71,8 +71,6 @@ pub struct Conductor<'a> {
     pub(super) offers: Offers,
     pub(super) job_timers: JobTimers,
     pub(super) input_log: InputLog,
-    /// Faults in force, by id.
-    pub(super) faults: BTreeMap<u32, Active>,
     pub(super) layout: Layout,
     pub(super) view: MemberView,
     /// For each role the latest claim to lead, with its node. Claims are ranked by their terms, or else by their order.
@@ -122,7 +120,6 @@ impl<'a> Conductor<'a> {
             offers: Offers::default(),
             job_timers: JobTimers::default(),
             input_log: InputLog::default(),
-            faults: BTreeMap::new(),
             layout: Layout::uniform(nodes),
             view: MemberView::default(),
             leaders: BTreeMap::new(),
@@ -146,29 +143,25 @@ impl<'a> Conductor<'a> {
             Event::Ready { node, reports_syncs } => {
                 (self.nodes[node].stage, self.nodes[node].reports_syncs) = (Stage::Ready, reports_syncs);
                 self.note_disruption();
-                self.restarted(node);
+                self.with_nemesis(|nemesis, cx| nemesis.on_node_ready(node, cx));
             }
             Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
             Event::Said { node, said } => self.handle_output(node, said),
             Event::Misbehaved { node, misdeed } => self.misbehaved(node, misdeed),
             Event::Exited { node, status, why } => self.exited(node, &status, why),
             Event::Unsent { client, why } => self.unsent(client, why),
-            Event::Stopped(signalled) => self.stopped(signalled),
-            Event::Inspected { fault, restless } => self.inspected(fault, restless),
-            Event::Continued(signalled) => self.continued(signalled),
-            Event::Bitten { fault, bites } => self.bitten(fault, &bites),
-            Event::Damaged { fault, node, files, synced } => {
-                self.nodes[node].synced = synced;
-                self.erased(fault, &files);
-                self.damaged(fault, node, files);
-            }
-            Event::Wrote(fault) => self.wrote(fault),
-            Event::Caught { fault, evidence } => self.caught(fault, evidence),
-            Event::Restored { fault, evidence, has_bitten } => self.restored(fault, evidence, has_bitten),
-            Event::Impaired { fault, node } => self.impair(fault, node),
+            Event::Stopped(Signalled { fault, .. })
+            | Event::Inspected { fault, .. }
+            | Event::Continued(Signalled { fault, .. })
+            | Event::Bitten { fault, .. }
+            | Event::Damaged { fault, .. }
+            | Event::Wrote(fault)
+            | Event::Caught { fault, .. }
+            | Event::Forgotten(fault)
+            | Event::Restored { fault, .. }
+            | Event::Impaired { fault, .. }
+            | Event::Administered { fault, .. } => self.with_nemesis(|nemesis, cx| nemesis.on_event(fault, &event, cx)),
             Event::Overflowed { node, what } => self.end_by_harness(&format!("the disk of {} {what}", self.name(node))),
-            Event::Forgotten(fault) => self.forgotten(fault),
-            Event::Administered { fault, outcome, .. } => self.administered(fault, outcome),
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
             Event::Weighed(lateness) => self.weighed(lateness),
             // Nodes went on meanwhile, and what was due came late: the run proves nothing.
@@ -280,15 +273,10 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Watch(task) => self.wake_task(task),
             ScheduleEntry::Rested => self.requests.end_rest(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
-            ScheduleEntry::Lift(id) => self.lift_fault(id),
-            ScheduleEntry::Turn(id) => self.turn(id),
+            ScheduleEntry::Lift(id) => self.with_nemesis(|nemesis, cx| nemesis.lift(id, cx)),
+            ScheduleEntry::Turn(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
             ScheduleEntry::Overdue(client, msg_id) => self.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
         }
-    }
-
-    /// Files for which some node has reported a sync.
-    pub(super) fn reported_files(&self) -> BTreeSet<String> {
-        self.nodes.iter().flat_map(|node| node.synced.keys().cloned()).collect()
     }
 }

@@ -233,7 +233,10 @@ impl Conductor<'_> {
             Input::DaemonRestarted { node, daemon } => self.daemon_restarted(now_ns, node, daemon),
             Input::CheckFailed { node, how, is_unhealthy: false } => self.check_failed(now_ns, node, how),
             Input::CheckFailed { node, how, .. } => self.became_unhealthy(now_ns, node, how),
-            Input::DaemonTerminated { node, daemon, status } => self.add_status(node, &daemon, &status),
+            Input::DaemonTerminated { node, daemon, status } => {
+                self.nemesis.on_daemon_terminated(node, &daemon, &status);
+                self.note_termination(node, &daemon, &status);
+            }
             Input::Request { connection, line } => self.requested(now_ns, connection, &line),
             Input::Disconnected { connection } => self.disconnected(now_ns, connection),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::commands::Command;
 use super::conductor::Conductor;
+use super::nemesis::Nemesis;
 use super::order::{Admin, Outcome};
 use crate::testbed::machines::control::JobId;
 
@@ -35,11 +36,11 @@ impl Conductor<'_> {
     pub(super) fn job_ended(&mut self, now_ns: u64, job: JobId, outcome: Outcome) {
         self.set_time(now_ns);
         match job {
-            JobId::Fault(id) => self.administered(id, outcome),
+            JobId::Fault(id) => self.with_nemesis(|nemesis, cx| nemesis.on_outcome(id, &outcome, cx)),
             JobId::SetUp(step) => self.attempted(step, &outcome),
             JobId::Readiness(check) => self.checked_readiness(check, &outcome),
             JobId::Test(execution) => self.executed(execution, &outcome),
-            JobId::Upgrade => self.upgrade_command_ended(&outcome),
+            JobId::Upgrade => self.with_nemesis(|nemesis, cx| nemesis.on_upgrade_result(&outcome, cx)),
             JobId::Copy(id) => self.printed_copy(id, &outcome),
             JobId::Background(id) => self.background_ended(id, &outcome),
         }
@@ -52,7 +53,7 @@ impl Conductor<'_> {
         let Some(job) = self.job_timers.pop(self.now_ns) else { return false };
         match job {
             JobId::SetUp(_) | JobId::Readiness(_) => self.advance_start(),
-            JobId::Upgrade => self.turn_upgrade_command(),
+            JobId::Upgrade => self.with_nemesis(Nemesis::on_upgrade_timer),
             JobId::Fault(_) | JobId::Test(_) | JobId::Copy(_) | JobId::Background(_) => {
                 unreachable!("{job:?} sets no timer")
             }

@@ -4,11 +4,11 @@
 //! a fault) leaves. Written data survives a SIGKILL of the controller in the page cache. In virtual time, a run has no effects
 //! outside, so more ops may be collected.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde::Serialize;
 use serde_json::{Map, Value};
+use temblor_checkers::faults::FaultOp;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::request::Record;
@@ -30,8 +30,6 @@ pub struct Recorder {
     failure: Option<io::Error>,
     /// The node that served the request whose completion is next.
     server: Option<String>,
-    /// The aims of the faults that have begun, by their ids.
-    aims: BTreeMap<u64, String>,
     /// Whether an op of the nemesis has ended as `ok`.
     pub(super) has_effect: bool,
     /// The ids of those that had one, if anybody asks.
@@ -88,7 +86,6 @@ impl Recorder {
     /// The same with this value in the first line.
     pub(crate) fn begin_with(file: Option<Box<dyn Write>>, piece: usize, first: &impl Serialize) -> io::Result<Self> {
         let (buffer, failure) = (Vec::with_capacity(64 << 10), None);
-        let (server, aims) = (None, BTreeMap::new());
         let mut recorder = Self {
             file,
             piece,
@@ -97,8 +94,7 @@ impl Recorder {
             now_ns: 0,
             last_ns: 0,
             failure,
-            server,
-            aims,
+            server: None,
             has_effect: false,
             effective: None,
             has_late_replies: false,
@@ -281,16 +277,24 @@ impl Recorder {
         self.begin_op();
         self.string("nemesis");
         self.has_effect |= kind == Type::Ok;
-        if self.aims.is_empty() && self.effective.is_none() {
-            return self.rest(kind, f, value);
+        self.rest(kind, f, value);
+    }
+
+    /// Records an op of a fault, with its evidence and the reason if it missed.
+    pub(super) fn fault(&mut self, kind: Type, op: &FaultOp, evidence: Value, reason: Option<&str>) {
+        // A `resume` succeeds also after a pause that stopped nothing.
+        if kind == Type::Ok
+            && op.kind().is_fault()
+            && let Some(effective) = &mut self.effective
+        {
+            effective.extend(op.id.and_then(|id| u32::try_from(id).ok()));
         }
-        let mut value = serde_json::json!(value);
-        let id = value["id"].as_u64().and_then(|id| u32::try_from(id).ok()).filter(|_| kind == Type::Ok);
-        self.effective.iter_mut().for_each(|ids| ids.extend(id));
-        if let Some(aim) = value["id"].as_u64().and_then(|id| self.aims.get(&id)) {
-            value["on"] = aim.as_str().into();
-        }
-        self.rest(kind, f, &value);
+        self.nemesis(kind, &op.f, &op.to_value(evidence, reason));
+    }
+
+    /// Whether the fault with this id has completed with `ok`. Only the runs of real systems keep track.
+    pub(super) fn had_effect(&self, id: u32) -> bool {
+        self.effective.as_ref().is_some_and(|ids| ids.contains(&id))
     }
 
     /// Records a reply that came after its time-out. Its value fits in a line.
@@ -299,11 +303,6 @@ impl Recorder {
         self.begin_op();
         self.string("nemesis");
         self.line(Type::Info, "late-reply", value);
-    }
-
-    /// Makes the ops of a fault name its aim.
-    pub(super) fn aim(&mut self, id: u32, aim: String) {
-        self.aims.insert(id.into(), aim);
     }
 
     /// Writes the collected ops, if there are enough for a piece.

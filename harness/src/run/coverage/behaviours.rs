@@ -117,7 +117,7 @@ impl Conductor<'_> {
             self.own_tests.used(node, now_ns, now_ns);
         }
         self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && is_meant(file, path)));
-        self.count_for_stalls(node, (call, path), times);
+        self.nemesis.count_disk_calls(node, call, path, times);
         let behaviour = Behaviour::Calls(call, &file_pattern(path)).to_string();
         if Behaviour::parse(&behaviour).is_some() {
             self.saw(node, behaviour, times);

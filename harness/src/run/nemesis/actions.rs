@@ -1,100 +1,111 @@
-//! Actions: the commands that an operator runs. One that exits with 0 is `ok`; any other may still have had its effect.
+//! `action`: a command that an operator runs.
+//!
+//! ```text
+//! running --the command ends, its time is over, or its node exits--> ended
+//! ```
+//!
+//! A command that exits with 0 is `ok`. Any other is `info`, because it may still have had its effect.
 
-use serde_json::json;
-use temblor_workloads::faults::{class_of, name_of};
+use temblor_checkers::faults::evidence::ActionEvidence;
+use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::plan::{Fault, Kind};
 
-use super::{Active, What};
-use crate::run::conductor::Conductor;
-use crate::run::order::{Admin, Order, Outcome};
-use crate::run::recorder::Type;
+use super::context::{Context, Notice};
+use super::ops::{self, Effect, OpenOp};
+use super::running::Progress;
+use super::{NodeExit, NotApplied};
+use crate::run::order::{Admin, Outcome};
 use crate::run::schedule::ScheduleEntry;
 
 /// How long a command may take unless its fault or its description says so, in ns.
 pub(super) const LIMIT_NS: u64 = 10_000_000_000;
 
-/// A command that is running.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Action {
+    id: u32,
+    op: OpenOp,
     name: String,
     node: usize,
     begun_ns: u64,
-    /// The end of the limit in its description, in ns. The heal waits until then.
+    /// The end of the limit in the description, in ns. The heal waits until then.
     until_ns: Option<u64>,
 }
 
-impl Conductor<'_> {
-    /// Begins an action.
-    pub(super) fn act_on(&mut self, fault: &Fault) -> Result<(), String> {
-        let kind @ Kind::Action { name, node, peer } = &fault.fault else { unreachable!("it is an action") };
-        let (id, node) = (fault.id, self.target(node)?);
-        let members = self.cluster().members_beside(node);
-        let peer = peer
-            .as_ref()
-            .map(|peer| self.cluster().meant(peer))
-            .filter(|peer| *peer != node && self.cluster().is_member(*peer));
-        let peer = peer.or(members.iter().find(|other| **other > node).or(members.first()).copied()).unwrap_or(node);
-        let (f, here, there) = (name_of(kind), self.name(node), self.name(peer));
-        let value = json!({ "id": id, "class": class_of(kind), "node": here, "name": name, "peer": there });
-        self.recorder.nemesis(Type::Invoke, f, &value);
-        let limit_us = self.layout.roles[self.layout.role_of(node)].action_limits.get(name);
-        let until_ns =
-            limit_us.filter(|_| fault.for_us.is_none()).map(|us| self.now_ns.saturating_add(us.saturating_mul(1_000)));
-        let what = What::Action(Action { name: name.clone(), node, begun_ns: self.now_ns, until_ns });
-        self.faults.insert(id, Active { f, value, what });
-        self.orders.push(Order::Administer { fault: id, node, admin: Admin::Run { action: name.clone(), peer } });
+impl Action {
+    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+        let Kind::Action { name, peer, .. } = &fault.fault else { unreachable!("it is an action") };
+        let node = cx.running_target(fault)?;
+        let peer = choose_peer(node, peer.as_deref(), cx);
+
+        let mut op = ops::at_node(fault, cx.name(node));
+        op.peer = Some(cx.name(peer).to_owned());
+        let op = OpenOp::invoke(op, cx);
+        cx.administer(fault.id, node, Admin::Run { action: name.clone(), peer });
+
+        // The fault's own length overrides both limits.
+        let mut until_ns = None;
         if fault.for_us.is_none() {
-            self.schedule.push(until_ns.unwrap_or(self.now_ns + LIMIT_NS), ScheduleEntry::Lift(id));
+            let limit_ns = cx.layout.role(node).action_limits.get(name).map(|us| us.saturating_mul(1_000));
+            until_ns = limit_ns.map(|limit_ns| cx.now_ns.saturating_add(limit_ns));
+            cx.schedule_in(limit_ns.unwrap_or(LIMIT_NS), ScheduleEntry::Lift(fault.id));
         }
-        Ok(())
+        Ok(Self { id: fault.id, op, name: name.clone(), node, begun_ns: cx.now_ns, until_ns })
     }
 
-    /// Whether a command is running.
-    pub(in crate::run) fn is_acting(&self) -> bool {
-        self.faults.values().any(|active| matches!(active.what, What::Action(_)))
-    }
-
-    /// Kills a command whose time is over.
-    pub(super) fn lift_action(&mut self, id: u32) {
-        let Some(Active { what: What::Action(action), .. }) = self.faults.get(&id) else { return };
-        if let Some(until_ns) =
-            action.until_ns.filter(|until_ns| self.now_ns < *until_ns && !self.phases.is_in_a_hurry())
+    /// Kills the command, unless its description gives it more time.
+    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+        if let Some(until_ns) = self.until_ns
+            && cx.now_ns < until_ns
+            && !cx.phases.is_in_a_hurry()
         {
-            self.schedule.push(until_ns, ScheduleEntry::Lift(id));
-            return self.phases.prolong_heal(until_ns);
+            cx.schedule.push(until_ns, ScheduleEntry::Lift(self.id));
+            cx.notify(Notice::ProlongHeal(until_ns));
+            return Progress::Running;
         }
-        self.orders.push(Order::Administer { fault: id, node: action.node, admin: Admin::Cancel });
-        self.give_up_action(id, "it was still running when its time was over");
+
+        cx.administer(self.id, self.node, Admin::Cancel);
+        self.give_up("it was still running when its time was over", cx)
     }
 
-    /// Ends the actions on a node that has exited.
-    pub(in crate::run) fn end_actions_of(&mut self, node: usize) {
-        let is_there = |active: &Active| matches!(&active.what, What::Action(action) if action.node == node);
-        let ids: Vec<u32> = self.faults.iter().filter(|(_, active)| is_there(active)).map(|(id, _)| *id).collect();
-        ids.into_iter().for_each(|id| self.give_up_action(id, "its node exited"));
+    /// Handles the end of the command.
+    pub fn on_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> Progress {
+        let (status, output) = match outcome {
+            Outcome::Ran { status, output } => (status, output),
+            Outcome::Refused(reason) => return self.give_up(reason, cx),
+            Outcome::Done(_) | Outcome::Terminated { .. } => return Progress::Running,
+        };
+
+        let has_succeeded = ProcessStatus::parse(status).is_success();
+        let result = if has_succeeded { Ok(()) } else { Err(format!("{status}: {output}")) };
+        cx.notify(Notice::Acted { name: self.name.clone(), result });
+
+        let mut evidence = ActionEvidence::default();
+        evidence.took_us = Some(cx.us_since(self.begun_ns));
+        evidence.status = Some(status.clone());
+        evidence.output = Some(output.clone());
+        self.op.conclude(Effect::observed_if(has_succeeded), evidence, cx)
     }
 
-    /// Handles the outcome of an action. One that was given up has none any more.
-    pub(super) fn acted(&mut self, id: u32, outcome: Outcome) {
-        let Some(Active { what: What::Action(action), value, .. }) = self.faults.get_mut(&id) else { return };
-        match outcome {
-            Outcome::Ran { status, output } => {
-                let has_succeeded = status == "code 0";
-                self.reached
-                    .acted(&action.name, if has_succeeded { Ok(()) } else { Err(format!("{status}: {output}")) });
-                value["took_us"] = json!((self.now_ns - action.begun_ns) / 1_000);
-                (value["status"], value["output"]) = (json!(status), json!(output));
-                self.conclude(id, has_succeeded);
-            }
-            Outcome::Refused(why) => self.give_up_action(id, &why),
-            Outcome::Done(_) | Outcome::Terminated { .. } => {}
-        }
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+        if exit.node == self.node { self.give_up("its node exited", cx) } else { Progress::Running }
     }
 
-    fn give_up_action(&mut self, id: u32, why: &str) {
-        let Some(Active { what: What::Action(action), value, .. }) = self.faults.get_mut(&id) else { return };
-        self.reached.acted(&action.name, Err(why.to_owned()));
-        value["reason"] = json!(why);
-        self.conclude(id, false);
+    fn give_up(&mut self, reason: &str, cx: &mut Context<'_>) -> Progress {
+        cx.notify(Notice::Acted { name: self.name.clone(), result: Err(reason.to_owned()) });
+        self.op.conclude(Effect::Missed(reason.to_owned()), (), cx)
     }
+}
+
+/// The planned peer if that is another member, or else the next member of the node's role.
+fn choose_peer(node: usize, planned: Option<&str>, cx: &Context<'_>) -> usize {
+    let cluster = cx.cluster();
+    if let Some(peer) = planned.map(|name| cluster.meant(name))
+        && peer != node
+        && cluster.is_member(peer)
+    {
+        return peer;
+    }
+
+    let members = cluster.members_beside(node);
+    members.iter().find(|other| **other > node).or(members.first()).copied().unwrap_or(node)
 }

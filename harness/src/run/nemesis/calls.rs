@@ -1,203 +1,201 @@
-//! Faults of single remote calls. The proxy hits the call; here is what happens meanwhile, and the record.
+//! `call`: one remote call is lost, delayed, or gets a wrong reply. The proxy hits the call; here is what happens meanwhile.
+//!
+//! ```text
+//! armed --the proxy holds a reply--> waiting for a write or an action --that is over--> released
+//! any state --lifted, then the proxy's result--> ended, or followed by the kill of the caller
+//! ```
+//!
+//! The exit of a node changes nothing here, because the proxy sees its connections end.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Value, json};
+use temblor_checkers::faults::evidence::CallEvidence;
+use temblor_checkers::faults::{CallHit, CallerResult};
 use temblor_workloads::faults::{Call, Delivery, Hold, Response};
 use temblor_workloads::plan::{Fault, Kind, When};
 
-use super::{AWAITED_NS, Active, What};
+use super::context::{Context, Notice};
+use super::ops::{Effect, OpenOp};
+use super::reboots::Reboot;
+use super::running::{Progress, RunningFault, RunningFaults};
+use super::{Nemesis, NotApplied, POLL_NS, fault_ids, links};
 use crate::run::commands::Command;
-use crate::run::conductor::Conductor;
-use crate::run::nemesis::fault_ids;
-use crate::run::order::Places;
-use crate::run::schedule::ScheduleEntry;
-use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit};
+use crate::run::schedule::{ScheduleEntry, position};
+use crate::testbed::machines::calls::CallOrder;
 
 /// The longest wait for another client's write, in ns. Its adapter may make it wait for the very call that is held.
 const WRITE_NS: u64 = 3_000_000_000;
 /// The ids of the actions begin so far above those of the plan, beyond those of scripts.
 const ID_GAP: usize = 10_000;
 
-/// The remote calls of a run.
-#[derive(Debug, Default)]
-pub(in crate::run) struct Calls {
-    /// The evidence of the faults that have ended, by their ids.
-    pub hits: BTreeMap<u32, Value>,
-    actions: usize,
-}
-
-/// Such a fault in force.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct CallFault {
-    fault: Call,
+    id: u32,
+    op: OpenOp,
+    call: Call,
     wait: Option<Wait>,
-    /// What has really happened while its caller waited.
+    /// What has really happened while the caller waited.
     held_for: Option<String>,
 }
 
+/// What a held reply waits for.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
-    /// For a write at this node after the request with this number, or one that the proxy sees.
-    Write {
-        node: Option<usize>,
-        since: u64,
-        until_ns: u64,
-    },
+    /// A write after the request with the number `since`: one that was sent to `node`, or else any that the proxy sees.
+    Write { node: Option<usize>, since: u64, until_ns: u64 },
+    /// The end of the action with this id.
     Action(u32),
 }
 
-impl Conductor<'_> {
-    /// Lets a fault wait for its call. Its op has begun with this value.
-    pub(super) fn await_remote_call(&mut self, id: u32, fault: Call, links: Places, value: Value) {
-        let ports = self.nemesis.aim.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
-        self.orders.push(Command::Call(id, CallOrder::Arm { fault: Box::new(fault.clone()), links, ports }));
-        self.faults.insert(
-            id,
-            Active { f: Call::NAME, value, what: What::Call(CallFault { fault, wait: None, held_for: None }) },
-        );
-    }
-
-    pub(in crate::run) fn noticed_call(&mut self, now_ns: u64, notice: CallNotice) {
-        self.set_time(now_ns);
-        match notice {
-            CallNotice::Seen(call) if self.is_in_main_phase() => self.record_call(*call),
-            CallNotice::Answered { id, latest, likeness, access } => {
-                self.sightings.calls.answer(id, likeness, latest, access)
-            }
-            CallNotice::Held { id, caller } => self.begin_hold(id, caller),
-            CallNotice::Written(id)
-                if matches!(self.call_fault(id).and_then(|of| of.wait), Some(Wait::Write { node: None, .. })) =>
-            {
-                self.release(id, true)
-            }
-            CallNotice::Ended { id, hit } => self.conclude_call(id, hit),
-            _ => {}
-        }
-    }
-
-    fn call_fault(&mut self, id: u32) -> Option<&mut CallFault> {
-        if let What::Call(fault) = &mut self.faults.get_mut(&id)?.what { Some(fault) } else { None }
-    }
-
-    fn begin_hold(&mut self, id: u32, caller: usize) {
-        let wait = match self.call_fault(id).and_then(|of| of.fault.hold.clone()) {
-            Some(Hold::Write) => {
-                let nodes = (0..self.nodes.len())
-                    .filter(|node| self.cluster().takes_requests(*node) && !self.task.plan.operations.is_empty());
-                let (node, since) = (
-                    nodes.min_by_key(|node| (*node == caller, self.requests.clients().busy_at(*node))),
-                    self.requests.clients().latest(),
-                );
-                node.inspect(|node| self.write_beside(*node));
-                Wait::Write { node, since, until_ns: self.now_ns + WRITE_NS }
-            }
+impl Nemesis {
+    /// Begins the write or the action for which the proxy holds a reply.
+    pub(super) fn on_call_held(&mut self, id: u32, caller: usize, cx: &mut Context<'_>) {
+        let Some(RunningFault::Call(fault)) = self.running.get_mut(id) else { return };
+        fault.wait = match &fault.call.hold {
+            Some(Hold::Write) => Some(request_write(caller, cx)),
             Some(Hold::Action(name)) => {
-                let (id, node) = (
-                    fault_ids::unused(self.task.plan, ID_GAP + self.nemesis.calls.actions),
-                    self.node_for_action(&name, caller),
-                );
-                self.nemesis.calls.actions += 1;
-                self.inject(
-                    &Fault {
-                        id,
-                        when: When::AtUs(0),
-                        for_us: None,
-                        on: None,
-                        fault: Kind::Action {
-                            name,
-                            node: self.name(self.cluster().meant(self.name(node))).to_owned(),
-                            peer: None,
-                        },
-                    },
-                    None,
-                );
-                Wait::Action(id)
+                let action = fault_ids::unused(cx.task.plan, ID_GAP + self.actions_for_calls);
+                self.actions_for_calls += 1;
+                Some(request_action(action, name, caller, cx))
             }
             _ => return,
         };
-        self.call_fault(id).expect("it has a hold").wait = Some(wait);
-        self.turn_call(id);
+        cx.notify(Notice::Wake(id));
     }
 
-    /// The leader of the role that has this action, or else a node of it other than the caller.
-    fn node_for_action(&self, name: &str, caller: usize) -> usize {
-        let role =
-            self.layout.roles.iter().position(|role| role.actions.iter().any(|action| action == name)).unwrap_or(0);
-        let nodes = self.layout.roles[role].nodes.iter().copied();
-        self.cluster()
-            .leader_of(role)
-            .or(nodes.min_by_key(|node| (!self.nodes[*node].is_up(), *node == caller)))
-            .unwrap_or(caller)
+    /// Handles a write that the proxy has seen on another connection.
+    pub(super) fn on_rival_write(&mut self, id: u32, cx: &mut Context<'_>) {
+        if let Some(RunningFault::Call(fault)) = self.running.get_mut(id)
+            && let Some(Wait::Write { node: None, .. }) = fault.wait
+        {
+            fault.release(Some(fault.awaited()), cx);
+        }
     }
 
-    /// Ends a hold whose wait is over.
-    pub(super) fn turn_call(&mut self, id: u32) {
-        let has_happened = match self.call_fault(id).and_then(|of| of.wait) {
-            Some(Wait::Write { since, .. }) if self.phases.last_write() > since => true,
-            Some(Wait::Write { node, since, until_ns })
-                if self.now_ns >= until_ns
-                    || node.is_some_and(|node| !self.requests.clients().is_asked_since(node, since)) =>
-            {
-                false
+    /// Handles the proxy's result: the call that it hit, or why there was none.
+    pub(super) fn on_call_ended(&mut self, id: u32, result: Result<CallHit, &str>, cx: &mut Context<'_>) {
+        self.running.update(id, cx, &mut |fault, _, cx| {
+            let RunningFault::Call(fault) = fault else { return Progress::Running };
+            match result.clone() {
+                Ok(mut hit) => {
+                    hit.held_for = fault.held_for.take();
+                    self.hits.insert(id, Some(hit.clone()));
+                    fault.on_hit(hit, cx)
+                }
+                Err(reason) => {
+                    self.hits.insert(id, None);
+                    fault.op.conclude(Effect::Missed(reason.to_owned()), (), cx)
+                }
             }
-            Some(Wait::Action(action)) if !self.faults.contains_key(&action) => {
-                self.recorder.effective.as_ref().is_some_and(|ids| ids.contains(&action))
-            }
-            Some(_) => return self.schedule.push(self.now_ns + AWAITED_NS / 2, ScheduleEntry::Turn(id)),
-            None => return,
-        };
-        self.release(id, has_happened);
-    }
-
-    fn release(&mut self, id: u32, has_happened: bool) {
-        let state = self.call_fault(id).expect("it is held");
-        let what = if let Some(Hold::Action(name)) = &state.fault.hold { name } else { "a write" };
-        (state.held_for, state.wait) = (has_happened.then(|| what.to_owned()), None);
-        self.orders.push(Command::Call(id, CallOrder::Release));
-    }
-
-    fn conclude_call(&mut self, id: u32, hit: Result<Box<Hit>, &str>) {
-        let Some(CallFault { fault, held_for, .. }) = self.call_fault(id).cloned() else { return };
-        let mut evidence = Value::Null;
-        if let Ok(hit) = &hit {
-            evidence = json!(hit);
-            (evidence["from"], evidence["to"]) = (self.name(hit.route.from).into(), self.name(hit.route.to).into());
-            hit.retry.iter().for_each(|retry| evidence["retry"]["to"] = self.name(retry.to).into());
-            held_for.iter().for_each(|what| evidence["held_for"] = json!(what));
-        }
-        if let Some(what) = hit.as_ref().ok().and_then(|hit| shortfall(&fault, hit, held_for.is_some())) {
-            self.sightings.incomplete.push(id);
-            self.report.notes.push(format!("call #{id} took effect only in part: {what}"));
-        }
-        let value = &mut self.faults.get_mut(&id).expect("it is in force").value;
-        match &hit {
-            Ok(_) => value["hit"] = evidence.clone(),
-            Err(why) => value["reason"] = json!(why),
-        }
-        self.nemesis.calls.hits.insert(id, evidence);
-        self.conclude(id, hit.is_ok());
-        if let (Ok(hit), Response::Kill) = (hit, fault.caller) {
-            self.restart_running(id, Call::NAME, hit.route.from);
-        }
+        });
     }
 }
 
-/// What did not come about of a fault that has struck. A search does not count it then.
-fn shortfall(fault: &Call, hit: &Hit, has_waited: bool) -> Option<&'static str> {
-    let (is_late, waits) =
-        (fault.server == Delivery::Late, fault.hold.as_ref().is_some_and(|hold| *hold != Hold::Lift));
-    let all = [
-        (is_late && hit.late_ns.is_none(), "the server closed the connection before the late call was due"),
-        (is_late && hit.reply.is_none(), "the server did not answer the late call in time"),
-        (hit.unfinished, "the server's reply had not ended"),
-        (waits && !has_waited, "the write or action that it waited for did not succeed"),
-        (
-            fault.hold != Some(Hold::Lift)
-                && fault.caller != Response::Silence
-                && hit.got.as_deref() == Some("no reply"),
-            "the caller gave up while its reply was held",
-        ),
-    ];
-    all.into_iter().find_map(|(applies, what)| applies.then_some(what))
+impl CallFault {
+    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+        let call = fault.fault.remote_call().expect("it is the fault of a call");
+        let (op, links) = links::invoke(fault, cx)?;
+
+        let ports = op.fields.ports.clone();
+        cx.orders.push(Command::Call(fault.id, CallOrder::Arm { fault: Box::new(call.clone()), links, ports }));
+        Ok(Self { id: fault.id, op, call, wait: None, held_for: None })
+    }
+
+    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+        cx.orders.push(Command::Call(self.id, CallOrder::Lift));
+        Progress::Running
+    }
+
+    /// Releases the reply if its wait is over.
+    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+        match self.wait {
+            Some(Wait::Write { since, .. }) if cx.phases.last_write() > since => self.release(Some(self.awaited()), cx),
+            Some(Wait::Write { until_ns, .. }) if cx.now_ns >= until_ns => self.release(None, cx),
+            Some(Wait::Write { node: Some(node), since, .. }) if !cx.clients.is_asked_since(node, since) => {
+                self.release(None, cx);
+            }
+            Some(Wait::Action(action)) if others.get(action).is_none() => {
+                self.release(cx.recorder.had_effect(action).then(|| self.awaited()), cx);
+            }
+            Some(_) => cx.schedule_in(POLL_NS / 2, ScheduleEntry::Turn(self.id)),
+            None => {}
+        }
+        Progress::Running
+    }
+
+    /// What the reply waits for, in words.
+    fn awaited(&self) -> String {
+        match &self.call.hold {
+            Some(Hold::Action(name)) => name.clone(),
+            _ => "a write".to_owned(),
+        }
+    }
+
+    fn release(&mut self, held_for: Option<String>, cx: &mut Context<'_>) {
+        self.held_for = held_for;
+        self.wait = None;
+        cx.orders.push(Command::Call(self.id, CallOrder::Release));
+    }
+
+    fn on_hit(&mut self, hit: CallHit, cx: &mut Context<'_>) -> Progress {
+        if let Some(missing) = shortfall(&self.call, &hit) {
+            cx.notify(Notice::Incomplete(self.id));
+            cx.note(format!("call #{} took effect only in part: {missing}", self.id));
+        }
+
+        let caller = position(cx.task.plan, &hit.from);
+        let ended = self.op.conclude(Effect::Observed, CallEvidence::new(hit), cx);
+        if self.call.caller == Response::Kill { Reboot::of_running(self.id, caller, cx).follow() } else { ended }
+    }
+}
+
+/// Asks for a write at the least busy node, preferably not the caller.
+fn request_write(caller: usize, cx: &mut Context<'_>) -> Wait {
+    let mut node = None;
+    if !cx.task.plan.operations.is_empty() {
+        let serving = (0..cx.nodes.len()).filter(|node| cx.cluster().takes_requests(*node));
+        node = serving.min_by_key(|node| (*node == caller, cx.clients.busy_at(*node)));
+    }
+
+    if let Some(node) = node {
+        cx.notify(Notice::Write(node));
+    }
+    Wait::Write { node, since: cx.clients.latest(), until_ns: cx.now_ns + WRITE_NS }
+}
+
+/// Asks for an action at the leader of the role that has it, or else at a node of that role other than the caller.
+fn request_action(id: u32, name: &str, caller: usize, cx: &mut Context<'_>) -> Wait {
+    let roles = &cx.layout.roles;
+    let role = roles.iter().position(|role| role.actions.iter().any(|action| action == name)).unwrap_or(0);
+    let fallback = roles[role].nodes.iter().copied().min_by_key(|node| (!cx.nodes[*node].is_up(), *node == caller));
+    let node = cx.cluster().leader_of(role).or(fallback).unwrap_or(caller);
+
+    // A fault has the plan's name for its node, which a scene may have swapped.
+    let node = cx.name(cx.phases.swapped_with(node)).to_owned();
+    let action = Kind::Action { name: name.to_owned(), node, peer: None };
+    cx.notify(Notice::Inject(Box::new(Fault { id, when: When::AtUs(0), for_us: None, on: None, fault: action })));
+    Wait::Action(id)
+}
+
+/// The part of a fault that did not happen although it hit a call. A search does not count it then.
+fn shortfall(call: &Call, hit: &CallHit) -> Option<&'static str> {
+    if call.server == Delivery::Late && hit.late_ns.is_none() {
+        return Some("the server closed the connection before the late call was due");
+    }
+    if call.server == Delivery::Late && hit.reply.is_none() {
+        return Some("the server did not answer the late call in time");
+    }
+    if hit.unfinished {
+        return Some("the server's reply had not ended");
+    }
+
+    // A reply that is held until the lift waits for nothing else, and its caller is meant to give up.
+    if call.hold == Some(Hold::Lift) {
+        return None;
+    }
+    if call.hold.is_some() && hit.held_for.is_none() {
+        return Some("the write or action that it waited for did not succeed");
+    }
+    if call.caller != Response::Silence && hit.got == Some(CallerResult::NoReply) {
+        return Some("the caller gave up while its reply was held");
+    }
+    None
 }

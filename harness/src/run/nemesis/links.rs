@@ -1,239 +1,185 @@
 //! Faults of links and connections. The executor affects the frames, and counts the effects.
 //!
-//! A lasting fault is recorded with its evidence when it ends: the frames that it blocked, delayed or duplicated on each link,
-//! and the delays. A flap is a cut that comes and goes, with the time of each transition.
+//! ```text
+//! in force --lifted, then counted--> ended
+//! ```
 //!
-//! **Why is a link fault `ok` only when it ends?** Its evidence is the number of affected frames, which is only known at its
-//! end. It is in force from its `invoke` to its completion.
+//! A reset of connections is counted at once. The exit of a node changes nothing. The evidence is the number of affected frames,
+//! which is only known in the end, so the op stays open for as long as the fault is in force.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-use temblor_workloads::faults::{View, class_of, name_of};
-use temblor_workloads::plan::{Kind, LEADER};
+use temblor_checkers::faults::evidence::{Delays, LinkEvidence, PerLink};
+use temblor_workloads::faults::{View, class_of};
+use temblor_workloads::plan::{Fault, Kind, LEADER, Link};
 use temblor_workloads::shapes::around;
 
-use super::{Active, What};
-use crate::run::conductor::Conductor;
+use super::NotApplied;
+use super::context::Context;
+use super::ops::{self, Effect, OpenOp};
+use super::running::Progress;
 use crate::run::order::{Order, Places};
-use crate::run::recorder::Type;
-use crate::run::schedule::{ScheduleEntry, position};
-use crate::testbed::proxy::{FaultImpact, ResidenceSummary};
+use crate::run::schedule::position;
+use crate::testbed::proxy::FaultImpact;
 
-/// A cut that comes and goes.
-#[derive(Clone, Debug)]
-pub(super) struct Flap {
-    kind: Kind,
+#[derive(Debug)]
+pub(super) struct LinkFault {
+    id: u32,
+    op: OpenOp,
     links: Places,
-    up_us: u64,
-    down_us: u64,
-    /// Whether the links are cut now.
-    is_down: bool,
-    /// Whether the effects of the last cut are still being counted.
-    is_counting: bool,
-    /// Whether the fault has ended and only waits for this count.
-    is_lifted: bool,
-    /// The times of the cuts, in us since the run began.
-    cut_at_us: Vec<u64>,
-    /// The times at which they were restored.
-    whole_at_us: Vec<u64>,
-    /// The blocked frames on each link so far.
-    blocked: BTreeMap<(usize, usize), u64>,
+    harm: Harm,
 }
 
-impl Conductor<'_> {
-    /// Begins a fault of links.
-    pub(in crate::run) fn disturb(&mut self, id: u32, kind: &Kind) -> Result<(), String> {
-        let links = self.links_of(kind)?;
-        let named: Vec<(&str, &str)> = links.iter().map(|(from, to)| (self.name(*from), self.name(*to))).collect();
-        let mut value = described(id, kind, &json!(named));
-        if let Some(aim) = self.nemesis.aim.as_ref().filter(|aim| !aim.ports.is_empty()) {
-            value["ports"] = json!(aim.ports);
-        }
-        self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
-        if let Some(call) = kind.remote_call() {
-            self.await_remote_call(id, call, links, value);
-            return Ok(());
-        }
-        let what = match kind {
-            Kind::Flap { up_us, down_us, .. } => What::Flap(Flap::new(kind, &links, *up_us, *down_us)),
-            _ => What::Links(links.clone()),
+/// What a fault does to its links, as far as that decides its evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Harm {
+    /// Closes the open connections, once.
+    Resets,
+    /// Closes one end of each connection. Only a lost frame is an effect, because the other end is reset afterwards.
+    HalfOpens,
+    /// Drops connections without telling the sender. That is an effect even on an idle connection.
+    DropsConnections,
+    Cuts,
+    Delays,
+    /// Loses, duplicates or otherwise affects single frames.
+    AffectsFrames,
+}
+
+impl LinkFault {
+    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+        let (op, links) = invoke(fault, cx)?;
+        let harm = Harm::of(&fault.fault);
+
+        cx.orders.push(match harm {
+            Harm::Resets => Order::Reset { fault: fault.id, links: links.clone() },
+            _ => Order::Disturb { fault: fault.id, kind: fault.fault.clone(), links: links.clone() },
+        });
+        Ok(Self { id: fault.id, op, links, harm })
+    }
+
+    /// Whether the fault stays in force until it is lifted.
+    pub fn lasts(&self) -> bool {
+        self.harm != Harm::Resets
+    }
+
+    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.restore_links(cx);
+        Progress::Running
+    }
+
+    pub fn restore_links(&self, cx: &mut Context<'_>) {
+        cx.orders.push(Order::Calm { fault: self.id, links: self.links.clone() });
+    }
+
+    /// Handles the executor's count of the effects on each link.
+    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> Progress {
+        let frames = per_link(impacts, |impact| (impact.frames > 0).then_some(impact.frames), cx);
+        let closed = per_link(impacts, |impact| (impact.connections > 0).then_some(impact.connections), cx);
+        let had_effect = match self.harm {
+            Harm::Resets => !closed.is_empty(),
+            Harm::DropsConnections => !closed.is_empty() || !frames.is_empty(),
+            Harm::HalfOpens | Harm::Cuts | Harm::Delays | Harm::AffectsFrames => !frames.is_empty(),
         };
-        self.faults.insert(id, Active { f: name_of(kind), value, what });
-        match kind {
-            Kind::Flap { .. } => self.turn_flap(id),
-            Kind::ResetConnections { .. } => self.orders.push(Order::Reset { fault: id, links }),
-            _ => self.orders.push(Order::Disturb { fault: id, kind: kind.clone(), links }),
-        }
-        Ok(())
-    }
 
-    /// Ends a link fault.
-    pub(super) fn undisturb(&mut self, id: u32) {
-        if let Some(Active { what: What::Links(links), .. }) = self.faults.get(&id) {
-            self.orders.push(Order::Calm { fault: id, links: links.clone() });
-        }
-    }
-
-    /// Cuts or restores the links of a flap, in turns.
-    pub(super) fn turn_flap(&mut self, id: u32) {
-        let Some(Active { what: What::Flap(flap), .. }) = self.faults.get_mut(&id) else { return };
-        if flap.is_lifted {
-            return;
-        }
-        let lasts_us = if flap.is_down { flap.up_us } else { flap.down_us };
-        self.orders.push(flap.turn(id, self.now_ns));
-        self.schedule.push(self.now_ns.saturating_add(lasts_us.saturating_mul(1_000)), ScheduleEntry::Turn(id));
-    }
-
-    /// Ends a flap; its links are restored.
-    pub(super) fn lift_flap(&mut self, id: u32) {
-        let Some(Active { what: What::Flap(flap), .. }) = self.faults.get_mut(&id) else { return };
-        flap.is_lifted = true;
-        if flap.is_down {
-            self.orders.push(flap.turn(id, self.now_ns));
-        } else if !flap.is_counting {
-            self.conclude_flap(id);
-        }
-    }
-
-    /// Handles the effects of a fault.
-    pub(in crate::run) fn bitten(&mut self, id: u32, bites: &[FaultImpact]) {
-        match self.faults.get_mut(&id).map(|active| &mut active.what) {
-            Some(What::Flap(flap)) => {
-                for bite in bites.iter().filter(|bite| bite.frames > 0) {
-                    *flap.blocked.entry((bite.from, bite.to)).or_default() += bite.frames;
-                }
-                flap.is_counting = false;
-                if flap.is_lifted {
-                    self.conclude_flap(id);
-                }
+        let mut evidence = LinkEvidence::default();
+        match self.harm {
+            Harm::Resets => evidence.closed = Some(closed),
+            Harm::HalfOpens | Harm::DropsConnections => {
+                evidence.closed = Some(closed);
+                evidence.blocked = Some(frames);
             }
-            Some(What::Links(_)) => self.conclude_links(id, bites),
-            _ => {}
-        }
-    }
-
-    fn conclude_flap(&mut self, id: u32) {
-        let Some(Active { what: What::Flap(flap), .. }) = self.faults.get(&id) else { return };
-        let shown: Vec<Value> = flap.blocked.iter().map(|(link, frames)| self.on(*link, json!(frames))).collect();
-        let (has_bitten, evidence) = (
-            !shown.is_empty(),
-            [("blocked", json!(shown)), ("cut_at_us", json!(flap.cut_at_us)), ("whole_at_us", json!(flap.whole_at_us))],
-        );
-        self.add_evidence(id, evidence);
-        self.conclude(id, has_bitten);
-    }
-
-    fn conclude_links(&mut self, id: u32, bites: &[FaultImpact]) {
-        let Some(f) = self.faults.get(&id).map(|active| active.f) else { return };
-        let count = |bite: &FaultImpact| match f {
-            "reset-connections" => bite.connections,
-            // An idle connection loses no packet.
-            "silent-drop" => bite.connections + bite.frames,
-            _ => bite.frames,
-        };
-        let effects: u64 = bites.iter().map(count).sum();
-        let evidence = self.evidence(f, bites);
-        self.add_evidence(id, evidence);
-        self.conclude(id, effects > 0);
-    }
-
-    fn add_evidence(&mut self, id: u32, evidence: impl IntoIterator<Item = (&'static str, Value)>) {
-        if let Some(active) = self.faults.get_mut(&id) {
-            evidence.into_iter().for_each(|(key, shown)| active.value[key] = shown);
-        }
-    }
-
-    /// The evidence for a fault of this name, by the keys of its op.
-    fn evidence(&self, f: &str, bites: &[FaultImpact]) -> Vec<(&'static str, Value)> {
-        let shown = |wanted: fn(&FaultImpact) -> u64| -> Value {
-            let bitten = bites.iter().filter(|bite| wanted(bite) > 0);
-            bitten.map(|bite| self.on((bite.from, bite.to), json!(wanted(bite)))).collect()
-        };
-        let (frames, connections) = (shown(|bite| bite.frames), shown(|bite| bite.connections));
-        match f {
-            "reset-connections" => vec![("closed", connections)],
-            "half-open" | "silent-drop" => vec![("closed", connections), ("blocked", frames)],
-            "partition" => vec![("blocked", frames)],
-            "delay" | "jitter" | "rate" | "reorder" => vec![("bites", frames), ("residence", self.residence(bites))],
-            _ => vec![("bites", frames)],
-        }
-    }
-
-    /// The delays of frames: the median and the 99th percentile.
-    fn residence(&self, bites: &[FaultImpact]) -> Value {
-        let quantiles =
-            |stay: &ResidenceSummary| json!({ "p50_us": stay.p50_ns / 1_000, "p99_us": stay.p99_ns / 1_000 });
-        let kept = bites.iter().filter(|bite| bite.residence.frames > 0);
-        kept.map(|bite| self.on((bite.from, bite.to), quantiles(&bite.residence))).collect()
-    }
-
-    /// `["n1","n2",what]`.
-    fn on(&self, (from, to): (usize, usize), what: Value) -> Value {
-        json!([self.name(from), self.name(to), what])
-    }
-
-    /// The affected links, now that the leader is known; each only once.
-    pub(in crate::run) fn links_of(&self, kind: &Kind) -> Result<Places, String> {
-        let plan = self.task.plan;
-        let links = match kind {
-            Kind::Partition { around_leader: Some(group), .. } => {
-                let planned = (0..plan.nodes.len()).filter(|node| !self.cluster().is_spared(*node));
-                around(
-                    &Vec::from_iter(planned.map(|node| plan.nodes[node].clone())),
-                    self.name(self.named(LEADER)?),
-                    group,
-                )
+            Harm::Cuts => evidence.blocked = Some(frames),
+            Harm::Delays => {
+                evidence.bites = Some(frames);
+                evidence.residence = Some(per_link(impacts, delays, cx));
             }
-            kind @ Kind::Bites { .. } => kind.links_of_frames(&plan.nodes),
-            kind => kind.links().to_vec(),
-        };
-        let has_true_names = matches!(kind, Kind::Partition { around_leader: Some(_), .. } | Kind::Bites { .. });
-        let at = |name: &String| if has_true_names { position(plan, name) } else { self.cluster().meant(name) };
-        let mut unique: BTreeSet<(usize, usize)> = links.iter().map(|(from, to)| (at(from), at(to))).collect();
-        if let Some((aim, peer)) = self.nemesis.aim.as_ref().and_then(|aim| Some((aim, aim.peer.as_ref()?))) {
-            let ends = [self.cluster().role_named(&aim.role), self.cluster().role_named(peer)];
-            let roles = |(from, to): &(usize, usize)| [self.layout.role_of(*from), self.layout.role_of(*to)];
-            unique.retain(|link| roles(link) == ends || roles(link) == [ends[1], ends[0]]);
+            Harm::AffectsFrames => evidence.bites = Some(frames),
         }
-        Ok(unique.into_iter().collect())
+        self.op.conclude(Effect::observed_if(had_effect), evidence, cx)
     }
 }
 
-impl Flap {
-    /// A new flap, with the lengths of both states, in us.
-    fn new(kind: &Kind, links: &Places, up_us: u64, down_us: u64) -> Self {
-        let (cut_at_us, whole_at_us, blocked) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let (kind, links) = (kind.clone(), links.clone());
-        let (is_down, is_counting, is_lifted) = (false, false, false);
-        Self { kind, links, up_us, down_us, is_down, is_counting, is_lifted, cut_at_us, whole_at_us, blocked }
-    }
-
-    /// Switches between cut and restored.
-    fn turn(&mut self, id: u32, now_ns: u64) -> Order {
-        self.is_down = !self.is_down;
-        let links = self.links.clone();
-        if self.is_down {
-            self.cut_at_us.push(now_ns / 1_000);
-            return Order::Disturb { fault: id, kind: self.kind.clone(), links };
+impl Harm {
+    fn of(kind: &Kind) -> Self {
+        match kind.view() {
+            View::Released(Kind::ResetConnections { .. }) => Self::Resets,
+            View::Released(Kind::HalfOpen { .. }) => Self::HalfOpens,
+            View::Released(Kind::Partition { .. }) => Self::Cuts,
+            View::Released(Kind::Delay { .. } | Kind::Jitter { .. } | Kind::Rate { .. } | Kind::Reorder { .. }) => {
+                Self::Delays
+            }
+            _ if class_of(kind) == "connection" => Self::DropsConnections,
+            _ => Self::AffectsFrames,
         }
-        self.is_counting = true;
-        self.whole_at_us.push(now_ns / 1_000);
-        Order::Calm { fault: id, links }
     }
 }
 
-/// The value of a link fault's op: its part of the plan, and its current links.
-fn described(id: u32, kind: &Kind, links: &Value) -> Value {
-    let mut value = json!({ "id": id, "class": class_of(kind) });
-    let written = serde_json::to_value(kind).expect("a fault is plain data");
-    for (key, said) in written[name_of(kind)].as_object().into_iter().flatten() {
-        if !["cut", "links", "around_leader", "frames"].contains(&key.as_str()) {
-            value[key] = said.clone();
+/// Records the beginning of any fault of the network. Returns its op and its links.
+pub(super) fn invoke(fault: &Fault, cx: &mut Context<'_>) -> Result<(OpenOp, Places), NotApplied> {
+    let links = links_of(fault, cx)?;
+    let named = links.iter().map(|(from, to)| (cx.name(*from).to_owned(), cx.name(*to).to_owned())).collect();
+
+    let mut op = ops::of(fault);
+    op.settings = ops::settings(&fault.fault);
+    op.ports = fault.on.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
+    match Harm::of(&fault.fault) {
+        Harm::Cuts => op.cut = Some(named),
+        _ => op.links = Some(named),
+    }
+    Ok((OpenOp::invoke(op, cx), links))
+}
+
+/// The links of a fault, now that the leader is known; each only once.
+fn links_of(fault: &Fault, cx: &Context<'_>) -> Result<Places, NotApplied> {
+    let plan = cx.task.plan;
+    let cluster = cx.cluster();
+
+    // A scene may have swapped the names in a plan's links, but not those that come from the run.
+    let mut links = match &fault.fault {
+        Kind::Partition { around_leader: Some(group), .. } => {
+            let nodes = (0..plan.nodes.len()).filter(|node| !cluster.is_spared(*node));
+            let names = Vec::from_iter(nodes.map(|node| plan.nodes[node].clone()));
+            let leader = cx.name(cx.resolve(LEADER, fault)?);
+            places(&around(&names, leader, group), &|name| position(plan, name))
+        }
+        kind @ Kind::Bites { .. } => places(&kind.links_of_frames(&plan.nodes), &|name| position(plan, name)),
+        kind => places(kind.links(), &|name| cluster.meant(name)),
+    };
+
+    if let Some(aim) = &fault.on
+        && let Some(peer) = &aim.peer
+    {
+        let one = cluster.role_named(&aim.role);
+        let other = cluster.role_named(peer);
+        links.retain(|(from, to)| {
+            [(one, other), (other, one)].contains(&(cx.layout.role_of(*from), cx.layout.role_of(*to)))
+        });
+    }
+    Ok(links.into_iter().collect())
+}
+
+fn places(links: &[Link], node: &dyn Fn(&str) -> usize) -> BTreeSet<(usize, usize)> {
+    links.iter().map(|(from, to)| (node(from), node(to))).collect()
+}
+
+/// The links on which `measure` finds something.
+fn per_link<T>(impacts: &[FaultImpact], measure: fn(&FaultImpact) -> Option<T>, cx: &Context<'_>) -> PerLink<T> {
+    let mut measured = Vec::new();
+    for impact in impacts {
+        if let Some(value) = measure(impact) {
+            measured.push((cx.name(impact.from).to_owned(), cx.name(impact.to).to_owned(), value));
         }
     }
-    let is_partition = matches!(kind.view(), View::Released(Kind::Partition { .. }));
-    value[if is_partition { "cut" } else { "links" }] = links.clone();
-    value
+    measured
+}
+
+fn delays(impact: &FaultImpact) -> Option<Delays> {
+    if impact.residence.frames == 0 {
+        return None;
+    }
+
+    let mut delays = Delays::default();
+    delays.p50_us = impact.residence.p50_ns / 1_000;
+    delays.p99_us = impact.residence.p99_ns / 1_000;
+    Some(delays)
 }

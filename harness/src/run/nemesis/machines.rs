@@ -1,146 +1,226 @@
 //! Faults that last for a while on one machine: its disk is full, slow or failing, or its clock is wrong.
 //!
-//! A node may stop when its disk reports an error or has damaged a file. The history says from when on (`impaired`). If it stops during
-//! such an error, it is restarted when the fault is lifted, as its operator would do.
+//! ```text
+//! Applied --a call fails--> Failed --the node exits by itself--> Stopped
+//! any state --lifted, then restored--> ended
+//! ```
+//!
+//! Disk and clock are there while the node is down, so no exit ends such a fault. A node may stop when its disk reports an error,
+//! and the history says from when on (`impaired`). If it has stopped, its restart follows the fault, as an operator would do it.
+//! If it has stayed up, a [`Probation`] may follow.
 
-use serde_json::{Value, json};
-use temblor_checkers::header::Crashes;
-use temblor_workloads::faults::{class_of, name_of};
-use temblor_workloads::plan::Kind;
+use serde_json::Value;
+use temblor_workloads::faults::name_of;
+use temblor_workloads::plan::{Call, Fault, IoPoint, Kind};
 
-use super::{AWAITED_MAX_NS, AWAITED_NS, Active, What};
-use crate::run::conductor::Conductor;
+use super::context::{Context, Notice};
+use super::ops::{self, Effect, OpenOp};
+use super::probation::Probation;
+use super::reboots::Reboot;
+use super::running::{Progress, RunningFault};
+use super::{Nemesis, NodeExit, NotApplied, POLL_NS, START_WAIT_NS};
 use crate::run::nodes::state::Stage;
 use crate::run::order::Order;
 use crate::run::phases::Phase;
-use crate::run::recorder::Type;
 use crate::run::schedule::ScheduleEntry;
+use crate::testbed::disk::served::is_meant;
 
-/// Such a fault in force.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Degradation {
-    pub node: usize,
-    /// Whether it has made a call fail.
-    has_failed: bool,
-    /// Whether the node has stopped since.
-    has_stopped: bool,
-    /// Whether it is for a single call, which has come.
-    pub is_ending: bool,
+    id: u32,
+    op: OpenOp,
+    node: usize,
+    scope: Scope,
+    state: State,
 }
 
-impl Conductor<'_> {
-    /// Begins such a fault. Disk and clock are there while the node is down, too.
-    pub(super) fn degrade(&mut self, id: u32, kind: &Kind) -> Result<(), String> {
-        let (f, node) = (name_of(kind), self.named(kind.target().expect("it is a fault of one machine"))?);
-        let mut value = json!({ "id": id, "class": class_of(kind), "node": self.name(node) });
-        if let Value::Object(mut numbers) = json!(kind)[f].take() {
-            // The evidence has the call that was met.
-            numbers.retain(|key, _| key != "node" && key != "at");
-            merge(&mut value, Value::Object(numbers));
-        }
-        self.recorder.nemesis(Type::Invoke, f, &value);
-        let what = What::Machine(Degradation { node, has_failed: false, has_stopped: false, is_ending: false });
-        self.faults.insert(id, Active { f, value, what });
-        self.orders.push(Order::Degrade { fault: id, node, kind: kind.clone() });
-        Ok(())
-    }
+/// The calls that a fault affects.
+#[derive(Debug)]
+enum Scope {
+    Any,
+    Reads,
+    /// One call fails, and that ends the fault.
+    OneError,
+    /// One call stalls. So many that match have come.
+    OneStall {
+        at: IoPoint,
+        calls: u64,
+    },
+}
 
-    pub(super) fn lift_degradation(&mut self, id: u32) {
-        let Some(Active { what: What::Machine(degradation), f, .. }) = self.faults.get(&id) else { return };
-        let (node, state) = (degradation.node, &self.nodes[degradation.node]);
-        // Programs read their files while they start, and some take long until then.
-        let is_starting = state.stage == Stage::Starting && self.now_ns - state.started_ns < AWAITED_MAX_NS;
-        if *f == "read-error" && is_starting && !degradation.has_failed && !self.phases.heals() {
-            return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id));
-        }
-        self.orders.push(Order::Restore { fault: id, node });
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Applied,
+    Failed,
+    Stopped,
+}
 
-    /// Handles the end of such a fault.
-    pub(in crate::run) fn restored(&mut self, id: u32, evidence: Value, has_bitten: bool) {
-        let Some(Active { what: What::Machine(degradation), value, f }) = self.faults.get_mut(&id) else { return };
-        merge(value, evidence);
-        let (f, Degradation { node, has_failed, has_stopped, .. }) = (*f, degradation.clone());
-        self.conclude(id, has_bitten);
-        let is_claimed = has_failed && self.recovers_from(f);
-        if is_claimed && self.nodes[node].impaired_by == Some(id) {
-            self.nodes[node].restored_ns = Some(self.now_ns);
-        }
-        if has_stopped && self.task.header.crashes == Crashes::Recover && self.nodes[node].stage == Stage::Down {
-            self.restart_stopped(id, f, node);
-        } else if is_claimed && self.nodes[node].is_up() {
-            self.begin_probation(id, f, node);
-        }
-    }
-
-    /// Records that a fault has given a node a reason to stop.
-    pub(in crate::run) fn impair(&mut self, id: u32, node: usize) {
-        let is_single = self.planned(id).and_then(|fault| fault.on.as_ref()).is_some_and(|aim| aim.at.is_some());
-        if let Some(Active { what: What::Machine(degradation), .. }) = self.faults.get_mut(&id) {
-            (degradation.has_failed, degradation.is_ending) = (true, is_single);
-            // After a short write, the program gets a moment to try the rest.
-            is_single.then(|| self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id)));
-        }
-        (self.nodes[node].impaired_by, self.nodes[node].restored_ns) = (Some(id), None);
-        if self.planned(id).is_some_and(|of| matches!(of.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {
-            self.nodes[node].failed_write = Some(id);
-        }
-        self.note_disruption();
-        self.recorder.nemesis(Type::Info, "impaired", &json!({ "of": id, "node": self.name(node) }));
-    }
-
-    /// Handles such a node that has exited by itself.
-    pub(in crate::run) fn stopped_itself(&mut self, node: usize, status: &str) {
-        let Some(cause) = self.nodes[node].impaired_by else { return };
-        let fault = self.planned(cause).map(|fault| fault.fault.clone());
-        let fault = fault.as_ref();
-        let (name, f) = (self.name(node), fault.map_or("fault", name_of));
-        let restored_ns = self.nodes[node].restored_ns;
-        if restored_ns.is_some_and(|restored_ns| self.nodes[node].started_ns >= restored_ns) {
-            return self.explain(node, format!("exited ({status}) when it was restarted after {f} #{cause}"));
-        }
-        let note =
-            format!("{name} stopped ({status}) after {f} #{cause}; a node may do so, and is faulty while it is down");
-        if !self.report.notes.contains(&note) && !self.nodes[node].has_memory_error {
-            self.report.notes.push(note);
-        }
-        let mut is_awaited = false;
-        for active in self.faults.values_mut() {
-            if let What::Machine(degradation @ Degradation { has_failed: true, .. }) = &mut active.what
-                && degradation.node == node
+impl Nemesis {
+    /// Counts calls to the disk of a node, for the stalls that wait for them.
+    pub fn count_disk_calls(&mut self, node: usize, call: Call, path: &str, times: u64) {
+        for fault in self.running.iter_mut() {
+            if let RunningFault::Machine(fault) = fault
+                && let Scope::OneStall { at, calls } = &mut fault.scope
+                && fault.node == node
+                && at.call == call
+                && at.file.as_ref().is_none_or(|file| is_meant(file, path))
             {
-                (degradation.has_stopped, is_awaited) = (true, true);
+                *calls += times;
             }
         }
-        // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
-        let is_error = fault.is_some_and(|kind| !kind.damages());
-        let is_first = self.nodes[node].stopped_after.replace(cause) != Some(cause);
-        let is_in_time =
-            !self.phases.heals() || restored_ns.is_some() && matches!(self.phases.current(), Phase::Healing { .. });
-        let is_due = is_first || restored_ns.is_some();
-        if is_error && is_due && !is_awaited && is_in_time && self.task.header.crashes == Crashes::Recover {
-            self.restart_stopped(cause, f, node);
+    }
+
+    /// Handles a node that has exited by itself, if a fault of its disk has given it a reason.
+    pub(super) fn on_stop_after_disk_fault(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+        let &NodeExit { node, how, .. } = exit;
+        let Some(cause) = cx.nodes[node].impaired_by else { return };
+        let kind = cx.planned(cause).map(|fault| &fault.fault);
+        let fault = format!("{} #{cause}", kind.map_or("fault", name_of));
+
+        if cx.nodes[node].has_to_recover() {
+            let what = format!("exited ({how}) when it was restarted after {fault}");
+            return cx.notify(Notice::Explain { node, what });
         }
+        if !cx.nodes[node].has_memory_error {
+            let name = cx.name(node);
+            let note =
+                format!("{name} stopped ({how}) after {fault}; a node may do so, and is faulty while it is down");
+            cx.notify(Notice::NoteOnce(note));
+        }
+
+        // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
+        let is_first = cx.nodes[node].stopped_after.replace(cause) != Some(cause);
+        let is_due = match cx.nodes[node].restored_ns {
+            Some(_) => !cx.phases.heals() || matches!(cx.phases.current(), Phase::Healing { .. }),
+            None => is_first && !cx.phases.heals(),
+        };
+        let is_error = kind.is_some_and(|kind| !kind.damages());
+        if is_error && is_due && cx.allows_restarts() && !self.restarts_after_error(node) {
+            self.restart_stopped(cause, node, cx);
+        }
+    }
+
+    /// Whether an error is still in force that has stopped this node, and will restart it.
+    fn restarts_after_error(&self, node: usize) -> bool {
+        self.running.iter().any(|fault| match fault {
+            RunningFault::Machine(fault) => fault.node == node && fault.state == State::Stopped,
+            _ => false,
+        })
     }
 
     /// Names the nodes that may be serving from memory what their disks have refused.
-    pub(in crate::run) fn note_untested_durability(&mut self) {
-        for node in 0..self.nodes.len() {
-            let failed_write = self.nodes[node].failed_write.filter(|_| self.nodes[node].is_up());
-            if let Some(fault) = failed_write.and_then(|id| self.planned(id)) {
-                let (name, f, id) = (self.name(node), name_of(&fault.fault), fault.id);
-                let note = format!(
-                    "{name} never restarted after {f} #{id}, so this run can't show whether its disk lacks data"
-                );
-                self.report.notes.push(note);
+    pub fn note_untested_durability(&mut self, cx: &mut Context<'_>) {
+        for node in 0..cx.nodes.len() {
+            if cx.nodes[node].is_up()
+                && let Some(fault) = cx.nodes[node].failed_write.and_then(|id| cx.planned(id))
+            {
+                let name = cx.name(node);
+                let fault = format!("{} #{}", name_of(&fault.fault), fault.id);
+                cx.note(format!(
+                    "{name} never restarted after {fault}, so this run can't show whether its disk lacks data"
+                ));
             }
         }
     }
 }
 
-/// Adds the keys of one object to another.
-pub(super) fn merge(value: &mut Value, more: Value) {
-    if let (Value::Object(value), Value::Object(more)) = (value, more) {
-        value.extend(more);
+impl Degradation {
+    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+        let node = cx.target(fault)?;
+        let scope = match &fault.fault {
+            Kind::StallAtIo { at, .. } => Scope::OneStall { at: at.clone(), calls: 0 },
+            _ if fault.on.as_ref().is_some_and(|aim| aim.at.is_some()) => Scope::OneError,
+            Kind::ReadError { .. } => Scope::Reads,
+            _ => Scope::Any,
+        };
+
+        let mut op = ops::at_node(fault, cx.name(node));
+        op.settings = ops::settings(&fault.fault);
+        cx.orders.push(Order::Degrade { fault: fault.id, node, kind: fault.fault.clone() });
+        Ok(Self { id: fault.id, op: OpenOp::invoke(op, cx), node, scope, state: State::Applied })
     }
+
+    /// Whether the fault is for a single call, and has not done its work yet.
+    pub fn is_armed(&self) -> bool {
+        match &self.scope {
+            Scope::OneStall { at, calls } => *calls < u64::from(at.nth),
+            Scope::OneError => true,
+            Scope::Any | Scope::Reads => false,
+        }
+    }
+
+    /// Whether the fault is for a single call, which has failed.
+    pub fn is_ending(&self) -> bool {
+        matches!(self.scope, Scope::OneError) && self.state != State::Applied
+    }
+
+    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+        // Programs read their files while they start, and some take long until then.
+        let node = &cx.nodes[self.node];
+        let is_starting = node.stage == Stage::Starting && cx.now_ns - node.started_ns < START_WAIT_NS;
+        let awaits_read = matches!(self.scope, Scope::Reads) && self.state == State::Applied && is_starting;
+
+        if awaits_read && !cx.phases.heals() {
+            cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
+        } else {
+            cx.orders.push(Order::Restore { fault: self.id, node: self.node });
+        }
+        Progress::Running
+    }
+
+    /// Handles the first call that the fault has made fail.
+    pub fn on_failed_call(&mut self, cx: &mut Context<'_>) -> Progress {
+        if self.state == State::Applied {
+            self.state = State::Failed;
+        }
+
+        // After a short write, the program gets a moment to try the rest.
+        if self.is_ending() {
+            cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
+        }
+        Progress::Running
+    }
+
+    /// Handles the end of the fault, with the evidence of the disk or the clock.
+    pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> Progress {
+        let ended = self.op.conclude(effect, evidence, cx);
+        if self.state == State::Applied || !cx.allows_restarts() {
+            return ended;
+        }
+
+        let claims_recovery = cx.recovers_from.contains(&self.op.fields.f);
+        let node = &mut cx.nodes[self.node];
+        if claims_recovery && node.impaired_by == Some(self.id) {
+            node.restored_ns = Some(cx.now_ns);
+        }
+
+        if self.state == State::Stopped && node.stage == Stage::Down {
+            Reboot::of_stopped(self.id, self.node, cx).follow()
+        } else if claims_recovery && node.is_up() {
+            Progress::FollowedBy(Box::new(RunningFault::Probation(Probation::new(self.id, self.node, cx))))
+        } else {
+            ended
+        }
+    }
+
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+        let node = &cx.nodes[self.node];
+        let may_stop = self.state == State::Failed && node.impaired_by.is_some() && !node.has_to_recover();
+        if exit.node == self.node && exit.is_voluntary(cx) && may_stop {
+            self.state = State::Stopped;
+        }
+        Progress::Running
+    }
+}
+
+/// Records that the fault with this id has made a call of a node fail, or has damaged one of its files.
+pub(super) fn impair(id: u32, node: usize, cx: &mut Context<'_>) {
+    cx.nodes[node].impaired_by = Some(id);
+    cx.nodes[node].restored_ns = None;
+    if cx.planned(id).is_some_and(|fault| matches!(fault.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {
+        cx.nodes[node].failed_write = Some(id);
+    }
+
+    cx.notify(Notice::Disruption);
+    ops::record_impairment(id, node, cx);
 }

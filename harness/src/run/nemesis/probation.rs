@@ -1,73 +1,88 @@
 //! The time after an error of a disk from which a system claims to recover.
 //!
-//! Many stores refuse writes from then on, until they are restarted. So a node that stayed up is restarted, unless it shows that it
-//! takes writes again. That waits until the model allows one more node of its role to be down.
+//! ```text
+//! waiting --the node takes writes, or exits--> ended
+//! waiting --it takes none, and the model allows one more node to be down--> followed by a restart
+//! ```
+//!
+//! Many stores refuse writes after such an error until they are restarted, so their operators restart them.
 
-use serde_json::Value;
-use temblor_checkers::header::Crashes;
-
-use super::{AWAITED_NS, Active, What};
-use crate::run::conductor::Conductor;
+use super::context::Context;
+use super::reboots::Reboot;
+use super::running::{Progress, RunningFault, RunningFaults};
+use super::{Nemesis, NodeExit, POLL_NS};
 use crate::run::nodes::state::Stage;
 use crate::run::schedule::ScheduleEntry;
 
-/// How long a node has to show that, in ns.
+/// How long a node has to show that it takes writes, in ns.
 const PROBATION_NS: u64 = 1_000_000_000;
 
-/// A node in that time.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Probation {
+    /// The id of the fault that caused the error.
+    id: u32,
     node: usize,
     /// The number of the last request before the error ended.
     since: u64,
 }
 
-impl Conductor<'_> {
-    /// Whether the system claims to recover from the fault with this name.
-    pub(super) fn recovers_from(&self, f: &str) -> bool {
-        self.task.header.crashes == Crashes::Recover && self.guarantees.recovers_from.iter().any(|name| name == f)
+impl Nemesis {
+    /// Ends the probations that have waited for other nodes in vain.
+    pub fn give_up_probations(&mut self, cx: &mut Context<'_>) {
+        self.running
+            .update_each(|fault| matches!(fault, RunningFault::Probation(_)), cx, &mut |_, _, _| Progress::Ended);
+    }
+}
+
+impl Probation {
+    pub fn new(id: u32, node: usize, cx: &Context<'_>) -> Self {
+        Self { id, node, since: cx.clients.latest() }
     }
 
-    /// Begins that time, after the fault with this id and name.
-    pub(super) fn begin_probation(&mut self, id: u32, f: &'static str, node: usize) {
-        let what = What::Probation(Probation { node, since: self.requests.clients().latest() });
-        self.faults.insert(id, Active { f, value: Value::Null, what });
-        self.schedule.push(self.now_ns + if self.phases.heals() { 0 } else { PROBATION_NS }, ScheduleEntry::Lift(id));
+    pub fn start_timer(&self, cx: &mut Context<'_>) -> Progress {
+        // No requests come during the heal, so there is nothing to wait for.
+        let length_ns = if cx.phases.heals() { 0 } else { PROBATION_NS };
+        cx.schedule_in(length_ns, ScheduleEntry::Lift(self.id));
+        Progress::Running
     }
 
-    /// Ends it, with a restart if the node needs one.
-    pub(super) fn lift_probation(&mut self, id: u32) {
-        let Some(&Active { what: What::Probation(Probation { node, since }), f, .. }) = self.faults.get(&id) else {
-            return;
-        };
-        let (state, most) = (&self.nodes[node], self.faulty_max_beside(node));
-        let takes_writes = state.written > since && state.unwritten <= since;
-        let others = Vec::from_iter(self.cluster().members_beside(node).into_iter().filter(|other| *other != node));
-        let is_away = |other: &&usize| !self.cluster().is_reached(**other) || self.nodes[**other].stage != Stage::Ready;
-        let is_gone = |other: &&usize| {
-            self.cluster().stays_faulty(**other)
-                || self.nodes[**other].stage == Stage::Down && !self.is_kept_down(**other)
-        };
-        let is_busy = state.stopped_by.is_some() || self.stopped_by(node).is_some() || self.has_daemon_fault(node);
-        if takes_writes || !self.cluster().is_reached(node) || others.iter().filter(is_gone).count() >= most {
-            self.faults.remove(&id);
-        } else if is_busy || others.iter().filter(is_away).count() >= most {
-            self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id));
-        } else {
-            self.faults.remove(&id);
-            self.restart_running(id, f, node);
+    /// Ends the probation, with a restart if the node needs one.
+    pub fn lift(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+        let cluster = cx.cluster();
+        let state = &cx.nodes[self.node];
+        let takes_writes = state.written > self.since && state.unwritten <= self.since;
+        if takes_writes || !cluster.is_reached(self.node) {
+            return Progress::Ended;
         }
+
+        let mut peers = cluster.members_beside(self.node);
+        peers.retain(|peer| *peer != self.node);
+        let allowed = self.faulty_max(cx);
+
+        // If too many peers are never coming back, the model never allows the restart.
+        let gone = peers.iter().filter(|&&peer| {
+            cluster.stays_faulty(peer) || cx.nodes[peer].stage == Stage::Down && !others.keeps_down(peer)
+        });
+        if gone.count() >= allowed {
+            return Progress::Ended;
+        }
+
+        let away = peers.iter().filter(|&&peer| !cluster.is_reached(peer) || cx.nodes[peer].stage != Stage::Ready);
+        if away.count() >= allowed || others.is_busy_with(self.node, cx) {
+            cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
+            return Progress::Running;
+        }
+        Reboot::of_running(self.id, self.node, cx).follow()
     }
 
-    /// Ends that time for a node that has exited, or that has waited for the others in vain.
-    pub(in crate::run) fn end_probation_of(&mut self, node: usize) {
-        self.faults.retain(|_, active| !matches!(active.what, What::Probation(of) if of.node == node));
+    pub fn on_node_exit(&self, exit: &NodeExit<'_>) -> Progress {
+        if exit.node == self.node { Progress::Ended } else { Progress::Running }
     }
 
     /// How many nodes with the role of this one may be down.
-    fn faulty_max_beside(&self, node: usize) -> usize {
-        let (header, name) = (self.task.header, self.name(node));
-        let role = header.roles.iter().find(|role| role.nodes.iter().any(|its| its == name));
+    fn faulty_max(&self, cx: &Context<'_>) -> usize {
+        let header = cx.task.header;
+        let role = header.roles.iter().find(|role| role.nodes.iter().any(|name| name == cx.name(self.node)));
         role.map_or(header.faulty_max, |role| role.faulty_max) as usize
     }
 }

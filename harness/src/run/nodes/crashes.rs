@@ -30,16 +30,16 @@ impl Conductor<'_> {
         if !is_crash && !hit.is_forbidden {
             return;
         }
-        if hit.is_of_connection || hit.is_of_thread() && (!hit.is_forbidden || self.stopped_by(node).is_some()) {
+        if hit.is_of_connection || hit.is_of_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
             return self.note_dead_thread(node, &hit);
         }
         let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
         let is_member = self.cluster().is_member(node);
         let is_excused = match self.nodes[node].impaired_by {
             Some(_) => !is_memory_error,
-            None => !is_member || self.stopped_by(node).is_some(),
+            None => !is_member || self.nemesis.is_shutting_down(node),
         };
-        if is_forbidden_crash && self.counts_crashes(node) && self.stopped_by(node).is_none() {
+        if is_forbidden_crash && self.counts_crashes(node) && !self.nemesis.is_shutting_down(node) {
             self.crashed_in_join(node, &format!("{process}: {}", lines[0]));
         } else if !is_forbidden || is_excused {
             let advice = match is_forbidden {

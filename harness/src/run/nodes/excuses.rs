@@ -73,8 +73,10 @@ impl Conductor<'_> {
     /// The name of the fault of its disk that lets a node stop now.
     pub(in crate::run) fn disk_excuse(&self, node: usize) -> Option<&'static str> {
         let state = &self.nodes[node];
-        let had_to_recover = state.restored_ns.is_some_and(|restored_ns| state.started_ns >= restored_ns);
-        let cause = state.impaired_by.filter(|_| !had_to_recover)?;
+        if state.has_to_recover() {
+            return None;
+        }
+        let cause = state.impaired_by?;
         Some(self.planned(cause).map_or("a fault of its disk", |fault| name_of(&fault.fault)))
     }
 

@@ -2,27 +2,25 @@
 
 use serde_json::json;
 use temblor_checkers::header::Crashes;
-use temblor_workloads::chance::mix;
 use temblor_workloads::plan::STARTS;
 
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
+use crate::run::nemesis::NodeExit;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Life, Misdeed, Order};
+use crate::run::order::{Misdeed, Order};
 
 impl Conductor<'_> {
     /// Starts a node, with its existing files.
     pub(in crate::run) fn begin_life(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
         self.happened(STARTS, node);
-        let incarnation = self.nodes[node].incarnation;
-        let seed = mix(self.task.plan.seed, &[node as u64, u64::from(incarnation)]);
-        self.orders.push(Order::Start { node, life: Life { incarnation, seed } });
+        self.orders.push(self.nodes[node].start_order(node, self.task.plan));
     }
 
     pub(in crate::run) fn not_started(&mut self, node: usize, why: &str) {
         self.nodes[node].stage = Stage::Down;
-        if !self.not_restarted(node, why) {
+        if !self.with_nemesis(|nemesis, cx| nemesis.on_failed_start(node, why, cx)) {
             let failure = format!("failed to start node {}: {why}", self.name(node));
             self.report.failure.get_or_insert(failure);
             self.end_at_once();
@@ -64,7 +62,11 @@ impl Conductor<'_> {
         self.nodes[node].unready_ns = self.unready_ns(node);
         self.nodes[node].stage = Stage::Down;
         let killed_by = self.nodes[node].killed_by.take();
-        let of_daemon = self.blame_daemon_fault(node, killed_by.is_none());
+        let of_daemon = match killed_by {
+            Some(_) => None,
+            None => self.with_nemesis(|nemesis, cx| nemesis.blame_killed_daemon(node, cx)),
+        };
+
         let (mut value, daemon) = (json!({ "status": status }), self.nodes[node].ended_daemon.take());
         let how = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
         if killed_by.is_none()
@@ -88,6 +90,7 @@ impl Conductor<'_> {
             value["process"] = daemon.into();
         }
         self.recorder.node(self.name(node), "exit", &value);
+
         self.obligations.exited(node);
         if self.task.is_real {
             self.obligations.excuse_unacknowledged(node);
@@ -97,22 +100,13 @@ impl Conductor<'_> {
         }
         self.fail_unread(node);
         self.abandon(Some(node), ("crashed", "the node exited before it answered"));
-        self.ended_early(node, killed_by.is_some());
-        if let Some(id) = killed_by {
-            self.dead(id, node, status);
-        }
-        self.end_pauses_of(node);
-        self.end_actions_of(node);
+
+        let exit = NodeExit { node, status, how: &how, killed_by, daemon_killed_by: of_daemon };
+        self.with_nemesis(|nemesis, cx| nemesis.on_node_exit(&exit, cx));
         self.end_executions(Some(node), "its own machine ended");
-        self.retry_upgrade_command_of(node);
-        self.end_shutdown_of(node);
-        self.end_daemon_faults_of(node, of_daemon);
-        self.change_meets_exit(node, killed_by, (status, &how));
-        self.end_probation_of(node);
+        self.with_nemesis(|nemesis, cx| nemesis.after_node_exit(&exit, cx));
+
         self.retry_steps_of(node);
-        if killed_by.is_none() && of_daemon.is_none() && self.cluster().is_member(node) {
-            self.stopped_itself(node, &how);
-        }
         if is_unstarted {
             self.never_started(node, &format!("exited during the start ({how})"));
         }

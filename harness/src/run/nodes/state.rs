@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::Plan;
+
+use crate::run::order::{Life, Order};
 use crate::run::requests::late::TimedOut;
 
 /// One node of the cluster.
@@ -24,6 +28,10 @@ pub struct ClusterNode {
     pub(in crate::run) supervised: BTreeMap<String, super::restarts::Supervised>,
     /// The fault that has ended this life, or is about to.
     pub killed_by: Option<u32>,
+    /// The fault that has begun this life, until the node is ready.
+    pub restarted_by: Option<u32>,
+    /// The fault that would have restarted the node, had the heal not left it out.
+    pub kept_down_by: Option<u32>,
     /// The fault that stops it.
     pub stopped_by: Option<u32>,
     /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file.
@@ -123,6 +131,17 @@ impl ClusterNode {
         self.supervised.values_mut().for_each(|daemon| daemon.begin(now_ns));
         self.ignored.clear();
         self.timed_out.clear();
+    }
+
+    /// The order that starts the current life of the node at this position.
+    pub fn start_order(&self, node: usize, plan: &Plan) -> Order {
+        let seed = mix(plan.seed, &[node as u64, u64::from(self.incarnation)]);
+        Order::Start { node, life: Life { incarnation: self.incarnation, seed } }
+    }
+
+    /// Whether this life began after an error of the disk from which the system claims to recover.
+    pub fn has_to_recover(&self) -> bool {
+        self.restored_ns.is_some_and(|restored_ns| self.started_ns >= restored_ns)
     }
 
     /// Whether its answer to the introduction is missing.

@@ -82,7 +82,7 @@ impl Conductor<'_> {
                 && !self.own_tests.contact.silent.contains(&test.name)
                 && (is_due || load().any(|of| of.test.name == test.name))
         });
-        let can_begin = !self.phases.is_in_first_start() && !self.own_tests.turns.is_closed && self.is_nemesis_idle();
+        let can_begin = !self.phases.is_in_first_start() && !self.own_tests.turns.is_closed && self.nemesis.is_idle();
         self.follows_contact()
             && can_begin
             && !has_contact

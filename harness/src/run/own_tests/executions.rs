@@ -106,7 +106,7 @@ impl OwnTests {
         if cx.layout.tests.is_empty() {
             return;
         }
-        self.executions.degraded.retain(|fault, _| cx.faults.contains_key(fault));
+        self.executions.degraded.retain(|fault, _| cx.nemesis.is_running(*fault));
         for order in cx.orders.iter() {
             if let Order::Degrade { fault, node, .. }
             | Order::AwaitIo { fault, node, .. }
@@ -191,7 +191,7 @@ impl Conductor<'_> {
 
     /// Ends those that have reached their limits.
     pub(super) fn limit_executions(&mut self) {
-        if !self.is_nemesis_idle() {
+        if !self.nemesis.is_idle() {
             self.own_tests.executions.disturbed_ns = Some(self.now_ns);
         }
         let overdue = self.own_tests.executions.running.iter().filter(|(_, of)| of.until_ns <= self.now_ns);
@@ -205,7 +205,7 @@ impl Conductor<'_> {
 
     /// Faults may hold a test up. So one that judges gets the time to settle and its whole limit from the heal.
     fn reach_limit(&mut self, id: u32) {
-        let is_whole = self.is_nemesis_idle()
+        let is_whole = self.nemesis.is_idle()
             && (0..self.nodes.len()).all(|node| self.cluster().is_reached(node) || !self.cluster().is_member(node));
         let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
         let (settle_ns, TestLayout { when, judges, limit_us, .. }) = (self.task.bound_ms * 1_000_000, &execution.test);

@@ -18,7 +18,7 @@ use self::executions::Executions;
 use self::turns::Turns;
 use super::commands::Outbox;
 use super::conductor::Conductor;
-use super::nemesis::Active;
+use super::nemesis::Nemesis;
 use crate::store::record::facts::ReachedFacts;
 use crate::systems::daemons::Layout;
 use crate::systems::daemons::test_commands::When;
@@ -39,7 +39,7 @@ pub(super) struct Context<'a> {
     /// The time to settle, in ms.
     bound_ms: u64,
     layout: &'a Layout,
-    faults: &'a BTreeMap<u32, Active>,
+    nemesis: &'a Nemesis,
     orders: &'a mut Outbox,
 }
 
@@ -49,7 +49,7 @@ impl Conductor<'_> {
             now_ns: self.now_ns,
             bound_ms: self.task.bound_ms,
             layout: &self.layout,
-            faults: &self.faults,
+            nemesis: &self.nemesis,
             orders: &mut self.orders,
         };
         call(&mut self.own_tests, &mut context)

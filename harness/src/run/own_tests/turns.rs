@@ -249,7 +249,10 @@ impl Conductor<'_> {
 
     pub(super) fn may_run(&self, Slot { node, .. }: Slot) -> bool {
         let state = &self.nodes[node];
-        state.stage == Stage::Ready && state.is_up() && state.stopped_by.is_none() && self.stopped_by(node).is_none()
+        state.stage == Stage::Ready
+            && state.is_up()
+            && state.stopped_by.is_none()
+            && !self.nemesis.is_shutting_down(node)
     }
 
     fn execute_in(&mut self, slot: Slot) {

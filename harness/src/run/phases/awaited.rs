@@ -31,7 +31,7 @@ impl Conductor<'_> {
         {
             // Under faults a node may have a reason not to get ready.
             let usual_ns = (self.task.bound_ms * 1_000_000).max(5 * self.report.main_phase_ns);
-            let is_undisturbed = self.is_undisturbed()
+            let is_undisturbed = self.nemesis.is_undisturbed()
                 && (self.nodes.len() == 1
                     || self.now_ns.saturating_sub(self.due_ns(self.task.plan.length_us)) > usual_ns);
             let what = format!("{} to get ready, for {} s", self.name(node), waited_ns / 1_000_000_000);

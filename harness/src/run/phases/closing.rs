@@ -7,6 +7,7 @@ use super::Phase;
 use super::drain::Drain;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
+use crate::run::nemesis::Nemesis;
 use crate::run::order::{Lateness, Order};
 use crate::run::recorder::Type;
 use crate::run::requests::TIMEOUT_NS;
@@ -44,7 +45,7 @@ impl Conductor<'_> {
         if !self.phases.has_request_notes {
             self.phases.has_request_notes = true;
             self.note_errors();
-            self.note_untested_durability();
+            self.with_nemesis(Nemesis::note_untested_durability);
         }
         let unmet = self.obligations.unmet();
         let (kind, mut value) = match (met, is_late) {
@@ -107,9 +108,9 @@ impl Conductor<'_> {
     pub(in crate::run) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
         self.end_executions(None, "the run ended");
-        self.note_skipped_faults();
+        self.with_nemesis(Nemesis::note_skipped_faults);
         self.note_forced_scenes();
-        self.note_versions();
+        self.with_nemesis(Nemesis::note_versions);
         self.note_faulty();
         self.note_idle_background();
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));

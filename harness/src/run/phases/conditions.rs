@@ -1,13 +1,12 @@
 //! Scenes that wait for conditions of their own, and lift faults.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use temblor_workloads::plan::{Call, Condition, Kind, Scene};
+use temblor_workloads::plan::{Condition, Scene};
 
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::schedule::ScheduleEntry;
-use crate::testbed::disk::served::is_meant;
 
 /// How far the faults of the plan have got, by their ids.
 #[derive(Debug, Default)]
@@ -15,8 +14,6 @@ pub(in crate::run) struct Progress {
     pub begun: BTreeSet<u32>,
     /// Those that a scene has lifted, and that must not begin any more.
     pub lifted: BTreeSet<u32>,
-    /// How many of its calls each stall has met.
-    calls: BTreeMap<u32, u64>,
 }
 
 impl Conductor<'_> {
@@ -32,12 +29,12 @@ impl Conductor<'_> {
             }),
             Condition::Fault(id) => {
                 self.phases.scenes.faults.lifted.contains(id)
-                    || self.phases.scenes.faults.begun.contains(id) && self.has_struck(*id)
+                    || self.phases.scenes.faults.begun.contains(id) && self.nemesis.has_struck(*id)
             }
             Condition::Tested => self.has_run_its_load(),
             _ => {
                 !self.phases.is_in_first_start()
-                    && !self.is_rebooting()
+                    && !self.nemesis.is_rebooting()
                     && self.nodes.iter().all(|node| node.stage != Stage::Starting)
             }
         }
@@ -73,28 +70,5 @@ impl Conductor<'_> {
                 self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
             }
         }
-    }
-
-    /// Counts calls for the stalls that wait for them.
-    pub(in crate::run) fn count_for_stalls(&mut self, node: usize, (call, path): (Call, &str), times: u64) {
-        for (id, active) in &self.faults {
-            if let Some(Kind::StallAtIo { at, .. }) =
-                active.degrades(node).then(|| self.planned(*id)).flatten().map(|fault| &fault.fault)
-                && at.call == call
-                && at.file.as_ref().is_none_or(|file| is_meant(file, path))
-            {
-                *self.phases.scenes.faults.calls.entry(*id).or_default() += times;
-            }
-        }
-    }
-
-    /// Whether a fault of a machine is for a single call, which has not come yet.
-    pub(in crate::run) fn awaits_call(&self, id: u32) -> bool {
-        self.planned(id).is_some_and(|fault| match &fault.fault {
-            Kind::StallAtIo { at, .. } => {
-                self.phases.scenes.faults.calls.get(&id).is_none_or(|calls| *calls < at.nth.into())
-            }
-            _ => fault.on.as_ref().is_some_and(|aim| aim.at.is_some()),
-        })
     }
 }

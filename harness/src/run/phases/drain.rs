@@ -7,6 +7,7 @@ use temblor_workloads::plan::{Ask, Fault};
 use super::final_reads::ReadSchedule;
 use super::{LOOK_NS, Phase};
 use crate::run::conductor::Conductor;
+use crate::run::nemesis::Nemesis;
 use crate::run::nodes::state::Stage;
 use crate::run::order::Order;
 use crate::run::recorder::Type;
@@ -50,12 +51,12 @@ impl Conductor<'_> {
     /// Begins the drain. If an acknowledged message must be delivered for certain, each running node gets one more broadcast, which
     /// must be delivered everywhere.
     pub(super) fn drain(&mut self) {
-        self.phases.unready_daemon = self.give_up_daemons();
+        self.phases.unready_daemon = self.with_nemesis(Nemesis::give_up_daemons);
         self.give_up_first_start();
-        self.give_up_upgrade_command();
-        (0..self.nodes.len()).for_each(|node| self.end_probation_of(node));
-        let kind = if self.is_nemesis_idle() { Type::Ok } else { Type::Info };
-        self.give_up_change();
+        self.with_nemesis(Nemesis::give_up_upgrade_command);
+        self.with_nemesis(Nemesis::give_up_probations);
+        let kind = if self.nemesis.is_idle() { Type::Ok } else { Type::Info };
+        self.with_nemesis(Nemesis::give_up_changes);
         self.excuse_publishers();
         let mut value = self.forget_faulty();
         let lacking = self.requests.unsupported_types();
@@ -118,7 +119,7 @@ impl Conductor<'_> {
             drain.begun_ns = if drain.unmet == 0 { now_ns } else { drain.begun_ns };
         }
         let is_gone =
-            self.task.is_real && self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+            self.task.is_real && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         // Nothing shows when a daemon is ready that was started alone, so it gets as much time as a node.
         let waited_ns = now_ns.saturating_sub(drain.begun_ns.max(self.phases.daemons_ready_ns));
         let waited_ns =

@@ -4,17 +4,14 @@
 //! their messages or replies. If the plan has `faulty_return`, they come back once the others have been read and compared, and the
 //! run is healed, drained and read a second time. The final writes wait until then, because they would repair a damaged copy.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
-use temblor_workloads::plan::{Kind, PartitionMode, Plan};
 
 use super::Phase;
 use super::closing::Conclusion;
 use super::final_reads::FinalReads;
 use crate::run::conductor::Conductor;
-use crate::run::nemesis::fault_ids;
+use crate::run::nemesis::Nemesis;
 use crate::run::nodes::state::Stage;
 use crate::run::order::Order;
 use crate::run::recorder::Type;
@@ -24,12 +21,6 @@ use crate::store::event_logs::judges;
 #[derive(Debug, Default)]
 pub(in crate::run) struct FaultyNodes {
     absence: Absence,
-    /// Whether a partition separates them from the others.
-    is_cut: bool,
-    /// The nodes that a fault would have restarted, each with the id and the name of that fault.
-    kept_down: BTreeMap<usize, (u32, &'static str)>,
-    /// The nodes that were cut off during a restart and are not ready yet, each with the id of its fault.
-    starting: BTreeMap<usize, u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,21 +37,6 @@ enum Absence {
 }
 
 impl FaultyNodes {
-    /// Notes that a fault has ended without restarting a node.
-    pub fn keep_down(&mut self, node: usize, fault: u32, f: &'static str) {
-        self.kept_down.insert(node, (fault, f));
-    }
-
-    /// Takes over a restart that its fault no longer waits for.
-    pub fn adopt_restart(&mut self, node: usize, fault: u32) {
-        self.starting.insert(node, fault);
-    }
-
-    /// Ends the adopted restart of a node. Returns the id of its fault.
-    pub fn end_restart(&mut self, node: usize) -> Option<u32> {
-        self.starting.remove(&node)
-    }
-
     pub fn have_returned(&self) -> bool {
         self.absence == Absence::Over
     }
@@ -71,12 +47,7 @@ impl Conductor<'_> {
     pub(super) fn leave_faulty(&mut self) {
         self.phases.heals = true;
         if self.absent_nodes().iter().any(|node| self.nodes[*node].is_up()) {
-            let (id, kind) = cut_off(self.task.plan);
-            // The heal must not lift it, so it is not among the faults in force.
-            let begun = self.disturb(id, &kind);
-            assert!(begun.is_ok(), "its links are named");
-            self.faults.remove(&id);
-            self.phases.faulty.is_cut = true;
+            self.with_nemesis(Nemesis::cut_off_faulty);
         }
     }
 
@@ -115,7 +86,7 @@ impl Conductor<'_> {
             return Some("the host or a node was overloaded");
         }
 
-        let are_ready = self.is_nemesis_idle() && self.unready().is_empty() && self.phases.unready_daemon.is_none();
+        let are_ready = self.nemesis.is_idle() && self.unready().is_empty() && self.phases.unready_daemon.is_none();
         if !are_ready || self.phases.recovery.owes_write {
             return Some("the other nodes did not recover");
         }
@@ -134,7 +105,7 @@ impl Conductor<'_> {
         if state.impaired_by.is_some() {
             return Some("a node may stop after a fault of its disk");
         }
-        if !state.is_up() && !self.phases.faulty.kept_down.contains_key(&node) {
+        if !state.is_up() && state.kept_down_by.is_none() {
             return Some("a node that exits by itself is not restarted");
         }
         if state.stage == Stage::Starting && state.incarnation == 1 {
@@ -174,16 +145,7 @@ impl Conductor<'_> {
         self.phases.finals = FinalReads::default();
         self.phases.probe_rounds += 1;
 
-        if self.phases.faulty.is_cut {
-            // The partition's op gets no completion, which would count as the effect of a requested fault.
-            let (id, kind) = cut_off(self.task.plan);
-            let links = self.links_of(&kind).expect("its links are named");
-            self.orders.push(Order::Calm { fault: id, links });
-        }
-        for (node, (id, f)) in std::mem::take(&mut self.phases.faulty.kept_down) {
-            self.restart_stopped(id, f, node);
-        }
-
+        self.with_nemesis(Nemesis::bring_back_faulty);
         self.orders.push(Order::Watch);
         self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: false };
     }
@@ -212,13 +174,4 @@ impl Conductor<'_> {
     fn absent_nodes(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.cluster().stays_faulty(*node)).collect()
     }
-}
-
-/// The partition between the plan's faulty nodes and all others, with an unused id.
-fn cut_off(plan: &Plan) -> (u32, Kind) {
-    let id = fault_ids::unused(plan, 0);
-    let pairs = plan.nodes.iter().flat_map(|from| plan.nodes.iter().map(move |to| (from, to)));
-    let cut = pairs.filter(|(from, to)| from != to && (plan.faulty.contains(from) || plan.faulty.contains(to)));
-    let cut = cut.map(|(from, to)| (from.clone(), to.clone())).collect();
-    (id, Kind::Partition { shape: "for-good".to_owned(), mode: PartitionMode::Drop, cut, around_leader: None })
 }

@@ -29,6 +29,7 @@ use self::closing::Conclusion;
 use self::drain::Drain;
 use self::scenes::Wait;
 use super::conductor::{Conductor, Task};
+use super::nemesis::Nemesis;
 use super::nodes::state::Stage;
 use super::order::{Lateness, Order};
 use super::recorder::Type;
@@ -165,7 +166,7 @@ impl Conductor<'_> {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
             Phase::Healing { until_ns, .. } => {
-                (self.is_nemesis_idle() && !self.awaits_first_start() && !self.awaits_returned_node(), *until_ns)
+                (self.nemesis.is_idle() && !self.awaits_first_start() && !self.awaits_returned_node(), *until_ns)
             }
             Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
             Phase::Reading(until_ns, _) if self.phases.finals.repeat_ns.is_some() => return *until_ns,
@@ -208,7 +209,7 @@ impl Conductor<'_> {
                 self.orders.push(Order::Weigh);
                 self.phases.current = Phase::ExcusingRestart { again };
             }
-            Phase::Healing { .. } if self.is_nemesis_idle() && self.nemesis.has_late_version_changes() => {
+            Phase::Healing { .. } if self.nemesis.is_idle() && self.nemesis.has_late_version_changes() => {
                 self.change_version_late()
             }
             Phase::Healing { .. } => self.drain(),
@@ -249,7 +250,7 @@ impl Conductor<'_> {
         }
         if !self.phases.overtime.has_begun() {
             self.drop_waits();
-            self.keep_version_changes();
+            self.with_nemesis(Nemesis::keep_version_changes);
             let dropped = Vec::from_iter(self.schedule.drop_plan().into_iter().chain(self.drop_waiting()));
             self.report.notes.extend(dropped.into_iter().filter(|_| !self.phases.scenes.is_cut_short));
         }
@@ -396,7 +397,7 @@ impl Conductor<'_> {
         self.heal_tests();
         self.stop_background();
         self.sample_lateness();
-        self.lift_all_faults();
+        self.with_nemesis(Nemesis::lift_all);
         let mut span_ns = HEAL_TIMEOUT_NS;
         let may_restart =
             |Fault { fault, .. }: &Fault| fault.ends_lives() || fault.needs_disk() || fault.changes_version();
@@ -405,7 +406,7 @@ impl Conductor<'_> {
             self.orders.push(Order::Watch);
             span_ns = self.task.ready_ns();
         }
-        if self.has_change() {
+        if self.nemesis.has_change() {
             // The cluster has to recover before it can remove a node, and again before it can add one, which then has to start.
             span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
         }

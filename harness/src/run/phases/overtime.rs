@@ -9,7 +9,7 @@ use temblor_workloads::plan::Fault;
 use super::Phase;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
-use crate::run::nemesis::fault_ids;
+use crate::run::nemesis::{Nemesis, fault_ids};
 use crate::run::nodes::state::Stage;
 
 /// The interval between two writes at each node, in ns.
@@ -56,7 +56,7 @@ impl<'a> Conductor<'a> {
             && self.has_only_tests()
             && !plan.scenes.is_empty()
             && self.phases.overtime.until_ns.is_none();
-        if !is_allowed || self.phases.is_in_a_hurry() || self.has_change() || self.scripts.has_faults() {
+        if !is_allowed || self.phases.is_in_a_hurry() || self.nemesis.has_change() || self.scripts.has_faults() {
             return false;
         }
         let repeatable = Vec::from_iter((0..plan.faults.len()).filter(|at| plan.faults[*at].repeated(0, 4).is_some()));
@@ -72,9 +72,9 @@ impl<'a> Conductor<'a> {
             return false;
         }
         if self.phases.overtime.cover_ns.is_none() {
-            self.lift_all_faults();
+            self.with_nemesis(Nemesis::lift_all);
         }
-        let is_ready = self.is_nemesis_idle()
+        let is_ready = self.nemesis.is_idle()
             && self.nodes.iter().all(|node| node.stage != Stage::Starting)
             && self.are_all_ready();
         match self.phases.overtime.cover_ns.filter(|_| is_ready) {
@@ -98,7 +98,7 @@ impl<'a> Conductor<'a> {
         let id = fault_ids::unused(self.task.plan, 1 + self.phases.overtime.repeated.len());
         self.phases.overtime.repeated.insert(id, at);
         let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
-        self.inject(&fault, self.task.plan.faults[at].on.as_ref());
+        self.inject(&fault);
     }
 
     /// Goes on for a moment, if that is needed and allowed. Returns whether it does.
@@ -106,11 +106,11 @@ impl<'a> Conductor<'a> {
         let Some(bound_us) = self.task.plan.surroundings.overtime_us.filter(|_| self.task.is_real) else {
             return false;
         };
-        let is_busy = self.phases.overtime.until_ns.is_some() && !self.is_nemesis_idle();
+        let is_busy = self.phases.overtime.until_ns.is_some() && !self.nemesis.is_idle();
         let missing = self.missing_effect();
         if !is_busy && missing.is_none()
             || self.phases.scenes.is_cut_short
-            || self.has_change()
+            || self.nemesis.has_change()
             || self.phases.overtime.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
         {
             let count = self.phases.overtime.repeated.len() - self.phases.overtime.covering;
@@ -125,9 +125,9 @@ impl<'a> Conductor<'a> {
         }
         if self.phases.overtime.until_ns.is_none() {
             self.phases.overtime.until_ns = Some(self.now_ns + bound_us * 1_000);
-            self.lift_all_faults();
+            self.with_nemesis(Nemesis::lift_all);
         }
-        let is_calm = self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage != Stage::Starting);
+        let is_calm = self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage != Stage::Starting);
         if let Some((name, at)) = missing.filter(|_| is_calm) {
             let tries = self.phases.overtime.tries.entry(name.clone()).or_default();
             let for_us = ((bound_us / FIRST_PART) << *tries).max(4);
@@ -147,8 +147,8 @@ impl<'a> Conductor<'a> {
     /// A requested name without an effect, and the position of a fault to repeat for it. A fault in force may still have one.
     fn missing_effect(&self) -> Option<(&'a String, usize)> {
         let plan = self.task.plan;
-        let hopeful = self.recorder.effective.iter().flatten().chain(self.faults.keys());
-        let hopeful = Vec::from_iter(hopeful.filter_map(|id| self.planned(*id)));
+        let hopeful = self.recorder.effective.iter().flatten().copied().chain(self.nemesis.running_ids());
+        let hopeful = Vec::from_iter(hopeful.filter_map(|id| self.planned(id)));
         let is_missing = |name: &&String| {
             self.phases.overtime.tries.get(*name).is_none_or(|tries| *tries < REPETITIONS)
                 && !hopeful.iter().any(|fault| fault.is_meant_by(name))

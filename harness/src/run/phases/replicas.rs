@@ -141,7 +141,7 @@ impl Conductor<'_> {
         }
         if !self.is_comparing_before_heal() {
             if !self.compares_replicas()
-                || self.is_nemesis_idle()
+                || self.nemesis.is_idle()
                 || self.phases.is_in_a_hurry()
                 || self.phases.is_in_first_start()
             {

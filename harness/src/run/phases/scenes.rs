@@ -119,7 +119,7 @@ impl Conductor<'_> {
         let has_scenes = self.task.is_real && !self.task.plan.scenes.is_empty() && !self.phases.scenes.is_cut_short;
         if is_promised
             && has_scenes
-            && self.stopped_by(node).is_none()
+            && !self.nemesis.is_shutting_down(node)
             && matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_))
         {
             self.cut_short(&format!("{} exited by itself", self.name(node)));
@@ -136,12 +136,13 @@ impl Conductor<'_> {
         if self.is_quiet() || awaits_contact {
             wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.phases.scenes.begun].wait_us * 1_000);
         }
+        // The next change begins a moment after the one before it.
+        let has_queued_change = self.nemesis.queued_changes().iter().any(|at| plan.faults[*at].fault.changes_members());
         let is_calm = !self.is_quiet()
-            && !self.is_rebooting()
-            && !self.is_acting()
-            && !self.is_changing()
-// The next change begins a moment after the one before it.
-&& self.nemesis.queued_changes().iter().all(|at| !plan.faults[*at].fault.changes_members())
+            && !self.nemesis.is_rebooting()
+            && !self.nemesis.is_acting()
+            && !self.nemesis.is_changing()
+            && !has_queued_change
             && self.triggers.are_over(self.now_ns);
         let is_ready =
             is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.phases.is_in_first_start();
@@ -157,14 +158,14 @@ impl Conductor<'_> {
         if works || !is_ready || self.now_ns >= wait.until_ns {
             self.forget_readiness();
         }
-        let is_gone = is_calm && self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+        let is_gone = is_calm && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if works || is_gone || self.now_ns >= wait.until_ns {
             let scene = &plan.scenes[self.phases.scenes.begun];
             // A plan by hand may wait for less than the system may take, or be about one that never serves.
             let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
             let has_had_its_time =
                 is_fair && (wait.was_ready || self.phases.scenes.was_forced) || self.phases.is_in_first_start();
-            if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
+            if self.task.is_real && !works && (is_gone || has_had_its_time && self.nemesis.is_undisturbed()) {
                 return self.cut_short("the system was unavailable although no fault was active");
             }
             self.phases.scenes.was_forced = !works;
@@ -208,7 +209,7 @@ impl Conductor<'_> {
             && self.task.is_real
             && until.contains(&Condition::Ready)
             && scene.wait_us / 1_000 >= self.task.bound_ms
-            && self.is_undisturbed()
+            && self.nemesis.is_undisturbed()
         {
             return self.cut_short("a node did not become ready although no fault was active");
         }

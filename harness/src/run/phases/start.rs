@@ -126,7 +126,7 @@ impl Conductor<'_> {
         // Any fault but a crash that is still to come may be the cause.
         let is_untouched = self.phases.is_in_first_start()
             && !self.recorder.has_effect
-            && self.has_only_crashes()
+            && self.nemesis.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
         let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.own_tests.has_any_passed();
         (matches!(self.phases.current, Phase::Starting(_) | Phase::Excusing) || is_untouched || is_untested)

@@ -156,10 +156,6 @@ impl Phases {
         self.finals.rereading.remove(&node);
     }
 
-    pub fn faulty_nodes(&mut self) -> &mut FaultyNodes {
-        &mut self.faulty
-    }
-
     pub fn is_interrupted(&self) -> bool {
         self.is_interrupted
     }

@@ -30,7 +30,8 @@ impl Conductor<'_> {
             return;
         }
         let is_ready = |node: &ClusterNode| node.stage == Stage::Ready && node.is_up();
-        let serves = self.nodes.iter().all(is_ready) && !self.phases.is_in_first_start() && !self.is_handling_a_fault();
+        let serves =
+            self.nodes.iter().all(is_ready) && !self.phases.is_in_first_start() && !self.nemesis.is_handling_a_fault();
         while serves
             && self.requests.closed_loop.sent < plan.operations.len()
             && self.requests.clients.has_room(plan.clients_max.or(Some(1)))
@@ -45,8 +46,9 @@ impl Conductor<'_> {
             self.happened(OPERATIONS_DONE, 0);
         }
         let is_gone = self.nodes.iter().any(|node| node.stage == Stage::Down && node.incarnation > 0);
-        let is_over = is_idle && self.requests.closed_loop.faults >= plan.faults.len() && self.is_undisturbed();
-        if is_over && !(plan.operations.is_empty() && plan.faults.is_empty()) || is_gone && !self.is_handling_a_fault()
+        let is_over = is_idle && self.requests.closed_loop.faults >= plan.faults.len() && self.nemesis.is_undisturbed();
+        if is_over && !(plan.operations.is_empty() && plan.faults.is_empty())
+            || is_gone && !self.nemesis.is_handling_a_fault()
         {
             self.own_tests.stop_load();
             return self.phases.enter(Phase::Main(self.now_ns));
@@ -54,7 +56,7 @@ impl Conductor<'_> {
         let starting = self.nodes.iter().filter(|node| node.stage == Stage::Starting);
         let bounds = starting.map(|node| node.started_ns.saturating_add(self.task.ready_ns()));
         // A shutdown has its own limit.
-        let is_closing = (0..self.nodes.len()).any(|node| self.stopped_by(node).is_some());
+        let is_closing = (0..self.nodes.len()).any(|node| self.nemesis.is_shutting_down(node));
         let bounds =
             bounds.chain(self.requests.closed_loop.done_ns.filter(|_| !is_closing).map(|done_ns| done_ns + IDLE_NS));
         self.phases.enter(Phase::Main(bounds.fold(self.due_ns(plan.length_us), u64::min)));
@@ -72,7 +74,7 @@ impl Conductor<'_> {
     pub(crate) fn progress(&self, node: usize) -> Progress {
         let (state, sent) = (&self.nodes[node], self.requests.closed_loop.sent);
         let period = match (state.incarnation, state.stage) {
-            _ if self.stopped_by(node).is_some() => Period::Closing,
+            _ if self.nemesis.is_shutting_down(node) => Period::Closing,
             _ if state.impaired_by.is_some() => Period::AfterError,
             (..=1, _) if self.phases.is_in_first_start() => Period::FirstStart,
             (..=1, _) => Period::Service,
@@ -82,7 +84,7 @@ impl Conductor<'_> {
         let is_open = self.is_in_main_phase()
             && state.is_up()
             && (self.requests.closed_loop.done_ns.is_none() || period == Period::Closing);
-        let period = (is_open && !self.is_handling_a_fault()).then_some(period);
+        let period = (is_open && !self.nemesis.is_handling_a_fault()).then_some(period);
         let at_us = self.now_ns.saturating_sub(self.due_ns(0)) / 1_000;
         Progress {
             inputs: self.input_count(),

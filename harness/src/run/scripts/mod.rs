@@ -18,7 +18,7 @@ use temblor_workloads::validity::{check, check_against};
 
 use super::commands::Command;
 use super::conductor::Conductor;
-use super::nemesis::fault_ids;
+use super::nemesis::{NotApplied, fault_ids};
 use super::nodes::state::Stage;
 use super::phases::Phase;
 use super::schedule::ScheduleEntry;
@@ -82,6 +82,11 @@ pub(super) struct Scripts {
 }
 
 impl Scripts {
+    /// The faults that scripts got, as a plan has them.
+    pub fn planned(&self) -> &[Fault] {
+        self.checked.as_ref().map_or(&[], |(_, plan)| &plan.faults)
+    }
+
     pub fn has_messages(&self) -> bool {
         !self.messages.is_empty()
     }
@@ -105,15 +110,10 @@ impl Conductor<'_> {
         self.layout.tests.iter().any(|test| test.when == test_commands::When::Script)
     }
 
-    /// The faults that scripts got, as a plan has them.
-    pub(super) fn scripted_faults(&self) -> &[Fault] {
-        self.scripts.checked.as_ref().map_or(&[], |(_, plan)| &plan.faults)
-    }
-
     /// The same with the length of the main phase, for `run.json`.
     pub(crate) fn scripted_facts(&self) -> ScriptedFaults {
         let length_us = self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
-        ScriptedFaults { faults: self.scripted_faults().to_vec(), length_us }
+        ScriptedFaults { faults: self.scripts.planned().to_vec(), length_us }
     }
 
     pub(super) fn reply(&mut self, connection: u64, reply: Result<Value, String>) {
@@ -136,7 +136,7 @@ impl Conductor<'_> {
                 Err(format!("fault {id} was not injected by a script"))
             }
             Request::Lift { id } => Ok(self.lift_for(connection, vec![id])),
-            Request::Heal {} => Ok(self.lift_for(connection, Vec::from_iter(self.faults.keys().copied()))),
+            Request::Heal {} => Ok(self.lift_for(connection, Vec::from_iter(self.nemesis.running_ids()))),
             Request::Quiet { for_us } => Ok(self.pause_faults(connection, for_us)),
             Request::Status {} => Ok(Some(self.status())),
             Request::Exec { node, command, limit_us, r#in } => {
@@ -217,7 +217,7 @@ impl Conductor<'_> {
 
     fn lift_for(&mut self, connection: u64, ids: Vec<u32>) -> Option<Value> {
         let now_us = self.plan_time_us();
-        for id in ids.iter().filter(|id| self.faults.contains_key(id)) {
+        for id in ids.iter().filter(|id| self.nemesis.is_running(**id)) {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
             let faults = self.scripts.checked.iter_mut().flat_map(|(_, plan)| &mut plan.faults);
             for fault in
@@ -236,7 +236,7 @@ impl Conductor<'_> {
         let for_us = for_us.min(TIME_MAX_US);
         self.scripts.quiet_until_ns = self.scripts.quiet_until_ns.max(self.now_ns + for_us * 1_000);
         self.recorder.nemesis(super::recorder::Type::Info, "quiet", &json!({ "for_us": for_us }));
-        self.lift_for(connection, Vec::from_iter(self.faults.keys().copied()))
+        self.lift_for(connection, Vec::from_iter(self.nemesis.running_ids()))
     }
 
     /// Whether a script has asked for a pause of the faults that is not over.
@@ -249,17 +249,17 @@ impl Conductor<'_> {
         for (connection, wait) in std::mem::take(&mut self.scripts.waits) {
             let next = match wait {
                 Wait::Turn(id) => self.try_to_begin(id).map_err(Err),
-                Wait::InForce(id) if !self.faults.contains_key(&id) => {
-                    let has_effect = self.recorder.effective.as_ref().is_some_and(|ids| ids.contains(&id));
+                Wait::InForce(id) if !self.nemesis.is_running(id) => {
+                    let has_effect = self.recorder.had_effect(id);
                     Err(Ok(json!({ "id": id, "effect": has_effect })))
                 }
-                Wait::InForce(id) if self.is_in_force(id) => Err(Ok(json!({ "id": id }))),
-                Wait::Lifted(ids, _) if self.are_lifted(&ids) => Err(Ok(
-                    match ids.first().and_then(|id| self.nemesis.calls().hits.get(id)).filter(|_| ids.len() == 1) {
+                Wait::InForce(id) if self.nemesis.is_in_force(id) => Err(Ok(json!({ "id": id }))),
+                Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
+                    Err(Ok(match ids.first().and_then(|id| self.nemesis.hit_of(*id)).filter(|_| ids.len() == 1) {
                         Some(hit) => json!({ "lifted": ids, "hit": hit }),
                         None => json!({ "lifted": ids }),
-                    },
-                )),
+                    }))
+                }
                 Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
                     Err(Err("the faults were healed, but a restarted node did not become ready".to_owned()))
                 }
@@ -274,13 +274,16 @@ impl Conductor<'_> {
 
     /// Whether these faults are over. If they were the last ones, so is the command of an upgrade.
     fn are_lifted(&self, ids: &[u32]) -> bool {
-        ids.iter().all(|id| !self.faults.contains_key(id)) && (!self.faults.is_empty() || self.is_nemesis_idle())
+        ids.iter().all(|id| !self.nemesis.is_running(*id))
+            && (self.nemesis.running_ids().next().is_some() || self.nemesis.is_idle())
     }
 
     fn try_to_begin(&mut self, id: u32) -> Result<Wait, String> {
         let fault = &Arc::clone(&self.scripts.faults[&id]);
         let begun = match self.is_in_main_phase() {
-            true if self.is_next_in_line(fault) => self.try_to_inject(fault, fault.on.as_ref()),
+            true if self.with_nemesis(|nemesis, cx| nemesis.is_next_in_line(fault, cx)) => {
+                self.with_nemesis(|nemesis, cx| nemesis.try_to_inject(fault, cx)).map_err(|NotApplied(reason)| reason)
+            }
             true => return Ok(Wait::Turn(id)),
             false => Err("the fault phase is over".to_owned()),
         };
@@ -304,7 +307,8 @@ impl Conductor<'_> {
             json!({ "name": self.name(at), "role": self.layout.roles[role].name, "address": address.to_string(),
                     "state": state, "leads": self.cluster().leader_of(role) == Some(at) })
         };
-        let faults = self.faults.keys().filter_map(|id| Some(json!({ "id": id, "fault": self.planned(*id)?.fault })));
+        let faults =
+            self.nemesis.running_ids().filter_map(|id| Some(json!({ "id": id, "fault": self.planned(id)?.fault })));
         json!({ "nodes": Vec::from_iter(self.nodes.iter().enumerate().map(node)),
                 "leader": self.cluster().leader_of(0).map(|node| self.name(node)), "faults": Vec::from_iter(faults) })
     }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
+use temblor_checkers::faults::{CallHit, CallerResult};
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Kind, Plan};
 
@@ -14,7 +15,7 @@ use crate::run::commands::Command;
 use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::{Admin, Event, Order, Outcome, Signalled};
-use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit};
+use crate::testbed::machines::calls::{CallNotice, CallOrder};
 use crate::testbed::proxy::{FaultImpact, ResidenceSummary};
 
 /// Seeded choices that depend on no library's version.
@@ -194,9 +195,9 @@ impl<'a> Machines<'a> {
             CallOrder::Release => None,
             CallOrder::Lift if self.goes_wrong(3) => Some(CallNotice::Ended { id, hit: Err("no such call came") }),
             CallOrder::Lift => {
-                let mut hit = Hit::default();
-                hit.route.to = 1;
-                hit.got = Some("no reply".to_owned());
+                let mut hit = CallHit::default();
+                hit.to = 1;
+                hit.set_result(CallerResult::NoReply, 0);
                 Some(CallNotice::Ended { id, hit: Ok(Box::new(hit)) })
             }
         }

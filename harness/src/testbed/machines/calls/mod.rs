@@ -19,4 +19,4 @@ mod tests;
 
 pub(super) use diversion::Diversion;
 pub(super) use proxy::CallProxy;
-pub(crate) use registry::{CallNotice, CallOrder, Hit, SeenCall};
+pub(crate) use registry::{CallNotice, CallOrder, SeenCall};

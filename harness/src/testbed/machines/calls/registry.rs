@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use temblor_checkers::faults::{CallHit, CallRetry, CallerResult};
 use temblor_workloads::draw::items::Access;
 use temblor_workloads::faults::{Call, Delivery, Hold, Response};
 
@@ -73,34 +74,8 @@ pub(crate) struct SeenCall {
     pub is_turn: bool,
 }
 
-/// The evidence of a fault.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Hit {
-    #[serde(flatten)]
-    pub route: Route,
-    name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub full_name: Option<String>,
-    at_ns: u64,
-    /// Whether it struck before the reply had ended.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub unfinished: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reply: Option<String>,
-    pub got: Option<String>,
-    pub got_ns: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub late_ns: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry: Option<Retry>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Retry {
-    pub to: usize,
-    at_ns: u64,
-    reply: String,
-}
+/// The evidence of a fault, with the positions of its nodes.
+type Hit = CallHit<usize>;
 
 /// A call that waits for its reply.
 #[derive(Clone, Debug)]
@@ -206,8 +181,15 @@ impl Registry {
             // An exact fault means one call, and no later one takes its place.
             let is_due = armed.counted == fault.nth || armed.counted > fault.nth && !fault.exact;
             if is_due && is_free && chosen.is_none() {
-                let full_name = head.identity.full_name.clone().filter(|full| full != name);
-                armed.hit = Some(Hit { route, name: name.to_owned(), full_name, at_ns: self.now_ns, ..Hit::default() });
+                let mut hit = Hit::default();
+                hit.from = route.from;
+                hit.to = route.to;
+                hit.port = route.port;
+                hit.name = name.to_owned();
+                hit.full_name = head.identity.full_name.clone().filter(|full| full != name);
+                hit.at_ns = self.now_ns;
+
+                armed.hit = Some(hit);
                 armed.is_pending = fault.server != Delivery::Now;
                 chosen = Some((*id, fault));
             }
@@ -255,8 +237,7 @@ impl Registry {
             }
             if hit_by == Some(*id)
                 || call.route.from != first.route.from
-                || hit.got.is_none()
-                || call.at_ns < hit.got_ns
+                || hit.got_ns.is_none_or(|got_ns| call.at_ns < got_ns)
             {
                 continue;
             }
@@ -265,11 +246,7 @@ impl Registry {
                 && call.operation == first.operation
                 && call.operation > 0;
             if is_of_same_request || call.has_content_of(first) {
-                hit.retry.get_or_insert_with(|| Retry {
-                    to: call.route.to,
-                    at_ns: call.at_ns,
-                    reply: reply.to_owned(),
-                });
+                hit.retry.get_or_insert_with(|| CallRetry::new(call.route.to, call.at_ns, Some(reply.to_owned())));
             }
             *is_repeated |= hit.retry.is_some() || (&call.line, &call.content) == (&first.line, &first.content);
         }
@@ -304,7 +281,7 @@ impl Armed {
     pub fn keep_waiting(&mut self, since_ns: u64) {
         self.is_pending = true;
         if let Some(hit) = self.hit.as_mut().filter(|hit| hit.got.is_none()) {
-            (hit.got, hit.got_ns) = (Some("no reply".to_owned()), since_ns);
+            hit.set_result(CallerResult::NoReply, since_ns);
         }
     }
 

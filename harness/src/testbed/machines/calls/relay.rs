@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use temblor_checkers::faults::CallerResult;
 use temblor_workloads::faults::{Delivery, Response};
 
 use super::protocols::{CALLER, Head, Parser, Partial, Piece, SERVER, Sink, StreamEvent, UPGRADED};
 use super::registry::{Armed, CallNotice, OpenCall, Registry, Route};
-use super::target::{End, IN_SLICES, Target};
+use super::target::{End, Target};
 
 /// A turn is complete after so much silence, and so is its reply after the second time, in ns.
 const TURN_NS: u64 = 20_000_000;
@@ -330,13 +331,13 @@ impl Relay {
         }
         if target.fault.caller == Response::Slices {
             // The caller may have all that it needs before the last one.
-            (hit.got, hit.got_ns) = (Some(IN_SLICES.to_owned()), *now_ns);
+            hit.set_result(CallerResult::Slices, *now_ns);
         }
         if !target.has_struck
             && let Some(got) = target.respond(&mut self.output[CALLER], *now_ns, self.parser.is_until_close())
         {
             if hit.retry.is_none() && !target.is_abandoned {
-                (hit.got, hit.got_ns) = (Some(got), *now_ns);
+                hit.set_result(got, *now_ns);
             }
             if matches!(target.fault.caller, Response::Slices | Response::Reply) {
                 armed.is_pending = false;

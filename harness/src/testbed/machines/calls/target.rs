@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use temblor_checkers::faults::CallerResult;
 use temblor_workloads::faults::{Call, Delivery, Response};
 
 use super::protocols::{Head, OPENING, Turns, UPGRADED};
@@ -17,7 +18,6 @@ const WINDOW: usize = 16 << 10;
 const SLICES: u64 = 40;
 const SINGLE: u64 = 16;
 const SLICE_NS: u64 = 2_000_000;
-pub(super) const IN_SLICES: &str = "the reply in slices";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
@@ -198,13 +198,13 @@ impl Target {
         self.has_struck
     }
 
-    /// Gives the caller its next part. Returns what it got, in words, once that is all.
-    pub fn respond(&mut self, output: &mut Vec<u8>, now_ns: u64, is_until_close: bool) -> Option<String> {
+    /// Gives the caller its next part. Returns what it got, once that is all.
+    pub fn respond(&mut self, output: &mut Vec<u8>, now_ns: u64, is_until_close: bool) -> Option<CallerResult> {
         let got;
         (got, self.end) = match self.fault.caller {
             Response::Status(status) => {
                 output.extend(error_reply(status, self.is_head));
-                (status.to_string(), Some(End::Close))
+                (CallerResult::Error(status.to_string()), Some(End::Close))
             }
             Response::Bytes(most) => {
                 let count = (self.length.unwrap_or(self.reply.len()).saturating_sub(1) as u64).min(most - self.sent);
@@ -213,7 +213,7 @@ impl Target {
                 (self.sent == most || self.length.is_some()).then_some(())?;
                 // A close would make a part of such a body look like all of it.
                 (
-                    format!("the first {}", counted(self.sent, "byte", "bytes")),
+                    CallerResult::Error(format!("the first {}", counted(self.sent, "byte", "bytes"))),
                     Some(if is_until_close { End::Reset } else { End::Close }),
                 )
             }
@@ -225,13 +225,13 @@ impl Target {
                     (self.sent, self.due_ns) = (self.sent + 1, now_ns + SLICE_NS);
                 }
                 (self.sent == SLICES || self.length.is_some() && self.reply.is_empty())
-                    .then(|| (IN_SLICES.to_owned(), None))?
+                    .then_some((CallerResult::Slices, None))?
             }
-            Response::Reply => ("the reply".to_owned(), None),
-            Response::Silence => ("no reply".to_owned(), None),
-            Response::Kill => ("SIGKILL".to_owned(), None),
-            Response::Reset => ("a reset".to_owned(), Some(End::Reset)),
-            _ => ("a close".to_owned(), Some(End::Close)),
+            Response::Reply => (CallerResult::Reply, None),
+            Response::Silence => (CallerResult::NoReply, None),
+            Response::Kill => (CallerResult::Killed, None),
+            Response::Reset => (CallerResult::Error("a reset".to_owned()), Some(End::Reset)),
+            _ => (CallerResult::Error("a close".to_owned()), Some(End::Close)),
         };
         Some(got)
     }

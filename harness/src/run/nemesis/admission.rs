@@ -1,0 +1,76 @@
+//! Decides whether a fault that is due can begin, or has to wait: for its node, for an earlier change, or for a command.
+
+use temblor_workloads::faults::class_of;
+use temblor_workloads::plan::{Fault, Kind, When};
+
+use super::context::Context;
+use super::{Nemesis, POLL_NS, START_WAIT_NS};
+use crate::run::schedule::ScheduleEntry;
+
+impl Nemesis {
+    /// Whether the fault at this position in the plan begins now. If it has to wait, it comes due again.
+    pub(super) fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
+        let fault = &cx.task.plan.faults[at];
+        let is_cancelled = cx.phases.is_lifted_by_scene(fault.id);
+
+        // Other faults fail in a quiet time, but later faults depend on a change.
+        let is_put_off = cx.is_quiet && is_change(&fault.fault);
+        if !is_cancelled && (self.queue_behind_others(at, cx) || is_put_off || self.has_to_wait(fault, cx)) {
+            cx.schedule_in(POLL_NS, ScheduleEntry::Fault(at));
+            return false;
+        }
+
+        self.queued.retain(|other| *other != at);
+        !is_cancelled
+    }
+
+    /// Whether a script's fault need not wait for an earlier change, or for the command before it.
+    pub fn is_next_in_line(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
+        !is_change(&fault.fault) || !self.has_to_wait(fault, cx)
+    }
+
+    /// Queues a change. Returns whether another of its class was due before it.
+    fn queue_behind_others(&mut self, at: usize, cx: &Context<'_>) -> bool {
+        let faults = &cx.task.plan.faults;
+        if cx.phases.heals() || !is_change(&faults[at].fault) {
+            return false;
+        }
+
+        if !self.queued.contains(&at) {
+            self.queued.push(at);
+        }
+        let class = class_of(&faults[at].fault);
+        self.queued.iter().find(|other| class_of(&faults[**other].fault) == class) != Some(&at)
+    }
+
+    /// Whether a fault has to wait. A version change begins the command that has to come before it.
+    fn has_to_wait(&mut self, fault: &Fault, cx: &mut Context<'_>) -> bool {
+        match &fault.fault {
+            // An operator makes one change at a time, however long that takes.
+            kind if kind.changes_members() && self.is_changing() => true,
+            kind if kind.changes_version() => {
+                self.rollout.is_blocked(fault, &self.running, cx) || self.rollout.prepare_for(fault, cx)
+            }
+            Kind::Join { .. } => false,
+            _ => awaits_restart(fault, cx),
+        }
+    }
+}
+
+fn is_change(kind: &Kind) -> bool {
+    kind.changes_members() || kind.changes_version()
+}
+
+/// Whether the fault's node is down, and may come back before half of the fault's time is over.
+fn awaits_restart(fault: &Fault, cx: &Context<'_>) -> bool {
+    // A real system takes seconds to start; in virtual time there is no wait.
+    if !cx.allows_restarts() || cx.task.init_timeout_us == 0 {
+        return false;
+    }
+    let When::AtUs(due_us) = fault.when else { return false };
+    let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) else { return false };
+
+    let patience_ns = fault.for_us.map_or(START_WAIT_NS, |for_us| for_us * 500);
+    let waited_ns = cx.now_ns.saturating_sub(cx.plan_origin_ns + due_us * 1_000);
+    !cx.nodes[node].is_up() && waited_ns < patience_ns
+}

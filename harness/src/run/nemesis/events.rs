@@ -1,0 +1,63 @@
+//! Passes the executor's results to the faults that ordered them.
+
+use super::context::Context;
+use super::ops::Effect;
+use super::running::{Progress, RunningFault, RunningFaults};
+use super::{Nemesis, machines};
+use crate::run::order::{Event, Outcome};
+
+impl Nemesis {
+    /// Handles an event of the fault with this id.
+    pub fn on_event(&mut self, id: u32, event: &Event, cx: &mut Context<'_>) {
+        // What happened to a node counts even if its fault has just ended.
+        match event {
+            Event::Damaged { node, synced, .. } => cx.nodes[*node].synced.clone_from(synced),
+            Event::Impaired { node, .. } => machines::impair(id, *node, cx),
+            _ => {}
+        }
+        self.running.update(id, cx, &mut |fault, others, cx| on_event(fault, event, others, cx));
+    }
+
+    /// Handles the outcome of what an operator did for the fault with this id.
+    pub fn on_outcome(&mut self, id: u32, outcome: &Outcome, cx: &mut Context<'_>) {
+        self.running.update(id, cx, &mut |fault, others, cx| on_outcome(fault, outcome, others, cx));
+    }
+}
+
+fn on_event(fault: &mut RunningFault, event: &Event, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    match (fault, event) {
+        (RunningFault::Pause(pause), Event::Stopped(signal)) => pause.on_stopped(signal, cx),
+        (RunningFault::Pause(pause), Event::Inspected { restless, .. }) => pause.on_inspected(*restless, cx),
+        (RunningFault::Pause(pause), Event::Continued(signal)) => pause.on_continued(signal, cx),
+
+        (RunningFault::Stutter(stutter), Event::Stopped(signal)) => stutter.on_stopped(signal, cx),
+        (RunningFault::Stutter(stutter), Event::Continued(signal)) => stutter.on_continued(signal, cx),
+
+        (RunningFault::Links(links), Event::Bitten { bites, .. }) => links.on_counted(bites, cx),
+        (RunningFault::Flap(flap), Event::Bitten { bites, .. }) => flap.on_counted(bites, cx),
+
+        (RunningFault::Reboot(reboot), Event::Wrote(_)) => reboot.on_triggered(cx),
+        (RunningFault::Reboot(reboot), Event::Caught { evidence, .. }) => reboot.on_caught(evidence, cx),
+        (RunningFault::Reboot(reboot), Event::Forgotten(_)) => reboot.on_disarmed(cx),
+        (RunningFault::Reboot(reboot), Event::Damaged { node, files, .. }) => reboot.on_damaged(*node, files, cx),
+
+        (RunningFault::Machine(degradation), Event::Impaired { .. }) => degradation.on_failed_call(cx),
+        (RunningFault::Machine(degradation), Event::Restored { evidence, has_bitten, .. }) => {
+            degradation.on_restored(Effect::observed_if(*has_bitten), evidence, cx)
+        }
+
+        (RunningFault::Change(change), Event::Damaged { files, .. }) => change.on_erased(files, others, cx),
+        (fault, Event::Administered { outcome, .. }) => on_outcome(fault, outcome, others, cx),
+        _ => Progress::Running,
+    }
+}
+
+fn on_outcome(fault: &mut RunningFault, outcome: &Outcome, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    match fault {
+        RunningFault::Action(action) => action.on_result(outcome, cx),
+        RunningFault::Reboot(reboot) => reboot.on_terminated(outcome, cx),
+        RunningFault::Daemon(daemon) => daemon.on_daemon_result(outcome, cx),
+        RunningFault::Change(change) => change.on_command_result(outcome, others, cx),
+        _ => Progress::Running,
+    }
+}

@@ -1,0 +1,113 @@
+//! What the exit of a node does to the running faults.
+//!
+//! The history has the consequences of an exit in a fixed order, and the ops of the node's tests come in the middle. So the
+//! conductor calls [`Nemesis::on_node_exit`], ends the tests, and then calls [`Nemesis::after_node_exit`].
+
+use super::Nemesis;
+use super::context::{Context, Notice};
+use super::reboots::RestartEnd;
+use super::running::{Progress, RunningFault};
+
+/// The end of a node's life.
+#[derive(Debug)]
+pub(in crate::run) struct NodeExit<'a> {
+    pub node: usize,
+    /// The exit status in the words of a history.
+    pub status: &'a str,
+    /// The status with the name of the daemon that had it, for the user.
+    pub how: &'a str,
+    /// The fault that killed the node.
+    pub killed_by: Option<u32>,
+    /// The fault that had killed one of the node's daemons, if the node then exited by itself.
+    pub daemon_killed_by: Option<u32>,
+}
+
+/// When a family hears of an exit, from first to last.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    Crashes,
+    Pauses,
+    Actions,
+    Daemons,
+    Others,
+}
+
+impl Nemesis {
+    /// Ends the restart, the kill, the pause and the actions of a node that has exited.
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+        let end = if exit.killed_by.is_some() { RestartEnd::Killed } else { RestartEnd::Exited };
+        self.end_restart(exit.node, end, cx);
+
+        // The power may have failed since the kill. That comes first, because the kill's fault may restart the node at once.
+        for reboot in self.running.reboots() {
+            reboot.damage_if_powerless(exit.node, cx);
+        }
+
+        for turn in [Turn::Crashes, Turn::Pauses, Turn::Actions] {
+            self.announce_exit(turn, exit, cx);
+        }
+    }
+
+    /// Lets the other faults handle an exit, and restarts the node if one of them has caused it.
+    pub fn after_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+        self.rollout.on_node_exit(exit.node, cx);
+        self.end_shutdown_of(exit.node, cx);
+        self.announce_exit(Turn::Daemons, exit, cx);
+
+        let is_member = cx.cluster().is_member(exit.node);
+        if is_member && let Some(id) = exit.daemon_killed_by {
+            let note = format!("{} exited while one of its daemons was killed, and was restarted", cx.name(exit.node));
+            cx.notify(Notice::NoteOnce(note));
+            self.restart_stopped(id, exit.node, cx);
+        }
+
+        self.announce_exit(Turn::Others, exit, cx);
+        if exit.is_voluntary(cx) {
+            self.on_stop_after_disk_fault(exit, cx);
+        }
+    }
+
+    fn announce_exit(&mut self, turn: Turn, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+        self.running.update_each(|fault| fault.turn() == turn, cx, &mut |fault, _, cx| fault.on_node_exit(exit, cx));
+    }
+}
+
+impl NodeExit<'_> {
+    /// Whether a member has exited although none of its processes was killed.
+    pub(super) fn is_voluntary(&self, cx: &Context<'_>) -> bool {
+        self.killed_by.is_none() && self.daemon_killed_by.is_none() && cx.cluster().is_member(self.node)
+    }
+}
+
+impl RunningFault {
+    /// Handles the exit of any node.
+    fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+        match self {
+            Self::Pause(pause) => pause.on_node_exit(exit, cx),
+            Self::Stutter(stutter) => stutter.on_node_exit(exit, cx),
+            Self::Reboot(reboot) => reboot.on_node_exit(exit, cx),
+            Self::Action(action) => action.on_node_exit(exit, cx),
+            Self::Machine(degradation) => degradation.on_node_exit(exit, cx),
+            Self::Probation(probation) => probation.on_node_exit(exit),
+            Self::Daemon(daemon) => daemon.on_node_exit(exit, cx),
+            Self::Change(change) => change.on_node_exit(exit, cx),
+            // The network outlasts the processes at its ends.
+            Self::Links(_) | Self::Flap(_) | Self::Call(_) => Progress::Running,
+        }
+    }
+
+    fn turn(&self) -> Turn {
+        match self {
+            Self::Reboot(_) => Turn::Crashes,
+            Self::Pause(_) | Self::Stutter(_) => Turn::Pauses,
+            Self::Action(_) => Turn::Actions,
+            Self::Daemon(_) => Turn::Daemons,
+            Self::Links(_)
+            | Self::Flap(_)
+            | Self::Call(_)
+            | Self::Machine(_)
+            | Self::Probation(_)
+            | Self::Change(_) => Turn::Others,
+        }
+    }
+}

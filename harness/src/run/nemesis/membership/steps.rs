@@ -1,0 +1,190 @@
+//! The steps of a change of the members.
+
+use temblor_checkers::faults::FaultOp;
+use temblor_checkers::faults::evidence::MembershipEvidence;
+use temblor_workloads::plan::Kind;
+
+use super::{Attempt, Change};
+use crate::run::nemesis::actions::LIMIT_NS;
+use crate::run::nemesis::context::{Context, Notice};
+use crate::run::nemesis::ops::{self, Effect, OpenOp};
+use crate::run::nemesis::running::RunningFaults;
+use crate::run::nodes::state::{MemberState, Stage};
+use crate::run::order::{Admin, Order, Synced};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    BeginLeave,
+    Remove,
+    Kill,
+    Erase,
+    EndLeave,
+    /// The node is out until the fault is lifted.
+    Rest,
+    BeginJoin,
+    Add,
+    Start,
+    Promote,
+    AwaitReady,
+    EndJoin,
+}
+
+pub(super) const LEAVE: &[Step] = &[Step::BeginLeave, Step::Remove, Step::Kill, Step::Erase, Step::EndLeave];
+/// A machine is lost, and the cluster learns of it afterwards.
+pub(super) const LOSS: &[Step] = &[Step::BeginLeave, Step::Kill, Step::Erase, Step::Remove, Step::EndLeave];
+pub(super) const JOIN: &[Step] =
+    &[Step::BeginJoin, Step::Add, Step::Start, Step::Promote, Step::AwaitReady, Step::EndJoin];
+
+impl Change {
+    /// Works on a step. Returns whether it is done; a command or an erasure is done when its result comes.
+    pub(super) fn work_on(&mut self, step: Step, others: &RunningFaults, cx: &mut Context<'_>) -> bool {
+        let node = self.node;
+        let role = cx.layout.role(node);
+        if matches!(step, Step::Start | Step::Promote | Step::AwaitReady) {
+            self.keep_running(others, cx);
+        }
+
+        let is_ready = cx.nodes[node].is_up() && cx.nodes[node].stage == Stage::Ready;
+        if is_ready {
+            self.exits = None;
+        }
+
+        match step {
+            Step::BeginLeave => self.begin_leave(cx),
+            Step::Remove => self.run_command(Admin::Remove(node), cx),
+            Step::Kill => self.kill(cx),
+            Step::Erase => self.erase(cx),
+            Step::EndLeave => {
+                cx.members.absent.insert(node);
+                self.complete_part(cx);
+            }
+            Step::BeginJoin => self.begin_join(cx),
+            Step::Add if role.adds => self.run_command(Admin::Add(node), cx),
+            Step::Promote if role.promotes => self.run_command(Admin::Promote(node), cx),
+            Step::EndJoin => {
+                cx.nodes[node].membership = MemberState::Member;
+                self.complete_part(cx);
+            }
+            Step::Rest | Step::Add | Step::Start | Step::Promote | Step::AwaitReady => {}
+        }
+
+        match step {
+            Step::BeginLeave | Step::EndLeave | Step::BeginJoin | Step::EndJoin => true,
+            Step::Remove | Step::Erase => false,
+            Step::Add => !role.adds,
+            Step::Promote => !role.promotes,
+            Step::Kill => cx.nodes[node].stage == Stage::Down,
+            // Another node may have begun to leave meanwhile.
+            Step::Rest => self.is_lifted && others.changes().all(|other| other.part.is_none()),
+            Step::Start => cx.nodes[node].is_up(),
+            Step::AwaitReady => is_ready,
+        }
+    }
+
+    fn begin_leave(&mut self, cx: &mut Context<'_>) {
+        self.invoke_part("leave", cx);
+        cx.nodes[self.node].membership = MemberState::Leaving;
+        cx.notify(Notice::Left(self.node));
+    }
+
+    fn begin_join(&mut self, cx: &mut Context<'_>) {
+        self.invoke_part("join", cx);
+
+        // A spare is the first machine with its name.
+        let mut generation = cx.members.generation(self.node);
+        if cx.nodes[self.node].incarnation > 0 {
+            generation += 1;
+        }
+        cx.members.joined.insert(self.node, generation);
+        cx.members.absent.remove(&self.node);
+    }
+
+    fn invoke_part(&mut self, f: &str, cx: &mut Context<'_>) {
+        assert!(self.part.is_none(), "a node joins after it has left");
+        let op = match self.own_op.take() {
+            Some(op) => *op,
+            None => FaultOp::step(f, self.id.into(), Some("membership"), cx.name(self.node)),
+        };
+        self.part = Some(OpenOp::invoke(op, cx));
+        self.attempts = 0;
+    }
+
+    fn complete_part(&mut self, cx: &mut Context<'_>) {
+        let members = cx.cluster().members_beside(self.node);
+        let mut evidence = MembershipEvidence::default();
+        evidence.members = Some(members.into_iter().map(|member| cx.name(member).to_owned()).collect());
+        evidence.attempts = self.attempts;
+        self.part.take().expect("a part ends after it has begun").complete(Effect::Observed, evidence, cx);
+    }
+
+    /// Runs a command on the next member that can, or ends one whose time is over.
+    fn run_command(&mut self, command: Admin, cx: &mut Context<'_>) {
+        if let Some(attempt) = &mut self.attempt {
+            if attempt.expire(cx.now_ns, LIMIT_NS) {
+                cx.administer(self.id, attempt.member, Admin::Cancel);
+            }
+            return;
+        }
+
+        let mut able = cx.cluster().members_beside(self.node);
+        able.retain(|node| cx.cluster().is_reached(*node) && cx.nodes[*node].stopped_by.is_none());
+        if able.is_empty() || cx.now_ns < self.retry_ns {
+            return;
+        }
+
+        let member = able[self.attempts % able.len()];
+        self.attempt = Some(Attempt::new(member, cx.now_ns));
+        self.attempts += 1;
+        cx.administer(self.id, member, command);
+    }
+
+    fn kill(&self, cx: &mut Context<'_>) {
+        cx.nodes[self.node].membership = MemberState::Out;
+        if cx.nodes[self.node].is_up() {
+            ops::invoke_kill(self.id, self.node, cx);
+            cx.nodes[self.node].killed_by = Some(self.id);
+            cx.orders.push(Order::Kill(self.node));
+        }
+    }
+
+    fn erase(&mut self, cx: &mut Context<'_>) {
+        if !self.is_erasing {
+            self.is_erasing = true;
+            let kind = Kind::Wipe { node: cx.name(self.node).to_owned() };
+            cx.orders.push(Order::Damage { fault: self.id, node: self.node, kind, synced: Synced::default() });
+        }
+    }
+
+    /// Starts a joining node that is down, as a service manager would: it may give up when it can't reach the cluster.
+    fn keep_running(&self, others: &RunningFaults, cx: &mut Context<'_>) {
+        if cx.nodes[self.node].membership == MemberState::Out {
+            self.install(cx);
+        }
+
+        let is_due = cx.now_ns >= self.restart_ns && !cx.cluster().has_failed_to_join(self.node);
+        if cx.nodes[self.node].stage == Stage::Down && !others.keeps_down(self.node) && is_due {
+            cx.start_node(self.node);
+        }
+    }
+
+    /// Makes the node a new machine, which inherits nothing from the one that had its name.
+    fn install(&self, cx: &mut Context<'_>) {
+        // An operator installs the version that all others have.
+        let mut versions =
+            Vec::from_iter(cx.cluster().members_beside(self.node).iter().map(|other| cx.nodes[*other].is_upgraded));
+        versions.dedup();
+
+        let node = &mut cx.nodes[self.node];
+        if let [is_upgraded] = versions[..] {
+            node.is_upgraded = is_upgraded;
+        }
+        node.membership = MemberState::Joining;
+        node.impaired_by = None;
+        node.deliveries = 0;
+        node.crashes_in_join.clear();
+
+        if cx.layout.role(self.node).serves {
+            cx.notify(Notice::Joined(self.node));
+        }
+    }
+}

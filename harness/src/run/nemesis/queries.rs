@@ -1,0 +1,138 @@
+//! What the rest of a run asks about the running faults, and what faults ask about each other.
+
+use temblor_checkers::faults::CallHit;
+
+use super::Nemesis;
+use super::context::Context;
+use super::daemons::DaemonFault;
+use super::membership::Change;
+use super::reboots::Reboot;
+use super::running::{RunningFault, RunningFaults};
+
+impl Nemesis {
+    /// The ids of the faults that have begun and not ended.
+    pub fn running_ids(&self) -> impl Iterator<Item = u32> {
+        self.running.ids()
+    }
+
+    pub fn is_running(&self, id: u32) -> bool {
+        self.running.get(id).is_some()
+    }
+
+    /// Whether a fault that has begun acts now, is ready to, or is over.
+    pub fn is_in_force(&self, id: u32) -> bool {
+        self.running.get(id).is_none_or(RunningFault::is_in_force)
+    }
+
+    /// Whether a fault that has begun has met its call, or has done its work.
+    pub fn has_struck(&self, id: u32) -> bool {
+        match self.running.get(id) {
+            Some(RunningFault::Reboot(reboot)) => reboot.is_recorded(),
+            Some(RunningFault::Machine(degradation)) => !degradation.is_armed(),
+            _ => self.is_in_force(id),
+        }
+    }
+
+    /// Whether no fault is running, and no command of an upgrade either.
+    pub fn is_idle(&self) -> bool {
+        self.running.is_empty() && self.rollout.command.is_none()
+    }
+
+    /// Whether all running faults are crashes, or wait for their moment to be one.
+    pub fn has_only_crashes(&self) -> bool {
+        self.running.iter().all(|fault| matches!(fault, RunningFault::Reboot(_)))
+    }
+
+    /// Whether no fault is running, except for crashes whose nodes have been started again.
+    pub fn is_undisturbed(&self) -> bool {
+        self.has_only_crashes() && self.running.reboots().all(Reboot::is_lifted)
+    }
+
+    /// Whether a crash or an error has struck, and is not over yet.
+    pub fn is_handling_a_fault(&self) -> bool {
+        self.running.iter().any(|fault| match fault {
+            RunningFault::Reboot(reboot) => reboot.victims().next().is_some(),
+            RunningFault::Machine(degradation) => degradation.is_ending(),
+            _ => false,
+        })
+    }
+
+    /// Whether a fault is still killing and restarting nodes.
+    pub fn is_rebooting(&self) -> bool {
+        self.running.reboots().any(Reboot::is_under_way)
+    }
+
+    /// Whether the command of an action is running.
+    pub fn is_acting(&self) -> bool {
+        self.running.iter().any(|fault| matches!(fault, RunningFault::Action(_)))
+    }
+
+    /// Whether a change of the members is under way.
+    pub fn is_changing(&self) -> bool {
+        self.running.changes().any(Change::is_under_way)
+    }
+
+    /// Whether a change of the members is under way, or a node that has left waits to come back.
+    pub fn has_change(&self) -> bool {
+        self.running.changes().next().is_some()
+    }
+
+    /// Whether the daemons of a node have got SIGTERM, and are still running.
+    pub fn is_shutting_down(&self, node: usize) -> bool {
+        self.running.is_shutting_down(node)
+    }
+
+    /// How many faults of the plan were impossible.
+    pub fn skipped_faults(&self) -> u64 {
+        self.skipped.values().sum()
+    }
+
+    /// The positions in the plan of the changes that wait for an earlier one.
+    pub fn queued_changes(&self) -> &[usize] {
+        &self.queued
+    }
+
+    /// The call that a `call` fault has hit, if any; `None` unless this is the id of one that is over.
+    pub fn hit_of(&self, id: u32) -> Option<&Option<CallHit>> {
+        self.hits.get(&id)
+    }
+}
+
+impl RunningFaults {
+    pub fn reboots(&self) -> impl Iterator<Item = &Reboot> {
+        self.iter().filter_map(|fault| match fault {
+            RunningFault::Reboot(reboot) => Some(reboot),
+            _ => None,
+        })
+    }
+
+    pub fn changes(&self) -> impl Iterator<Item = &Change> {
+        self.iter().filter_map(|fault| match fault {
+            RunningFault::Change(change) => Some(change),
+            _ => None,
+        })
+    }
+
+    /// The faults of the daemons of a node.
+    pub fn daemon_faults(&self, node: usize) -> impl Iterator<Item = &DaemonFault> {
+        self.iter().filter_map(move |fault| match fault {
+            RunningFault::Daemon(daemon) if daemon.node() == node => Some(daemon),
+            _ => None,
+        })
+    }
+
+    /// Whether the daemons of a node have got SIGTERM, and are still running.
+    pub fn is_shutting_down(&self, node: usize) -> bool {
+        self.reboots().any(|reboot| reboot.shuts_down(node))
+    }
+
+    /// Whether a fault has a node down, and will restart it.
+    pub fn keeps_down(&self, node: usize) -> bool {
+        self.reboots().flat_map(Reboot::victims).any(|victim| victim == node)
+    }
+
+    /// Whether a fault acts on the processes of a running node, so that an operator would not restart it now.
+    pub fn is_busy_with(&self, node: usize, cx: &Context<'_>) -> bool {
+        cx.nodes[node].stopped_by.is_some() || self.is_shutting_down(node) || self.daemon_faults(node).next().is_some()
+    }
+}

@@ -1,0 +1,129 @@
+//! A node's way down: the kill, its exit, and the damage to its files.
+
+use serde_json::Value;
+use temblor_workloads::plan::Kind;
+
+use super::Reboot;
+use crate::run::nemesis::context::{Context, Notice};
+use crate::run::nemesis::running::Progress;
+use crate::run::nemesis::{NodeExit, machines, ops};
+use crate::run::nodes::state::Stage;
+use crate::run::order::{Order, Synced};
+
+const UNREPORTED: &str =
+    "the nodes report no syncs, so lose-unsynced had nothing to drop; use --disk ext4 to let temblor track syncs";
+
+impl Reboot {
+    pub(super) fn kill(&mut self, node: usize, cx: &mut Context<'_>) {
+        if !cx.nodes[node].is_up() {
+            // What a crashed process has written is in the memory of its machine until the power fails.
+            if matches!(self.kind, Kind::PowerFailure { .. }) {
+                self.cut_power_of_dead(node, cx);
+            }
+            return;
+        }
+
+        if !self.is_single_kill() {
+            ops::invoke_kill(self.id, node, cx);
+        }
+        cx.nodes[node].killed_by = Some(self.id);
+        self.kills += 1;
+        self.dying.insert(node);
+
+        if self.cuts_power() {
+            cx.orders.push(Order::CutPower(node));
+        }
+        cx.orders.push(Order::Kill(node));
+    }
+
+    /// Handles an exit that this fault has caused. The nemesis reports the others to a restart or a shutdown of that node.
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+        if exit.killed_by == Some(self.id) { self.on_killed(exit, cx) } else { Progress::Running }
+    }
+
+    /// Damages the files of a node that has exited, if this fault cut its power while another one was killing it.
+    pub fn damage_if_powerless(&self, node: usize, cx: &mut Context<'_>) {
+        if self.were_down.contains(&node) && self.dying.contains(&node) {
+            self.order_damage(node, cx);
+        }
+    }
+
+    /// Handles the damage to the files of a dead node.
+    pub fn on_damaged(&mut self, node: usize, files: &[Value], cx: &mut Context<'_>) -> Progress {
+        for mut file in files.iter().cloned() {
+            if matches!(self.kind, Kind::PowerFailure { .. }) {
+                file["node"] = cx.name(node).into();
+            }
+            self.damage.push(file);
+        }
+        note_unreported_syncs(cx);
+
+        // The fault that had the node down also restarts it.
+        self.dying.remove(&node);
+        if !self.were_down.contains(&node) {
+            self.down.insert(node);
+        }
+
+        if matches!(self.kind, Kind::Wipe { .. }) && !cx.phases.is_in_first_start() {
+            cx.members.wiped.insert(node);
+        }
+        if self.kind.damages() && !files.is_empty() && cx.task.header.disk.is_some() {
+            cx.nodes[node].has_damaged_files = true;
+            machines::impair(self.id, node, cx);
+        }
+        self.advance(cx)
+    }
+
+    /// Whether the fault takes its nodes off the network at once, and then changes their files.
+    pub(super) fn cuts_power(&self) -> bool {
+        self.kind.damages() || self.kind.keep_ppm().is_some()
+    }
+
+    /// Whether the fault's own op stands for its kill. Any other fault records each kill as a step.
+    fn is_single_kill(&self) -> bool {
+        matches!(self.kind, Kind::Kill { .. }) && self.op.is_some()
+    }
+
+    fn on_killed(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+        if self.is_single_kill() {
+            self.evidence.crash.status = Some(exit.status.to_owned());
+        } else {
+            ops::complete_kill(self.id, exit.node, exit.status, cx);
+        }
+
+        if self.cuts_power() {
+            self.order_damage(exit.node, cx);
+            return Progress::Running;
+        }
+        self.on_damaged(exit.node, &[], cx)
+    }
+
+    fn cut_power_of_dead(&mut self, node: usize, cx: &mut Context<'_>) {
+        self.dying.insert(node);
+        self.were_down.insert(node);
+        cx.orders.push(Order::CutPower(node));
+
+        // A node that is still dying gets its damage when it has exited.
+        if cx.nodes[node].stage == Stage::Down {
+            self.order_damage(node, cx);
+        }
+    }
+
+    fn order_damage(&self, node: usize, cx: &mut Context<'_>) {
+        let synced = Synced {
+            bytes: cx.nodes[node].synced.clone(),
+            reported: cx.nodes.iter().flat_map(|node| node.synced.keys().cloned()).collect(),
+            is_complete: cx.nodes[node].reports_syncs,
+        };
+        cx.orders.push(Order::Damage { fault: self.id, node, kind: self.kind.clone(), synced });
+    }
+}
+
+/// Tells a user who has asked for `lose-unsynced` if nothing shows which data is synced.
+fn note_unreported_syncs(cx: &mut Context<'_>) {
+    let are_reported = cx.nodes.iter().any(|node| node.reports_syncs || !node.synced.is_empty());
+    let is_requested = cx.task.plan.requested.iter().any(|name| name == "lose-unsynced");
+    if is_requested && !are_reported && cx.task.header.disk.is_none() {
+        cx.notify(Notice::NoteOnce(UNREPORTED.to_owned()));
+    }
+}

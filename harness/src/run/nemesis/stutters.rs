@@ -1,0 +1,144 @@
+//! `stutter`: a node is stopped and continued in turns.
+//!
+//! ```text
+//! Stopping --stopped--> Stopped --timer or lifted--> Continuing --continued--> Running --timer--> Stopping
+//! Running --lifted--> ended
+//! any state --the node exits--> ended
+//! ```
+//!
+//! A busy host stops a process late. So each timer starts when the executor reports the signal's effect, and the time in which the
+//! node was stopped is measured, not taken from the plan.
+
+use temblor_checkers::faults::evidence::StutterEvidence;
+use temblor_workloads::plan::{Fault, Kind};
+
+use super::context::Context;
+use super::ops::{self, Effect, OpenOp};
+use super::pauses::{runs_elsewhere, stop_target, uses_relay};
+use super::running::Progress;
+use super::{NodeExit, NotApplied};
+use crate::run::order::{Order, Signalled};
+use crate::run::schedule::ScheduleEntry;
+
+#[derive(Debug)]
+pub(super) struct Stutter {
+    id: u32,
+    op: OpenOp,
+    node: usize,
+    stopped_us: u64,
+    running_us: u64,
+    state: State,
+    is_lifted: bool,
+    /// How often the node was seen stopped.
+    stops: u64,
+    /// The total length of the stops, in ns.
+    stopped_in_all_ns: u64,
+    /// The node's output during the stops.
+    bytes_written: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Stopping,
+    Stopped { since_ns: u64 },
+    Continuing { since_ns: u64 },
+    Running,
+}
+
+impl Stutter {
+    pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
+        let Kind::Stutter { stopped_us, running_us, .. } = fault.fault else { unreachable!("it is a stutter") };
+        let node = stop_target(fault, cx)?;
+
+        let mut op = ops::at_node(fault, cx.name(node));
+        op.settings = ops::settings(&fault.fault);
+        Ok(Self {
+            id: fault.id,
+            op: OpenOp::invoke(op, cx),
+            node,
+            stopped_us,
+            running_us,
+            state: State::Stopping,
+            is_lifted: false,
+            stops: 0,
+            stopped_in_all_ns: 0,
+            bytes_written: 0,
+        })
+    }
+
+    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+        self.is_lifted = true;
+        match self.state {
+            State::Running => self.conclude(cx),
+            State::Stopped { .. } => self.on_timer(cx),
+            // The executor's next report continues it.
+            State::Stopping | State::Continuing { .. } => Progress::Running,
+        }
+    }
+
+    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
+        match self.state {
+            State::Running => {
+                self.state = State::Stopping;
+                cx.orders.push(Order::Stop { fault: self.id, node: self.node });
+            }
+            State::Stopped { since_ns } => {
+                self.state = State::Continuing { since_ns };
+                cx.orders.push(Order::Continue { fault: self.id, node: self.node });
+            }
+            State::Stopping | State::Continuing { .. } => {}
+        }
+        Progress::Running
+    }
+
+    /// Handles the result of SIGSTOP.
+    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> Progress {
+        if let Some(program) = signal.relay {
+            self.op.fields.reason = Some(uses_relay(program));
+        } else if signal.seen {
+            self.stops += 1;
+        }
+
+        self.state = State::Stopped { since_ns: cx.now_ns };
+        self.stay_for(self.stopped_us, cx)
+    }
+
+    /// Handles the result of SIGCONT.
+    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> Progress {
+        self.bytes_written += signal.restless;
+        if signal.seen
+            && let State::Continuing { since_ns } = self.state
+        {
+            self.stopped_in_all_ns += cx.now_ns - since_ns;
+        }
+
+        self.state = State::Running;
+        self.stay_for(self.running_us, cx)
+    }
+
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+        if exit.node == self.node { self.conclude(cx) } else { Progress::Running }
+    }
+
+    /// Sets the timer for the current state, unless the fault was lifted while a signal was on its way.
+    fn stay_for(&mut self, length_us: u64, cx: &mut Context<'_>) -> Progress {
+        if self.is_lifted {
+            return self.lift(cx);
+        }
+        cx.schedule_in(length_us * 1_000, ScheduleEntry::Turn(self.id));
+        Progress::Running
+    }
+
+    fn conclude(&mut self, cx: &mut Context<'_>) -> Progress {
+        cx.nodes[self.node].stopped_by = None;
+
+        let mut evidence = StutterEvidence::default();
+        evidence.stops = self.stops;
+        evidence.stopped_in_all_us = self.stopped_in_all_ns / 1_000;
+        let effect = match self.bytes_written {
+            0 => Effect::observed_if(self.stops > 0),
+            bytes => Effect::Missed(runs_elsewhere(bytes)),
+        };
+        self.op.conclude(effect, evidence, cx)
+    }
+}

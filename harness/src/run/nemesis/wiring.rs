@@ -1,0 +1,118 @@
+//! Connects the nemesis to the conductor: lends it a [`Context`], and applies its [`Notice`]s.
+
+use temblor_workloads::plan::Fault;
+
+use super::Nemesis;
+use super::context::{Context, Notice};
+use crate::run::conductor::Conductor;
+use crate::run::order::Order;
+use crate::run::phases::Phase;
+use crate::testbed::machines::calls::CallNotice;
+
+/// How long daemons may take to end after SIGTERM, in ns.
+const STOP_NS: u64 = 10_000_000_000;
+
+impl Conductor<'_> {
+    /// Calls the nemesis, and then does what it has asked for.
+    pub(in crate::run) fn with_nemesis<T>(&mut self, call: impl FnOnce(&mut Nemesis, &mut Context<'_>) -> T) -> T {
+        let (nemesis, mut cx) = self.lend_to_nemesis();
+        let result = call(nemesis, &mut cx);
+        let notices = cx.notices;
+        self.apply_notices(notices);
+        result
+    }
+
+    /// Begins the fault at this position in the plan, unless it has to wait.
+    pub(in crate::run) fn begin_fault(&mut self, at: usize) {
+        if self.with_nemesis(|nemesis, cx| nemesis.admit(at, cx)) {
+            let fault = &self.task.plan.faults[at];
+            self.phases.note_fault_begun(fault.id);
+            self.note_leader_at(fault.id);
+            self.inject(fault);
+        }
+    }
+
+    /// Begins a fault under load. The history says so if that is impossible.
+    pub(in crate::run) fn inject(&mut self, fault: &Fault) {
+        self.resume_load();
+        self.count_fault_in_loop(&fault.fault);
+        self.with_nemesis(|nemesis, cx| nemesis.inject(fault, cx));
+    }
+
+    /// Begins the next version change that the main phase had no time for, and lets the heal wait for it.
+    pub(in crate::run) fn change_version_late(&mut self) {
+        self.orders.push(Order::Watch);
+        self.phases.enter(Phase::Healing { until_ns: self.now_ns + STOP_NS + self.task.ready_ns(), again: false });
+
+        if let Some(at) = self.with_nemesis(|nemesis, cx| nemesis.rollout.next_late_change(&nemesis.running, cx)) {
+            self.begin_fault(at);
+        }
+    }
+
+    /// Passes what the proxy has seen to the recording of calls, or to the fault that it is about.
+    pub(in crate::run) fn noticed_call(&mut self, now_ns: u64, notice: CallNotice) {
+        self.set_time(now_ns);
+        match notice {
+            CallNotice::Seen(call) if self.is_in_main_phase() => self.record_call(*call),
+            CallNotice::Seen(_) => {}
+            CallNotice::Answered { id, latest, likeness, access } => {
+                self.sightings.calls.answer(id, likeness, latest, access);
+            }
+            CallNotice::Held { id, caller } => self.with_nemesis(|nemesis, cx| nemesis.on_call_held(id, caller, cx)),
+            CallNotice::Written(id) => self.with_nemesis(|nemesis, cx| nemesis.on_rival_write(id, cx)),
+            CallNotice::Ended { id, hit } => {
+                let hit = hit.map(|hit| hit.named(&self.task.plan.nodes));
+                self.with_nemesis(|nemesis, cx| nemesis.on_call_ended(id, hit, cx));
+            }
+        }
+    }
+
+    fn lend_to_nemesis(&mut self) -> (&mut Nemesis, Context<'_>) {
+        let cx = Context {
+            now_ns: self.now_ns,
+            plan_origin_ns: self.due_ns(0),
+            is_quiet: self.is_quiet(),
+            task: self.task,
+            layout: &self.layout,
+            recovers_from: &self.guarantees.recovers_from,
+            phases: &self.phases,
+            leaders: &self.leaders,
+            clients: self.requests.clients(),
+            scripts: &self.scripts,
+            nodes: &mut self.nodes,
+            members: &mut self.view,
+            recorder: &mut self.recorder,
+            orders: &mut self.orders,
+            schedule: &mut self.schedule,
+            triggers: &mut self.triggers,
+            job_timers: &mut self.job_timers,
+            notices: Vec::new(),
+        };
+        (&mut self.nemesis, cx)
+    }
+
+    fn apply_notices(&mut self, notices: Vec<Notice>) {
+        for notice in notices {
+            match notice {
+                Notice::Disruption => self.note_disruption(),
+                Notice::ProlongHeal(until_ns) => self.phases.prolong_heal(until_ns),
+                Notice::NodeRestarted => self.reached.restarts += 1,
+                Notice::DaemonRestarted => {
+                    self.reached.restarts += 1;
+                    self.phases.await_daemons_until(self.now_ns + self.task.ready_ns());
+                }
+                Notice::Left(node) => self.obligations.crashed(node),
+                Notice::Joined(node) => self.obligations.joined(node),
+                Notice::Explain { node, what } => self.explain(node, what),
+                Notice::Acted { name, result } => self.reached.acted(&name, result),
+                Notice::Crashed(id) => self.sightings.crashes.push(id.into()),
+                Notice::Incomplete(id) => self.sightings.incomplete.push(id),
+                Notice::NoteOnce(note) if self.report.notes.contains(&note) => {}
+                Notice::Note(note) | Notice::NoteOnce(note) => self.report.notes.push(note),
+                Notice::Write(node) => self.write_beside(node),
+                Notice::Inject(fault) => self.inject(&fault),
+                Notice::Wake(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
+            }
+        }
+    }
+}
