@@ -276,13 +276,13 @@ impl Recorder {
     pub fn nemesis(&mut self, kind: Type, f: &str, value: &impl Serialize) {
         self.begin_op();
         self.string("nemesis");
-        self.has_effect |= kind == Type::Ok;
+        // A `resume` succeeds also after a pause that stopped nothing.
+        self.has_effect |= kind == Type::Ok && f != "resume";
         self.rest(kind, f, value);
     }
 
     /// Records an op of a fault, with its evidence and the reason if it missed.
     pub(super) fn fault(&mut self, kind: Type, op: &FaultOp, evidence: Value, reason: Option<&str>) {
-        // A `resume` succeeds also after a pause that stopped nothing.
         if kind == Type::Ok
             && op.kind().is_fault()
             && let Some(effective) = &mut self.effective

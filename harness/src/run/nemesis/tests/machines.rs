@@ -32,7 +32,7 @@ fn a_node_that_exits_again_after_its_restart_gets_no_further_start() {
 #[test]
 fn a_probation_restarts_a_node_only_if_it_takes_no_writes_and_the_model_allows_it() {
     let cases: [(Step, &str); 3] =
-        [(|_| {}, "invoke kill"), (|rig| rig.nodes[0].written = 1, ""), (|rig| rig.exit_of(1), "")];
+        [(|_| {}, "invoke kill"), (|rig| rig.nodes[0].written = 2, ""), (|rig| rig.exit_of(1), "")];
     for (meanwhile, ops) in cases {
         let mut rig = Rig::after(&disk_full(), &[FAILED, RESTORED, meanwhile]);
         rig.tick();
