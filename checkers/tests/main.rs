@@ -11,3 +11,4 @@ mod linearizability;
 mod reading;
 mod schema;
 mod streams;
+mod timeline;

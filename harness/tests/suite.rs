@@ -26,6 +26,7 @@ mod doctor;
 mod exit_codes;
 mod explain;
 mod exports;
+mod fault_timeline;
 mod faults;
 mod flags;
 mod foreign;

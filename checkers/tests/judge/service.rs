@@ -71,6 +71,14 @@ fn a_healthy_majority_is_judged_as_by_its_twin() {
                     }));
                     continue;
                 }
+                14..17 => {
+                    // A pause excuses its node also without a proven effect.
+                    let value = json!({ "id": id, "node": p });
+                    lines.push(format!("nemesis invoke pause {value}"));
+                    lines.push(format!("nemesis {} pause {value}", ["ok", "info"][dice.below(2) as usize]));
+                    endings.push(format!("nemesis ok resume {value}"));
+                    continue;
+                }
                 7..14 => {
                     lines.extend(endings.pop());
                     continue;

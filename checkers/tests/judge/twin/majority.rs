@@ -13,18 +13,28 @@ fn value(op: &Op) -> &Value {
     if let Event::Other(other) = &op.event { &other.value } else { &Value::Null }
 }
 
-/// The healthy majority after a line, as bits. These histories have kills, partitions, losses and slow disks.
+/// Whether a pause has begun since the node's last exit, and has no `resume`.
+fn is_paused(ops: &[Op], p: u16) -> bool {
+    let life = &ops[ops.iter().rposition(|op| node(op) == Some(p) && f(op) == "exit").unwrap_or(0)..];
+    let mut pauses = life.iter().filter(|op| f(op) == "pause" && value(op)["node"] == format!("n{}", p + 1));
+    pauses.any(|pause| !life.iter().any(|op| f(op) == "resume" && value(op) == value(pause)))
+}
+
+/// The healthy majority after a line, as bits. These histories have kills, pauses, partitions, losses and slow disks.
 fn majority(past: &Past, at: usize) -> Option<u32> {
     let (ops, count) = (&past.ops[..=at], past.nodes().len() as u16);
     let has_ended = |id: &Value| ops.iter().any(|op| op.kind != Kind::Invoke && value(op)["id"] == *id);
-    let faults =
-        ops.iter().filter(|op| op.kind == Kind::Invoke && value(op)["id"].is_u64() && !has_ended(&value(op)["id"]));
+    let faults = ops
+        .iter()
+        .filter(|op| op.kind == Kind::Invoke && value(op)["id"].is_u64() && !has_ended(&value(op)["id"]))
+        .filter(|op| f(op) != "pause");
     let name = |p: u16| format!("n{}", p + 1);
     let has_link = |kind: &str, key: &str, p: u16, q: u16| {
         let link = json!([name(p), name(q)]);
         faults.clone().any(|op| f(op) == kind && value(op)[key].as_array().is_some_and(|all| all.contains(&link)))
     };
-    let is_down = |p: u16| ops.iter().rfind(|op| node(op) == Some(p)).is_some_and(|op| f(op) == "exit");
+    let is_down =
+        |p: u16| ops.iter().rfind(|op| node(op) == Some(p)).is_some_and(|op| f(op) == "exit") || is_paused(ops, p);
     let is_healthy = |group: &u32| {
         let (inside, outside): (Vec<u16>, Vec<u16>) = (0..count).partition(|p| group >> p & 1 == 1);
         let is_cut = |p, q| has_link("partition", "cut", p, q);
