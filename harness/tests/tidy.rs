@@ -153,8 +153,9 @@ fn the_map_names_every_folder_and_nothing_that_is_gone() {
             assert!(!entry.path().is_dir() || is_named, "ARCHITECTURE.md lacks {package}/src/{name}/");
         }
     }
+    let map = map + &read("harness/docs/extending.md");
     for path in map.split('`').skip(1).step_by(2).filter(|text| text.contains("/src/") && !text.contains(' ')) {
-        assert!(root().join(path).exists(), "ARCHITECTURE.md names {path}, which is gone");
+        assert!(root().join(path).exists(), "the map or extending.md names {path}, which is gone");
     }
 }
 

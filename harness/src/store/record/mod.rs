@@ -1,6 +1,6 @@
 //! The record of one judged run: its folder, its typed verdict, its facts and the events of its history.
 //!
-//! Commands decide on this record. They neither parse the checker's sentences nor index a run's JSON.
+//! Commands decide on this record. They don't parse the checker's sentences.
 
 pub(crate) mod events;
 #[cfg(test)]
