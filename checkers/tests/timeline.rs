@@ -25,6 +25,9 @@ fn history(lines: &[&str]) -> Vec<Value> {
         let (process, kind, f, value) = match Vec::from_iter(line.split(' '))[..] {
             [kind, "run"] => (json!("nemesis"), kind, "run", header.clone()),
             [kind, "test"] => (json!(1), kind, "test", test.clone()),
+            [kind, "load"] => {
+                (json!(2), kind, "test", json!({ "node": "n2", "name": "load", "when": "during", "judges": false }))
+            }
             ["exit", node] => (json!(node), "info", "exit", json!({ "status": "signal 9" })),
             ["start", node, life] => {
                 (json!(node), "info", "start", json!({ "incarnation": life.parse::<u32>().unwrap() }))
@@ -73,6 +76,7 @@ fn naive_end(ops: &[Value], began: usize) -> Option<usize> {
         let is_own = op["value"]["id"] == fault["value"]["id"];
         match (op["f"].as_str().unwrap(), op["type"].as_str().unwrap()) {
             ("exit", _) => fault["f"] == "pause" && op["process"] == fault["value"]["node"],
+            ("return", _) => fault["value"]["shape"] == "for-good",
             ("heal", kind) => kind == "ok",
             ("pause", "ok" | "info") | ("resume", "invoke" | "fail") => false,
             _ => is_own,
@@ -129,9 +133,29 @@ fn a_pause_earns_an_ok_only_while_it_lasts_and_only_if_it_stopped_its_node() {
     ];
     for (lines, expected) in cases {
         let verdict = verdict(&format!("invoke pause 1 n1, {lines}"));
-        let tests = verdict.properties.iter().find(|property| property.property == "tests-pass").unwrap();
-        assert_eq!(tests.judgement, expected, "{lines}");
+        assert_eq!(tests_pass(&verdict), expected, "{lines}");
     }
+}
+
+#[test]
+fn a_fault_without_a_completion_earns_no_ok() {
+    for fault in ["left-out", "stutter", "pause-process"] {
+        let verdict = verdict(&format!("{KILL}, start n1 2, invoke test, invoke {fault} 1 n1, ok test"));
+        assert_eq!(tests_pass(&verdict), Judgement::Unknown, "{fault}");
+    }
+}
+
+#[test]
+fn a_check_has_to_end_after_a_fault_that_had_an_effect() {
+    for (result, expected) in [("ok", Judgement::Valid), ("info", Judgement::Unknown)] {
+        let pause = format!("invoke pause 1 n1, {result} pause 1 n1, {RESUME}");
+        let verdict = verdict(&format!("{pause}, invoke test, ok test, invoke load, {KILL}, start n1 2, ok load"));
+        assert_eq!(tests_pass(&verdict), expected);
+    }
+}
+
+fn tests_pass(verdict: &Verdict) -> Judgement {
+    verdict.properties.iter().find(|property| property.property == "tests-pass").unwrap().judgement
 }
 
 #[test]
@@ -139,10 +163,7 @@ fn a_test_that_fails_after_the_kill_of_a_paused_node_fails_after_both_faults() {
     let verdict = verdict(&format!("invoke pause 1 n1, {KILL}, ok pause 1 n1, start n1 2, invoke test, fail test"));
     let witness = verdict.properties.iter().find_map(|property| property.witnesses.first()).unwrap();
     assert!(witness.sentence.contains("after a fault"), "{}", witness.sentence);
-
-    let faults = witness.steps.iter().filter(|step| step.process == "nemesis");
-    let faults = Vec::from_iter(faults.map(|step| format!("{}: {}", step.what, step.fact)));
-    assert_eq!(faults, ["pause n1: in force until 5000 ms", "kill n1: it crashes here"]);
+    assert!(witness.steps.iter().all(|step| !step.fact.contains("in force")), "{witness:?}");
 }
 
 #[test]

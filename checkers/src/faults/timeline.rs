@@ -125,9 +125,7 @@ impl FaultTimeline {
     pub fn observe_nemesis(&mut self, at: Moment, kind: Kind, op: &FaultOp) -> Vec<FaultChange> {
         match (op.kind(), kind, op.id) {
             (FaultKind::Heal, Kind::Ok, _) => self.heal(),
-            (FaultKind::Return, Kind::Info, _) => {
-                self.unhealed.drain(..).map(|fault| FaultChange::Ended(fault, EndedBy::Heal)).collect()
-            }
+            (FaultKind::Return, Kind::Info, _) => self.end_absence(),
             (_, _, None) => Vec::new(),
             (FaultKind::Resume, Kind::Invoke, Some(id)) => Vec::from_iter(self.resume(id, at)),
             (FaultKind::Resume, Kind::Ok | Kind::Info, Some(id)) => Vec::from_iter(self.end(id, EndedBy::Resume)),
@@ -212,6 +210,14 @@ impl FaultTimeline {
                 changes.push(FaultChange::Ended(fault, EndedBy::Heal));
             }
         }
+        changes
+    }
+
+    fn end_absence(&mut self) -> Vec<FaultChange> {
+        // After a heal that was not `ok`, the partition is still among the others.
+        let ids = Vec::from_iter(self.open.values().filter(|fault| fault.outlasts_heal).map(|fault| fault.id));
+        let mut changes = Vec::from_iter(ids.into_iter().filter_map(|id| self.end(id, EndedBy::Heal)));
+        changes.extend(self.unhealed.drain(..).map(|fault| FaultChange::Ended(fault, EndedBy::Heal)));
         changes
     }
 

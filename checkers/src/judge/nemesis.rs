@@ -38,7 +38,10 @@ impl Judge {
                 self.ledger.copies.restart_final_rounds();
                 return self.ledger.parts.rewrite = Some(self.last);
             }
-            (RETURN, Kind::Info) if self.follows && self.conducted => return self.take_return(&other.value, names),
+            (RETURN, Kind::Info) if self.follows && self.conducted => {
+                self.take_return(&other.value, names);
+                return self.follow_fault(op.kind, other, names);
+            }
             ("first-start", Kind::Info) if self.follows => {
                 return self.ledger.service.is_first_start = other.value["complete"] == false;
             }

@@ -228,7 +228,11 @@ impl FaultLedger {
                 }
             }
             // Only faulty nodes are behind a cut that outlasts the heal, and it excuses nothing at the others.
-            FaultChange::Ended(fault, _) | FaultChange::LeftInForce(fault) => self.end(fault.id, at),
+            FaultChange::LeftInForce(fault) => {
+                self.open.entry(fault.id).and_modify(|fault| fault.outlasts_heal = true);
+                self.end(fault.id, at);
+            }
+            FaultChange::Ended(fault, _) => self.end(fault.id, at),
             FaultChange::NotApplied(fault) => {
                 self.open.remove(&fault.id);
                 self.calm.cancelled(fault.id);

@@ -99,6 +99,7 @@ impl RecordedFault {
             // It may have waited for a write.
             Some(ended) if self.f == "power-failure" => format!("the power is out by {} ms", ended.time / 1_000_000),
             _ if self.kind == FaultKind::Kill => "it crashes here".to_owned(),
+            _ if self.outlasts_heal => "the heal leaves it in force".to_owned(),
             Some(ended) => format!("in force until {} ms", ended.time / 1_000_000),
             None => "in force until the end".to_owned(),
         };

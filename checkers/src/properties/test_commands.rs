@@ -40,7 +40,9 @@ impl Property for TestsPass {
             tally.count_more(None, all.failure_count - all.failures.len() as u64);
         }
         let faults = Vec::from_iter(end.ledger.faults.all());
-        let first_fault = faults.iter().map(|fault| fault.began.index).min().unwrap_or(0);
+        // If no fault had an effect, the verdict says that instead.
+        let first_fault = faults.iter().min_by_key(|fault| (!fault.had_effect(), fault.began.index));
+        let first_fault = first_fault.map_or(0, |fault| fault.began.index);
         let judged = all.judged.iter().filter(|ended| **ended > first_fault).count() as u64;
         let busy = |of: &&Failure| format!("{} reached its limit while the machine was busy", shortened(&of.name));
         let is_asked = end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || all.has_judge);
@@ -112,6 +114,14 @@ fn load(all: &Executions) -> Option<String> {
         .then(|| format!("as load, {passed} passed, {failed} failed, {unknown} had no known outcome{assertion}"))
 }
 
+/// The latest start of the test's node, which may be the restart after the last fault.
+fn latest_start(failure: &Failure, end: &Ending<'_>) -> Point {
+    let started = end.ledger.nodes.get(failure.node).started;
+    let has_later_fault = end.ledger.faults.all().any(|fault| fault.began.index > started);
+    let fact = if has_later_fault { "the faults come after this" } else { "the faults began before this" };
+    Point::find(OpRef::Line(started), fact)
+}
+
 fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let Failure { name, node, began, ended, part, passed, .. } = failure;
     let (test, place) = (shortened(name), end.name(*node));
@@ -134,9 +144,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let mut points = Vec::from_iter(match passed.filter(|passed| passed.index < began.index) {
         _ if is_under_fault => None,
         Some(passed) => Some(Point::known(passed, place, format!("starts {test}"), "this time it passes")),
-        None if failure.is_disturbed => {
-            Some(Point::find(OpRef::Line(end.ledger.nodes.get(*node).started), "the faults come after this"))
-        }
+        None if failure.is_disturbed => Some(latest_start(failure, end)),
         None => None,
     });
     if let Some(first) = failure.streak.as_ref().filter(|first| first.ended.index < began.index) {

@@ -20,6 +20,8 @@ pub struct RecordedFault {
     pub began: Moment,
     /// When the fault ended, if it did.
     pub ended: Option<Moment>,
+    /// Whether the fault went on cutting off faulty nodes after the heal, at which it counts as ended.
+    pub outlasts_heal: bool,
     /// The node that it hit, if it hit a single one.
     pub node: Option<Node>,
     /// The nodes that it hit, if it names several.
@@ -44,6 +46,7 @@ impl RecordedFault {
             action: fault.action.clone(),
             began: fault.began,
             ended: None,
+            outlasts_heal: false,
             node: op.node.as_ref().and_then(|name| names.find(name)),
             nodes: op.nodes.iter().filter_map(|name| names.find(name)).collect(),
             links: op.all_links().filter_map(|(from, to)| names.find(from).zip(names.find(to))).collect(),
@@ -66,10 +69,7 @@ impl RecordedFault {
 
     /// Whether a test that passes under the fault has shown something.
     pub fn had_effect(&self) -> bool {
-        match self.kind {
-            FaultKind::Pause => self.effect == Effect::Observed,
-            _ => self.may_have_harmed(),
-        }
+        self.effect == Effect::Observed || self.has_killed
     }
 
     /// Reads the value of the fault's `ok`. A `call` waits on many links, and hits one.
