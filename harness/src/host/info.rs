@@ -30,6 +30,25 @@ pub fn program(path: &Path) -> Result<Value> {
     read().with_context(|| format!("failed to read {}", path.display()))
 }
 
+/// The hash of a program or a script; `None` for any other file, which a run may write.
+pub(crate) fn hash_of_code(path: &Path) -> Option<String> {
+    const ENDINGS: &str =
+        "bash cjs class clj dll escript ex exs go jar java js lua mjs php pl py pyz rb sh tcl ts war wasm";
+
+    // Opening a pipe would block.
+    if !path.is_file() {
+        return None;
+    }
+    let mut head = Vec::new();
+    File::open(path).ok()?.take(4).read_to_end(&mut head).ok()?;
+
+    let has_ending = path.extension().is_some_and(|ending| ENDINGS.split(' ').any(|known| ending == known));
+    if !has_ending && !head.starts_with(b"#!") && head != b"\x7fELF" {
+        return None;
+    }
+    Some(program(path).ok()?["hash"].as_str()?.to_owned())
+}
+
 /// Reading all of temblor takes longer than a short run, and its build ID identifies it. That is not true of other programs:
 /// some are an unchanged interpreter with a script behind it.
 fn has_our_build_id(path: &Path) -> bool {

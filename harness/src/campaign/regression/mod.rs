@@ -1,6 +1,7 @@
 //! Saved failures: their files, how they are tried again, and when they count as fixed.
 
 pub mod earlier;
+mod fingerprint;
 pub mod recurrence;
 pub mod regressions;
 pub(crate) mod remembered;

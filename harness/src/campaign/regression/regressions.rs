@@ -18,12 +18,12 @@ use super::situations;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, split_error, with_error};
 use crate::campaign::records::migration;
 use crate::campaign::records::shape::needs;
+use crate::campaign::regression::fingerprint::{self, Build};
 use crate::campaign::settings::cells::Cell;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_text, replace};
-use crate::host::info;
 use crate::host::paths::{is_description, system_seen_from};
 use crate::runner::engine::cause::Cause;
 use crate::runner::trial::Failure;
@@ -61,7 +61,7 @@ pub struct Regression {
     /// The user's own node, if there was one; a path is relative to the campaign file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeCommand>,
-    /// The hash of the user's program when it was found.
+    /// The hashes of the user's programs and scripts when it was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
     /// How often it failed when it was found, if it does not fail every time.
@@ -104,7 +104,7 @@ impl Regression {
             judged_by: Options::default(),
             bug: None,
             node: None,
-            program: hash_of(&cell.launch).filter(|_| cell.foreign.is_some() || cell.system.real().is_some()),
+            program: fingerprint::of(&cell.launch).filter(|_| cell.foreign.is_some() || cell.system.real().is_some()),
             found: None,
             symptoms: BTreeSet::new(),
             needs_faults: false,
@@ -165,7 +165,7 @@ impl Regression {
 
     /// Whether the user's program has changed since.
     pub fn is_changed(&self, launch: &Launch) -> bool {
-        self.program.is_some() && self.program != hash_of(launch)
+        Build::since(self, launch) == Build::Changed
     }
 
     /// Whether only real processes show it.
@@ -282,13 +282,6 @@ impl Regression {
         let launch = self.system().ok()?.untrusted_launch(node.as_ref()).ok()?;
         (node.is_some() || launch.is_described()).then_some(launch)
     }
-}
-
-/// The hash of a program, or those of both versions, and those of their images, if they can be read.
-fn hash_of(launch: &Launch) -> Option<String> {
-    let hash = |version: &Launch| info::program(&version.program).ok()?["hash"].as_str().map(str::to_owned);
-    let images = launch.versions().flat_map(|version| version.images().into_values());
-    Some(launch.versions().map(hash).chain(images.map(Some)).collect::<Option<Vec<_>>>()?.join(" "))
 }
 
 fn is_zero(count: &u32) -> bool {

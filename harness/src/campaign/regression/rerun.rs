@@ -17,7 +17,7 @@ use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
-use crate::runner::engine::fix::passes_for_fix;
+use crate::runner::engine::fix::passes_for_regression;
 use crate::runner::engine::pool::{self};
 use crate::runner::engine::settings::{Finished, Runner};
 
@@ -82,7 +82,7 @@ impl Regression {
     pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
         let launch = launch.map_err(|error| format!("{error:#}"));
         let settings = |regression: &Self| regression.settings(launch.clone().map_err(anyhow::Error::msg)?, None);
-        let effort = Effort { passes: times, ..self.effort() };
+        let effort = Effort { passes: Some(times), ..self.effort() };
         let mut policies = [RetryPolicy::new(self.clone(), None, &settings, RegressionState::default(), effort)];
         let made = self.interrupts().and_then(|interrupts| {
             let deadlines = Deadlines { required: time.until, optional: time.until, end: None };
@@ -101,7 +101,7 @@ impl Regression {
     /// nothing any more, and then half as many as `temblor regressions verify` tries.
     pub(crate) fn effort(&self) -> Effort {
         let substitutes = self.new_plans() as u32 / 2;
-        Effort { passes: self.enough(), new_plans: 0, substitutes, checks_faults: true }
+        Effort { passes: None, new_plans: 0, substitutes, checks_faults: true }
     }
 
     /// Runs in virtual time are over in a moment, so they leave the caller's signals alone.
@@ -113,14 +113,14 @@ impl Regression {
         }
     }
 
-    /// How many runs must hold to call it fixed: if it still failed as often as before, one of them would have failed with a
+    /// How many runs must hold to call it fixed: if it still failed a third as often as before, one of them would have failed with a
     /// probability of 95 %.
     pub fn enough(&self) -> u32 {
         if !self.is_real() {
             return 1;
         }
         let Tries { failed, of } = self.found.unwrap_or(Tries { failed: 0, of: FIRST_ATTEMPTS });
-        passes_for_fix(failed, of)
+        passes_for_regression(failed, of)
     }
 
     /// Learns how often a new failure occurs on real processes, and whether it needs its faults. If it does not, they go.
@@ -240,6 +240,6 @@ mod tests {
             regression.found = failed.map(|failed| Tries { failed, of: 4 });
             regression.enough()
         });
-        assert_eq!(enough, [14, 14, 14, 6, 4, 3]);
+        assert_eq!(enough, [44, 44, 35, 17, 11, 8]);
     }
 }

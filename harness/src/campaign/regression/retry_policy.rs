@@ -14,6 +14,7 @@ use temblor_workloads::faults::Call;
 use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::validity;
 
+use super::fingerprint::Build;
 use super::regressions::Regression;
 use super::rerun::calm;
 use super::situations;
@@ -26,12 +27,14 @@ use crate::runner::engine::settings::{RunSettings, Runner};
 
 /// In real time, a run can be undecided or miss its step by chance. It takes this many to believe it.
 const BY_CHANCE: u32 = 2;
+/// The fewest passes if the fingerprint is the same. A library or the environment may have changed, but luck is likelier.
+const PASSES_IF_UNCHANGED: u32 = 14;
 
 /// How much a policy may try.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effort {
-    /// The most passes of each saved plan.
-    pub passes: u32,
+    /// The most passes of each saved plan; `None` for as many as a fix needs.
+    pub passes: Option<u32>,
     /// How many new plans have to pass even if the saved ones are evidence, in case a fix covers only those.
     pub new_plans: u64,
     /// How many new plans have to be clean tries if a saved plan is no evidence.
@@ -115,6 +118,7 @@ pub(crate) struct RetryPolicy {
     pub regression: Regression,
     pub(super) cause: Cause,
     effort: Effort,
+    build: Build,
     /// What was known before.
     earlier: RegressionState,
     saved: Vec<Saved>,
@@ -169,6 +173,7 @@ impl RetryPolicy {
             cause: Cause { signature, ..regression.cause() },
             regression,
             effort,
+            build: Build::Unknown,
             earlier,
             saved: Vec::new(),
             skipped: BTreeSet::new(),
@@ -202,7 +207,17 @@ impl RetryPolicy {
                 policy.unusable.get_or_insert(format!("{error:#}"));
             }
         }
+
+        if let Some(saved) = policy.saved.first() {
+            policy.build = Build::since(&policy.regression, &saved.template.runner.settings.launch);
+        }
         policy
+    }
+
+    /// How many passes of each saved plan it takes to call the failure fixed.
+    pub fn enough(&self) -> u32 {
+        let is_unchanged = self.build == Build::Unchanged && self.regression.is_real();
+        self.regression.enough().max(if is_unchanged { PASSES_IF_UNCHANGED } else { 0 })
     }
 
     fn add(&mut self, file: Option<String>, runner: Arc<Runner>, plan: Plan) {
@@ -274,14 +289,14 @@ impl RetryPolicy {
             Priority::OfFixed => saved.begun() == 0,
             Priority::Required => passes == 0,
             Priority::Optional => {
-                let most = self.regression.enough().max(self.effort.passes) - self.earlier_passes(saved);
-                passes < most.min(self.effort.passes)
+                let allowed = self.effort.passes.unwrap_or(self.enough());
+                passes < allowed.min(self.enough().max(allowed) - self.earlier_passes(saved))
             }
         }
     }
 
     fn earlier_passes(&self, saved: &Saved) -> u32 {
-        self.earlier.clean.get(&saved.key).map_or(0, |passes| self.regression.enough().min(*passes))
+        self.earlier.clean.get(&saved.key).map_or(0, |passes| self.enough().min(*passes))
     }
 
     fn by_chance(&self) -> u32 {

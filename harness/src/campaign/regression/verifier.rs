@@ -39,14 +39,15 @@ impl Verifier<'_> {
         regression.recover_settings(&results_near(self.folder), None);
         let mut effort = Effort { new_plans: self.new_plans.unwrap_or(regression.new_plans()), ..regression.effort() };
         effort.substitutes = effort.substitutes.min(effort.new_plans.try_into().unwrap_or(u32::MAX));
-        if effort.passes > 1 {
-            (self.retries.progress)(&format!("{name}: each plan has to pass {} runs on real processes", effort.passes));
-        }
         let base = regression.base(self.folder);
         // The clean tries of earlier searches were made with other builds.
         let earlier = RegressionState::read(self.folder, &name).reopened();
         let mut policies =
             [RetryPolicy::new(regression, Some(self.folder), &|saved| saved.settings_from(&base), earlier, effort)];
+        if let passes @ 2.. = policies[0].enough() {
+            (self.retries.progress)(&format!("{name}: each plan has to pass {passes} runs on real processes"));
+        }
+
         let mut done = self.retries.make(&mut policies).map(drop);
         let [policy] = policies;
         let line = policy.line();

@@ -190,7 +190,7 @@ fn policy(
     let mut effort = Effort { checks_faults: !retries.fails_fast, ..regression.effort() };
     if retries.deadlines.optional.is_none() {
         // Nothing else would bound the tries of a rare failure. They add up over campaigns.
-        effort.passes = regression.attempts();
+        effort.passes = Some(regression.attempts());
     }
     let earlier = RegressionState::read(folder, &regression.name());
     let settings = |saved: &Regression| saved.settings_in(cell, base);

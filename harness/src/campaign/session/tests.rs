@@ -357,7 +357,7 @@ proptest! {
     #[test]
     fn a_known_bug_stays_red_until_it_is_fixed(
         nights in prop::collection::vec(nights(), 1..8),
-        after_the_fix in prop::collection::vec(searches(&[Time::Ample, Time::OneTry]), 3),
+        after_the_fix in prop::collection::vec(searches(&[Time::Ample, Time::OneTry]), 8),
     ) {
         let mut project = Project::new();
         for night in nights {
@@ -378,7 +378,7 @@ proptest! {
                 prop_assert_eq!(night.build, Build::Fixed);
                 return Ok(());
             }
-            prop_assert!(!project.is_marked_fixed() || project.passes.load(Ordering::Relaxed) >= 3, "{:?}", night);
+            prop_assert!(!project.is_marked_fixed() || project.passes.load(Ordering::Relaxed) >= 8, "{:?}", night);
         }
         // One clean try a night adds up, with a new build each time.
         let fixed = |command| Night { build: Build::Fixed, command, is_interrupted: false };

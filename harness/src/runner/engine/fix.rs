@@ -8,8 +8,18 @@ const PASSES_MIN: u32 = 3;
 pub(crate) fn passes_for_fix(failed: u32, of: u32) -> u32 {
     // A few tries only hint at the rate, so it is estimated low, as if one more try had passed. A plan that failed in no try has
     // still failed once, when it was found.
-    let holds = 1.0 - f64::from(failed.max(1)) / f64::from(of + 1);
-    (PASSES_MIN..)
-        .find(|runs| holds.powf(f64::from(*runs)) < 0.05)
-        .expect("a plan that fails now and then does so at last")
+    passes_at(f64::from(failed.max(1)) / f64::from(of + 1))
+}
+
+/// How many runs must pass to call a saved failure fixed. Its few tries were kept because they failed, and another host has other
+/// timing. So one of the runs has to fail with a probability of 95 % even if the failure has become three times rarer.
+pub(crate) fn passes_for_regression(failed: u32, of: u32) -> u32 {
+    let rate = if failed == 0 { 1.0 / (f64::from(of) + 1.0) } else { f64::from(failed) / f64::from(of.max(failed)) };
+    passes_at(rate / 3.0)
+}
+
+/// The fewest runs of which one fails with a probability of 95 %, if each does at this rate.
+fn passes_at(rate: f64) -> u32 {
+    let runs = (0.05_f64.ln() / (1.0 - rate).ln()).floor() as u32;
+    runs.saturating_add(1).max(PASSES_MIN)
 }

@@ -35,10 +35,18 @@ impl Real {
             Some(version) => version.to_owned(),
             None => {
                 let programs = identity["programs"].as_array().into_iter().flatten().map(|program| &program["hash"]);
-                let files = json!([Vec::from_iter(programs), identity["images"], identity["adapter"]]);
+                let files =
+                    json!([Vec::from_iter(programs), identity["images"], identity["adapter"], identity["scripts"]]);
                 format!("no version known, build {}", &info::hash(files.to_string().as_bytes())[..8])
             }
         }
+    }
+
+    /// One hash of the whole identity, wherever its programs are installed.
+    pub(crate) fn build(&self) -> String {
+        let mut identity = self.identity();
+        identity["programs"].as_array_mut().into_iter().flatten().for_each(|program| program["path"] = ().into());
+        info::hash(identity.to_string().as_bytes())
     }
 
     fn identify(&self) -> Value {
@@ -55,7 +63,44 @@ impl Real {
         if self.description.has_images() {
             identity["images"] = json!(self.image_identities());
         }
+
+        let scripts = self.scripts();
+        if !scripts.is_empty() {
+            identity["scripts"] = scripts.into();
+        }
         identity
+    }
+
+    /// The hashes of the programs and scripts that the commands of daemons name, beyond `programs`.
+    fn scripts(&self) -> serde_json::Map<String, Value> {
+        let mut scripts = serde_json::Map::new();
+        for process in &self.description.process {
+            for name in &named_files(&process.command) {
+                // An image has a digest of its own, and its paths mean nothing on the host.
+                let is_in_image = process.image.is_some() && !name.starts_with("{here}/");
+                let is_known =
+                    scripts.contains_key(name) || self.description.programs.iter().any(|known| known == name);
+                if !is_in_image
+                    && !is_known
+                    && let Some(hash) = self.hash_of_script(name)
+                {
+                    scripts.insert(name.to_owned(), hash);
+                }
+            }
+        }
+        scripts
+    }
+
+    fn hash_of_script(&self, name: &str) -> Option<Value> {
+        if self.folder.is_none()
+            && let Some(bundled) = name.strip_prefix("{here}/")
+        {
+            return self.hash_of(bundled);
+        }
+
+        // A relative path is below the node's data directory.
+        let path = self.located(name).unwrap_or_else(|| self.own_words().fill(name).into());
+        if path.is_absolute() { info::hash_of_code(&path).map(Value::from) } else { None }
     }
 
     /// For each daemon, the texts whose lines help to explain a violation.
@@ -132,6 +177,43 @@ impl Real {
     }
 }
 
+/// The words of a command that may name a program or a script, also within a line for a shell.
+fn named_files(command: &[String]) -> Vec<String> {
+    const BEFORE_PROGRAMS: [&str; 10] = ["-c", "-ec", "exec", "env", "nice", "nohup", "setsid", "then", "else", "do"];
+
+    let mut names = Vec::new();
+    let mut expects_program = true;
+    let mut previous = "";
+    let mut folder = None;
+    for argument in command {
+        // A path may have spaces.
+        if argument.starts_with(['/', '{']) {
+            names.push(argument.clone());
+        }
+
+        for (nth, statement) in argument.split([';', '&', '|', '(', ')', '\n']).enumerate() {
+            expects_program |= nth > 0;
+            for word in statement.split([' ', '\t', '"', '\'']).filter(|word| !word.is_empty()) {
+                names
+                    .extend(word.split(['=', ':', ',']).filter(|part| part.starts_with(['/', '{'])).map(str::to_owned));
+                if previous == "cd" {
+                    folder = Some(word);
+                } else if let Some(folder) = folder {
+                    names.push(format!("{folder}/{word}"));
+                }
+                previous = word;
+
+                let is_assignment = word.contains('=');
+                if expects_program && !is_assignment && !word.contains('/') {
+                    names.push(word.to_owned());
+                }
+                expects_program = expects_program && is_assignment || BEFORE_PROGRAMS.contains(&word);
+            }
+        }
+    }
+    names
+}
+
 /// Runs a program, and returns its stdout and stderr; `None` if it does not start.
 pub(super) fn output_of(mut command: Command) -> Option<(String, String)> {
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().ok()?;
@@ -154,5 +236,47 @@ fn await_end(child: &mut Child) {
             return;
         }
         thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use crate::config::options::SystemArgs;
+    use crate::systems::System;
+
+    #[test]
+    fn a_build_changes_with_the_code_that_a_daemon_names_and_not_with_what_runs_write() {
+        let folder = tempfile::tempdir().unwrap();
+        let description = folder.path().join("system.toml");
+        let text = r#"format = 1
+            about = "a server"
+            adapter = { asks = ["echo"], command = ["true"] }
+            promises.echo = ["survives"]
+            process = [
+                { name = "a", command = ["sh", "{here}/my server.sh", "--log={here}/server.log", "{here}/state"] },
+                { name = "b", command = ["sh", "-c", "X=1 exec sleep 1; '{here}/start' -cp {here}/a.jar:{here}/b.jar"] },
+                { name = "c", command = ["sh", "-c", "cd {here} && sh ./c.sh >server.log"] },
+            ]"#;
+        fs::write(&description, text).unwrap();
+        let args = SystemArgs { algorithm: description.display().to_string(), over: None, fanout: None, http: false };
+        let build_after = |name: &str, text: &str| {
+            fs::write(folder.path().join(name), text).unwrap();
+            System::find(&args, None).unwrap().real().unwrap().build()
+        };
+
+        for (name, head, is_code) in [
+            ("my server.sh", "", true),
+            ("start", "#!/bin/sh\n", true),
+            ("b.jar", "", true),
+            ("c.sh", "", true),
+            ("server.log", "", false),
+            ("state", "", false),
+        ] {
+            let [before, after] = ["1", "2"].map(|text| build_after(name, &format!("{head}{text}")));
+            assert_eq!(before != after, is_code, "{name}");
+        }
+        assert!(System::find(&args, None).unwrap().real().unwrap().identity()["scripts"]["sleep"].is_string());
     }
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Priority, Purpose, RetryPolicy, Saved, Try};
+use super::{Build, Priority, Purpose, RetryPolicy, Saved, Try};
 use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::campaign::regression::situations;
@@ -52,7 +52,7 @@ impl RetryPolicy {
     /// How many plans that are out of scope still lack the passes for a fix.
     fn skipped_unproven(&self) -> usize {
         let passes = |key: &String| self.earlier.clean.get(key).copied().unwrap_or(0);
-        self.skipped.iter().filter(|key| passes(key) < self.regression.enough()).count()
+        self.skipped.iter().filter(|key| passes(key) < self.enough()).count()
     }
 
     /// How many more runs it takes at least to say anything.
@@ -103,7 +103,7 @@ impl RetryPolicy {
             return if self.required_runs() > 0 { Today::Untried } else { Today::Unclear };
         }
         // It has not been seen again. It is fixed only if each saved plan has passed often enough, and all further evidence is in.
-        let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.regression.enough());
+        let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.enough());
         let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
         let has_neighbours = self.saved.iter().all(|saved| saved.steps.is_some() || saved.neighbours.open == 0);
         if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() && self.skipped_unproven() == 0 {
@@ -144,8 +144,7 @@ impl RetryPolicy {
             }
             _ => self.absence_in_words(today),
         };
-        let launch = self.saved.first().map(|saved| &saved.template.runner.settings.launch);
-        let is_changed = launch.is_some_and(|launch| self.regression.is_changed(launch));
+        let is_changed = self.build == Build::Changed;
         RegressionLine { name: self.regression.name(), identity, today, is_changed, why }
     }
 
@@ -196,6 +195,9 @@ impl RetryPolicy {
             Some(then) => format!("0 of {runs} failed, {} of {} before", then.failed, then.of),
             None => format!("0 of {runs} failed, its earlier rate is unknown"),
         }];
+        if self.build == Build::Unchanged {
+            parts.push("nothing has changed in the files that temblor fingerprints".to_owned());
+        }
         if let Some(saved) = self.saved.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
             parts.push(format!("this rests on new plans, because the saved one proved nothing ({})", saved.doubt));
         }
@@ -220,8 +222,8 @@ impl RetryPolicy {
         if today == Today::NotSeen && self.skipped_unproven() > 0 {
             let plans = counted(self.skipped_unproven(), "saved plan needs", "saved plans need");
             parts.push(format!("{plans} other faults or options; `temblor regressions verify` runs all"));
-        } else if today == Today::NotSeen && passes < regression.enough() {
-            parts.push(format!("{} runs would show whether it is fixed", regression.enough()));
+        } else if today == Today::NotSeen && passes < self.enough() {
+            parts.push(format!("{} runs would show whether it is fixed", self.enough()));
         } else if today == Today::NotSeen {
             parts.push("too few other plans have tested it so far".to_owned());
         }

@@ -21,7 +21,6 @@ use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::{Capture, Wanted};
-use crate::host::info;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
 use crate::runner::sources::screening::{Findings, Screener};
@@ -109,9 +108,7 @@ impl Worklist {
             return Ok(None);
         }
         let Some(real) = &cell.launch.real else { return Ok(None) };
-        let mut identity = real.identity();
-        identity["programs"].as_array_mut().into_iter().flatten().for_each(|program| program["path"] = ().into());
-        let build = info::hash(identity.to_string().as_bytes());
+        let build = real.build();
         let mut planner = planner(cell)?;
         planner.has_disks = can_serve_disks();
         let is_apart = planner.has_only_calls();
