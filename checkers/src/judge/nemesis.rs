@@ -113,6 +113,9 @@ impl Judge {
                 self.ledger.nodes.get_mut(node).error = Some(quoted(error));
             }
         }
+        let unready = value["unready"].as_object().into_iter().flatten();
+        let unready = unready.filter_map(|(name, reason)| Some((names.find(name)?, quoted(reason.as_str()?))));
+        self.ledger.service.failed_checks = unready.collect();
         self.ledger.service.unanswered_final = value["unanswered"].as_str().map(str::to_owned);
         [self.limits.behind_us, self.limits.unread_us] = ["behind_us", "unread_us"].map(|key| value[key].as_u64());
         self.limits.offered = Vec::deserialize(&value["offered"]).unwrap_or_default();

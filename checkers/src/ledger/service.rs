@@ -105,6 +105,8 @@ pub struct Service {
     pub late: Vec<(u64, u64)>,
     /// A final request of a description's own workload that no node answered, in words.
     pub unanswered_final: Option<String>,
+    /// The running nodes whose `ready` command failed after the heal, each with the reason.
+    pub failed_checks: Vec<(Node, String)>,
     /// How many faults the plan had, if the history says that one had to have an effect.
     pub planned_faults: u64,
     /// Why the system never started, if it did not.

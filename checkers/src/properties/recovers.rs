@@ -79,8 +79,16 @@ impl Property for Recovers {
                 .or_unknown(left_behind(end));
         }
         // The verdict names the nodes that did not have to come back because their disks failed.
-        Finding { remark: end.excused().map(Remark::Excused), ..finding }
+        Finding { remark: end.excused().map(Remark::Excused), ..finding.or_unknown(failed_checks(end)) }
     }
+}
+
+/// Names the nodes whose `ready` command fails in the end. That is no violation, because some commands only succeed at a start.
+fn failed_checks(end: &Ending<'_>) -> Option<String> {
+    let failed = &end.ledger.service.failed_checks;
+    let (_, reason) = failed.first()?;
+    let nodes = listed(failed.iter().map(|(node, _)| end.name(*node).to_owned()).collect());
+    Some(format!("the `ready` command of {nodes} did not succeed again after the heal ({reason})"))
 }
 
 /// A node that the others may need, and that is not back, in words.

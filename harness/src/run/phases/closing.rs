@@ -62,6 +62,9 @@ impl Conductor<'_> {
             }
         };
         self.record_overdue(&mut value);
+        if !self.phases.readiness.unready.is_empty() {
+            value["unready"] = json!(self.phases.readiness.unready);
+        }
         let publishers = Vec::from_iter(self.publishers().into_iter().map(|node| self.name(node)));
         if !publishers.is_empty() {
             value["senders_only"] = json!(publishers);

@@ -58,6 +58,8 @@ impl Conductor<'_> {
         let kind = if self.nemesis.is_idle() { Type::Ok } else { Type::Info };
         self.with_nemesis(Nemesis::give_up_changes);
         self.excuse_publishers();
+        self.forget_readiness();
+        self.phases.readiness.asked_ns = None;
         let mut value = self.forget_faulty();
         let lacking = self.requests.unsupported_types();
         if self.task.is_real && !lacking.is_empty() {
@@ -131,7 +133,10 @@ impl Conductor<'_> {
             true if self.phases.recovery.overdue.is_none() => !self.has_time_to_settle(),
             _ => drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || !has_time,
         };
-        if is_over && !self.watches_restarts() || is_gone {
+        if waited_ns >= bound_ns / 2 {
+            self.ask_readiness_again();
+        }
+        if is_over && !self.watches_restarts() && !self.awaits_readiness() || is_gone {
             self.orders.push(Order::Weigh);
             self.phases.current = Phase::Weighing { met: drain.met_since.is_some(), again: drain.again };
             return;

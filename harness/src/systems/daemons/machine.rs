@@ -301,11 +301,9 @@ impl Real {
             AdminCommand::Upgrade(key) => {
                 Some((description.upgrade.command(key)?, Placement::within(&description.upgrade.within)))
             }
-            AdminCommand::Ready => {
-                // This node may have no check, although other nodes of its role have one.
-                let command = if ready.command.is_empty() { &*ALWAYS } else { &ready.command };
-                Some((command, Placement::within(&ready.within)))
-            }
+            // This node may have no check, although other nodes of its role have one. Its image may have no `true`.
+            AdminCommand::Ready if ready.command.is_empty() => Some((&ALWAYS, Placement::default())),
+            AdminCommand::Ready => Some((&ready.command, Placement::within(&ready.within))),
             AdminCommand::PrintCopy => description
                 .replicas_of(&role.name)
                 .map(|table| (table.command.get_ref(), Placement::within(&table.container))),
