@@ -3,6 +3,7 @@
 //! In a round, each node prints one line for each *part* that it holds. A run asks until a [`Comparison`] is decided, and records
 //! the lines. The judge then builds the same comparison from the history.
 
+mod difference;
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use difference::DifferencePath;
 pub(crate) use rules::{Disagreement, Shape, differing_fields};
 
 /// The name of the property.

@@ -46,6 +46,10 @@ pub struct TopicMessage {
     pub acknowledged: Option<(u64, Node, i64)>,
     /// When the latest poll that returned it began, ns.
     pub polled_ns: Option<u64>,
+    /// The line and the node of the first poll that returned it.
+    pub first_poll: Option<(u64, Node)>,
+    /// The line at which a send of it was last refused.
+    pub refused: u64,
 }
 
 /// A poll that returned offsets out of order.
@@ -193,7 +197,10 @@ impl Topics {
         let sent = topic.sent.entry(message).or_default();
         match request.kind {
             Kind::Invoke => sent.asked += 1,
-            Kind::Fail => sent.failed += 1,
+            Kind::Fail => {
+                sent.failed += 1;
+                sent.refused = request.at.index;
+            }
             Kind::Info => {}
             Kind::Ok => {
                 let Some(offset) = value.get("offset").and_then(whole) else {
@@ -336,6 +343,7 @@ impl TopicHistory {
             }
             let sent = self.sent.entry(*message).or_default();
             sent.polled_ns = sent.polled_ns.max(Some(request.asked.time));
+            sent.first_poll.get_or_insert((line, node));
             if sent.asked == 0 {
                 self.invented.entry(*message).or_insert((line, node));
             }

@@ -107,7 +107,33 @@ impl Property for Invented {
                 });
             }
         }
+
+        // Maelstrom's checker, whose rules come with `no-lost-message`, lets a refused send take effect.
+        if end.ledger.guarantees.is_some() || !end.promises.contains_key("no-lost-message") {
+            add_aborted_reads(&mut tally, end);
+        }
         Finding::of_safety(tally, topics.polled)
+    }
+}
+
+/// Adds the polled messages whose sends were all refused.
+fn add_aborted_reads(tally: &mut Tally<Proof>, end: &Ending<'_>) {
+    let topics = &end.ledger.topics;
+    for (key, topic) in &topics.topics {
+        let refused = topic.sent.iter().filter(|(_, sent)| sent.asked > 0 && sent.failed == sent.asked);
+        for (message, sent) in refused.filter(|(message, _)| !topic.invented.contains_key(message)) {
+            let Some((line, node)) = sent.first_poll else { continue };
+            tally.add(None, Rank::First, line.max(sent.refused), || {
+                let name = topics.values.text(*message);
+                let sentence =
+                    format!("{} returned {name} from log {key:?}, although its send was refused", end.name(node));
+                let points = vec![
+                    Point::find(OpRef::Line(sent.refused), "a refused request has no effect"),
+                    Point::find(OpRef::Line(line), format!("the reply includes {name}")),
+                ];
+                proof(sentence, points, vec![node], "aborted-read")
+            });
+        }
     }
 }
 

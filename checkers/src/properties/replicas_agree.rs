@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::copies::{Disagreement, PartCopy, Round, Shape, differing_fields};
+use crate::copies::{DifferencePath, Disagreement, PartCopy, Round, Shape, differing_fields};
 use crate::ledger::faults::Moment;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, Property, Remark, listed};
@@ -136,14 +136,23 @@ impl Witness<'_> {
         };
         let named = listed(fields.iter().map(|field| shortened(field)).collect());
         let first = fields.first().copied().unwrap_or_default();
-        let values =
-            format!("{} is {} on {odd}, but {} on {usual}", shortened(first), value(its, first), value(own, first));
+        let path = self.path_in(first);
+        let [at_odd, at_usual] = [its, own].map(|copy| value(copy, first, &path));
+        let values = format!("{}{path} is {at_odd} on {odd}, but {at_usual} on {usual}", shortened(first));
         match shape {
             Shape::Members => {
                 format!("{odd} and {usual} disagree about the members of {name}: {} and {}", members(its), members(own))
             }
             Shape::Diverged => format!("{odd} has diverged from {usual} in {named} of {name}: {values}"),
             Shape::Stuck => format!("{odd} is stuck, and differs from {usual} in {named} of {name}: {values}"),
+        }
+    }
+
+    /// The place of a field to quote: the whole field, unless its excerpts would end before they differ.
+    fn path_in(&self, field: &str) -> DifferencePath {
+        match self.usual_and_odd().map(|node| field_of(self.round.copy(node, &self.disagreement.part)?, field)) {
+            [Some(usual), Some(odd)] if excerpt(usual) == excerpt(odd) => DifferencePath::between(usual, odd),
+            _ => DifferencePath::default(),
         }
     }
 
@@ -155,19 +164,26 @@ impl Witness<'_> {
             return Some(Point::known(at, node, format!("no longer holds {name}"), "it is still a member"));
         };
         let position = (!copy.position.is_null()).then(|| format!("position {}", excerpt(&copy.position)));
-        let values =
-            fields.iter().take(FIELDS_SHOWN).map(|field| format!("{} = {}", shortened(field), value(copy, field)));
+        let values = fields.iter().take(FIELDS_SHOWN).map(|field| {
+            let path = self.path_in(field);
+            format!("{}{path} = {}", shortened(field), value(copy, field, &path))
+        });
         let listing = fields.is_empty().then(|| format!("members {}", members(copy)));
         let fact = Vec::from_iter(position.into_iter().chain(values).chain(listing)).join(", ");
         Some(Point::known(at, node, format!("reports its copy of {name}"), fact))
     }
 }
 
-fn value(copy: &PartCopy, field: &str) -> String {
+fn field_of<'c>(copy: &'c PartCopy, field: &str) -> Option<&'c Value> {
     match &copy.state {
-        Value::Object(fields) => fields.get(field).map_or("missing".to_owned(), excerpt),
-        whole => excerpt(whole),
+        Value::Object(fields) => fields.get(field),
+        whole => Some(whole),
     }
+}
+
+/// What a copy has at this place of a field, for a witness.
+fn value(copy: &PartCopy, field: &str, path: &DifferencePath) -> String {
+    field_of(copy, field).and_then(|value| path.follow(value)).as_ref().map_or("missing".to_owned(), excerpt)
 }
 
 fn members(copy: &PartCopy) -> String {

@@ -151,7 +151,7 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "polls-invent-nothing",
         kind: PropertyKind::Safety,
         feed: Feed::Requests(&["poll"]),
-        definition: "a poll only returns messages that a client had sent by then",
+        definition: "a poll only returns messages that a client had sent by then, and that were not refused",
         source: "Maelstrom's kafka workload",
         exercise: "messages in polls",
         start: |_| offsets::invented(),

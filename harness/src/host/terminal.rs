@@ -139,6 +139,11 @@ pub fn note(text: &str) {
     let _ = writeln!(stderr, "{erase}{}", escaped(text));
 }
 
+/// Prints temblor's own commands for GitHub Actions on stderr. The caller has escaped their arguments.
+pub(crate) fn workflow_commands(text: &str) {
+    let _ = writeln!(io::stderr(), "{}", escaped_by(text, |c| c.escape_default().to_string()));
+}
+
 /// Whether a line can be shown in place of the one before.
 pub(crate) fn can_show_status() -> bool {
     io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
@@ -241,7 +246,13 @@ fn print(text: &str) -> Result<()> {
 }
 
 fn escaped(text: &str) -> String {
-    escaped_by(text, |c| c.escape_default().to_string())
+    let text = escaped_by(text, |c| c.escape_default().to_string());
+
+    // GitHub Actions obeys a line that begins with `::`. A node's text can get there by a newline, or by wrapping.
+    let lines = text.split_inclusive('\n');
+    lines
+        .map(|line| if line.trim_start().starts_with("::") { line.replacen("::", "\\::", 1) } else { line.to_owned() })
+        .collect()
 }
 
 /// Newlines and tabs stay, because temblor writes them itself.
@@ -266,6 +277,11 @@ mod tests {
     fn nothing_that_a_terminal_obeys_gets_through() {
         let hostile = "a\u{1b}]0;title\u{7}\r\u{9b}2J\u{202e}b\u{61c}\u{e0041}\n\tc";
         assert_eq!(escaped(hostile), "a\\u{1b}]0;title\\u{7}\\r\\u{9b}2J\\u{202e}b\\u{61c}\\u{e0041}\n\tc");
+    }
+
+    #[test]
+    fn no_line_begins_like_a_command_for_github() {
+        assert_eq!(escaped("a::b\n::error::x\n  ::stop-commands::y"), "a::b\n\\::error::x\n  \\::stop-commands::y");
     }
 
     #[test]

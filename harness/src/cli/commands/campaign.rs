@@ -282,7 +282,7 @@ pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: D
     let said = if json { answer_json(data.trim_end()) } else { answer(brief.as_ref().unwrap_or(&text)) };
     let served = match Service::of_environment(|name| std::env::var(name).ok()) {
         Some(Service::GitHub(path)) => {
-            note(services::annotations(summary, folder.path()).trim_end());
+            crate::host::terminal::workflow_commands(services::annotations(summary, folder.path()).trim_end());
             path.map_or(Ok(()), |path| append(&path, &services::step_summary(summary, &failures)))
         }
         Some(Service::GitLab) => {

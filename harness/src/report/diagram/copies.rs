@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use temblor_checkers::copies::COPY;
+use temblor_checkers::copies::{COPY, DifferencePath};
 use temblor_checkers::op::{Node, Other};
 
 use super::{Table, TableRow};
@@ -29,10 +29,16 @@ impl Copies {
         let part = self.0.values().next()?["part"].as_str().unwrap_or_default();
         let row = |name: &str, value: &dyn Fn(&Value) -> Option<&Value>| {
             let values = Vec::from_iter(self.0.values().map(value));
-            let cells = values.iter().map(|value| value.map_or("-".to_owned(), shown));
+            let path = path_to_show(&values);
+            let cells = values.iter().map(|value| value.and_then(|value| path.follow(value)));
+            let cells = cells.map(|value| value.as_ref().map_or("-".to_owned(), shown));
             let wrong = values.iter().any(|value| *value != values[0]);
             let remark = if wrong { "differs" } else { "" }.to_owned();
-            TableRow { cells: [clipped(name, VALUE_MAX)].into_iter().chain(cells).collect(), wrong, remark }
+            TableRow {
+                cells: [clipped(&format!("{name}{path}"), VALUE_MAX)].into_iter().chain(cells).collect(),
+                wrong,
+                remark,
+            }
         };
         let names = BTreeSet::from_iter(
             self.0.values().filter_map(|copy| copy["state"].as_object()).flat_map(|state| state.keys()),
@@ -55,6 +61,13 @@ impl Copies {
             rows,
         })
     }
+}
+
+/// The place of a field to show: the whole field, unless two different values would look the same.
+fn path_to_show(values: &[Option<&Value>]) -> DifferencePath {
+    let mut pairs = values.iter().flatten().flat_map(|one| values.iter().flatten().map(move |other| (one, other)));
+    let alike = pairs.find(|(one, other)| one != other && shown(one) == shown(other));
+    alike.map(|(one, other)| DifferencePath::between(one, other)).unwrap_or_default()
 }
 
 fn shown(value: &Value) -> String {

@@ -1,6 +1,7 @@
 //! Compares the nodes' own copies in rounds: before any load, once before the heal, and before and after the final writes.
 
 mod answers;
+mod exact;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -54,16 +54,10 @@ fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
     if text.len() > LINE_MAX {
         return Err(format!("is longer than {} KiB; print a hash in place of the data", LINE_MAX >> 10));
     }
-    // A struct would also be read from a list.
-    let object = serde_json::from_str::<serde_json::Map<String, Value>>(text).map_err(|error| error.to_string());
-    let line = object.and_then(|object| Line::deserialize(Value::Object(object)).map_err(|error| error.to_string()));
-    let Line { part, position, members, state } = line.map_err(|error| format!("is invalid ({error}): {text}"))?;
+    let Line { part, position, members, state } = read_line(text)?;
     // A script that has read nothing would otherwise agree with every other.
     if state.is_null() {
         return Err("has no `state`".to_owned());
-    }
-    if has_rounded_number(&state) {
-        return Err("has a number beyond 64 bits, which would be rounded; print it as a string".to_owned());
     }
     // Many JSON APIs return 64-bit integers as strings.
     let integer = position.as_str().and_then(|text| text.parse::<u64>().ok());
@@ -81,6 +75,30 @@ fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
         return Err("is too large or too deeply nested; print a hash in place of the data".to_owned());
     }
     Ok(copy)
+}
+
+fn read_line(text: &str) -> Result<Line, String> {
+    // A struct would also be read from a list.
+    let object: serde_json::Map<String, Value> = serde_json::from_str(text).map_err(|error| invalid(&error, text))?;
+    if object.get("state").is_some_and(has_rounded_number) {
+        return Err("has a number beyond 64 bits, which would be rounded; print it as a string".to_owned());
+    }
+
+    let mut line = super::exact::parse(text).map_err(|error| invalid(&error, text))?;
+    match &line["part"] {
+        // Shards and partitions often have numbers for names.
+        Value::Number(number) => line["part"] = number.to_string().into(),
+        Value::Null | Value::String(_) => {}
+        _ => return Err(format!("has a `part` that is neither a string nor a number: {text}")),
+    }
+    Line::deserialize(line).map_err(|error| invalid(&error, text))
+}
+
+fn invalid(error: &serde_json::Error, text: &str) -> String {
+    if error.is_eof() {
+        return format!("is incomplete; print the parts on one line each (jq -c): {text}");
+    }
+    format!("is invalid ({error}): {text}")
 }
 
 fn has_rounded_number(value: &Value) -> bool {
@@ -116,6 +134,7 @@ mod tests {
             { "part": "db/data", "members": ["n1"], "state": 1 },
         ]);
         assert_eq!(read(output), Ok(expected));
+        assert_eq!(read("{\"part\":7,\"state\":1}").unwrap()[0]["part"], "db/7");
     }
 
     #[test]
@@ -131,6 +150,8 @@ mod tests {
             (&format!("{{\"state\":\"{}\"}}", "x".repeat(LINE_MAX)), "longer than 32 KiB"),
             (&format!("{{\"state\":{}1{}}}", "[".repeat(80), "]".repeat(80)), "too deeply nested"),
             ("{\"state\":{\"sum\":1267650600228229401496703205408}}", "beyond 64 bits"),
+            ("{\n  \"state\": 1\n}", "one line each (jq -c)"),
+            ("{\"part\":[],\"state\":1}", "has a `part` that"),
             (&many, "more than 1000 parts"),
         ] {
             let error = read(output).unwrap_err();

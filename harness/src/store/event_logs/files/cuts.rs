@@ -59,7 +59,7 @@ impl FromStr for Cut {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (node, place) = match text.rsplit_once(':') {
+        let (node, place) = match text.trim().rsplit_once(':') {
             None => (text, Place::Anywhere),
             Some((node, "start")) => (node, Place::Start),
             Some((node, "end")) => (node, Place::End),
@@ -70,7 +70,12 @@ impl FromStr for Cut {
                 Err(_) => return Err("write NODE, NODE:start, NODE:end or NODE:LINE".to_owned()),
             },
         };
-        Ok(Self { node: node.to_owned(), place })
+
+        // An unset variable would otherwise match the first log.
+        if node.trim().is_empty() {
+            return Err("the name of the node is missing".to_owned());
+        }
+        Ok(Self { node: node.trim().to_owned(), place })
     }
 }
 

@@ -1,0 +1,105 @@
+//! Finds the first place in which two long values differ, so that a witness does not cut both before it.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use crate::text::shortened;
+
+/// How many equal characters are shown before the first one that differs.
+const CONTEXT: usize = 6;
+
+/// The way from a value to one place within it. It is displayed as `.users[17].name`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DifferencePath {
+    steps: Vec<Step>,
+    /// How many characters to leave out of the string at its end.
+    skipped: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    Field(String),
+    Item(usize),
+}
+
+impl DifferencePath {
+    /// The first place in which two values differ.
+    pub fn between(mut one: &Value, mut other: &Value) -> Self {
+        let mut path = Self::default();
+        while let Some(step) = Step::first_differing(one, other) {
+            let inner = step.take(one).zip(step.take(other));
+            path.steps.push(step);
+            let Some(inner) = inner else { return path };
+            one = inner.0;
+            other = inner.1;
+        }
+
+        if let (Value::String(one), Value::String(other)) = (one, other) {
+            let equal = one.chars().zip(other.chars()).take_while(|(left, right)| left == right).count();
+            path.skipped = if equal > 2 * CONTEXT { equal - CONTEXT } else { 0 };
+        }
+        path
+    }
+
+    /// What a value has in this place; `None` if it has no such place.
+    pub fn follow(&self, value: &Value) -> Option<Value> {
+        Some(match self.steps.iter().try_fold(value, |value, step| step.take(value))? {
+            Value::String(text) if self.skipped > 0 => {
+                String::from_iter("...".chars().chain(text.chars().skip(self.skipped))).into()
+            }
+            inner => inner.clone(),
+        })
+    }
+}
+
+impl Step {
+    fn first_differing(one: &Value, other: &Value) -> Option<Self> {
+        match (one, other) {
+            (Value::Array(one), Value::Array(other)) => {
+                (0..one.len().max(other.len())).find(|at| one.get(*at) != other.get(*at)).map(Self::Item)
+            }
+            (Value::Object(one), Value::Object(other)) => {
+                one.keys().chain(other.keys()).find(|key| one.get(*key) != other.get(*key)).cloned().map(Self::Field)
+            }
+            _ => None,
+        }
+    }
+
+    fn take<'v>(&self, value: &'v Value) -> Option<&'v Value> {
+        match self {
+            Self::Field(name) => value.get(name),
+            Self::Item(at) => value.get(at),
+        }
+    }
+}
+
+impl fmt::Display for DifferencePath {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.steps.iter().try_for_each(|step| match step {
+            Step::Field(name) => write!(out, ".{}", shortened(name)),
+            Step::Item(at) => write!(out, "[{at}]"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::DifferencePath;
+
+    #[test]
+    fn the_path_leads_to_the_first_difference() {
+        for (one, other, expected) in [
+            (json!([1, 2, 3]), json!([1, 5, 4]), "[1] [2,5]"),
+            (json!([1]), json!([1, 2]), "[1] [null,2]"),
+            (json!({ "a": 1, "b": [{ "c": 1 }] }), json!({ "b": [{ "c": 2 }], "a": 1 }), ".b[0].c [1,2]"),
+            (json!("ääääääääääääääää1"), json!("ääääääääääääääää2"), r#" ["...ääääää1","...ääääää2"]"#),
+        ] {
+            let path = DifferencePath::between(&one, &other);
+            assert_eq!(format!("{path} {}", json!([path.follow(&one), path.follow(&other)])), expected);
+        }
+    }
+}
