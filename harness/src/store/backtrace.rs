@@ -1,4 +1,4 @@
-//! Finds the function that crashed in the backtrace that a native program's signal handler has logged.
+//! Finds the place of a crash in the backtrace that a runtime or a signal handler has logged.
 
 /// Parts of the names of the frames that deliver a signal. Those above them are the handler's own.
 const TRAMPOLINES: [&str; 4] = ["__sigaction", "__restore_rt", "sigreturn", "<signal handler called>"];
@@ -11,9 +11,76 @@ pub(super) fn crashed_function(log: &str) -> Option<&str> {
     frames.next()?.split_once(" in ")?.1.split(['+', ' ', '(']).next().filter(|name| !name.is_empty())
 }
 
+/// Where a crash with this message happened, if the runtime has the same message for every such bug: the program's first own
+/// function, or for Rust its file and position.
+pub(super) fn place_of<'l>(message: &str, log: &'l str) -> Option<&'l str> {
+    const OF_RUST: [&str; 8] = [
+        "called `",
+        "index out of bounds",
+        "attempt to ",
+        "range ",
+        "slice index ",
+        "assertion `left",
+        "no entry found",
+        "internal error: entered unreachable code",
+    ];
+    const OF_GO: [&str; 5] =
+        ["runtime error: ", "concurrent map ", "in nil map", " closed channel", "interface conversion: "];
+
+    let lines = Vec::from_iter(log.lines());
+    let at = lines.iter().position(|line| line.contains(message))?;
+    let (before, after) = lines.split_at(at);
+    if message.contains("ERROR: AddressSanitizer") {
+        sanitizer_function(after)
+    } else if OF_GO.iter().any(|part| message.contains(part)) {
+        go_function(after)
+    } else if OF_RUST.iter().any(|start| message.starts_with(start)) {
+        before.last()?.split_once(" panicked at ")?.1.strip_suffix(':')?.rsplit('/').next()
+    } else {
+        None
+    }
+}
+
+/// The first frame like `main.(*Log).apply(0x0)` in the goroutine that failed, apart from those of the runtime.
+fn go_function<'l>(lines: &[&'l str]) -> Option<&'l str> {
+    let stack = lines.iter().skip_while(|line| !line.starts_with("goroutine ")).skip(1);
+    let stack = Vec::from_iter(stack.take_while(|line| line.starts_with('\t') || line.ends_with(')')));
+
+    // The frames above the last `panic` are those of deferred handlers.
+    let first = stack.iter().rposition(|line| line.starts_with("panic(")).map_or(0, |at| at + 1);
+    let mut calls = stack[first..].iter().filter(|line| !line.starts_with('\t'));
+    let own =
+        calls.find(|call| !["runtime.", "internal/", "sync.", "sync/"].iter().any(|start| call.starts_with(start)))?;
+    own.rsplit_once('(')?.0.rsplit('/').next()
+}
+
+/// The first frame like `#1 0x55d0 in flush_batch store.c:9` that is not in the sanitizer or the C library.
+fn sanitizer_function<'l>(lines: &[&'l str]) -> Option<&'l str> {
+    const FOREIGN: [&str; 8] =
+        ["libsanitizer", "libasan", "compiler-rt", "libc.so", " in __", " in operator ", " in free ", " in memcpy "];
+
+    let frames = lines.iter().map(|line| line.trim_start()).skip_while(|line| !line.starts_with("#0 "));
+    let own = frames
+        .take_while(|line| line.starts_with('#'))
+        .find(|frame| !FOREIGN.iter().any(|part| frame.contains(part)))?;
+    own.split_once(" in ")?.1.split([' ', '(']).next().filter(|name| !name.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
-    use super::crashed_function;
+    use super::{crashed_function, place_of};
+
+    #[test]
+    fn a_common_message_of_a_runtime_gets_its_place() {
+        let cases = include_str!("../systems/daemons/forbidden/logs.txt").split("### ");
+        let cases = Vec::from_iter(cases.filter_map(|case| Some((case.lines().next()?.split_once(" at ")?.1, case))));
+        assert!(cases.len() >= 4);
+        for (place, log) in cases {
+            let message = crate::store::error_line::last(log).unwrap().message;
+            assert_eq!(place_of(&message, log), Some(place), "{message}");
+        }
+        assert_eq!(place_of("panic: bad log", "panic: bad log\n\ngoroutine 1 [running]:\nmain.open()"), None);
+    }
 
     #[test]
     fn the_frames_of_the_handler_are_skipped() {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use temblor_checkers::status::{ProcessStatus, crash_signal};
 
-use super::backtrace::crashed_function;
+use super::backtrace::{crashed_function, place_of};
 use super::error_line::{self, ErrorLine, SEGFAULT, Severity};
 use super::logs;
 use super::ranking::Violation;
@@ -48,6 +48,8 @@ pub(crate) struct Crash {
     pub status: Option<String>,
     /// The program's own message. It is a stranger's text.
     pub error: Option<String>,
+    /// The function or the source position, if every such bug has the same message.
+    pub place: Option<String>,
     /// Whether it is only a forbidden line that reports no panic or fatal error.
     pub is_only_logged: bool,
 }
@@ -100,16 +102,20 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         Some(error_line::read(&forbidden_lines, 0).message)
     };
     let life_ns = start.map_or(0, |start| start.time_ns)..time_ns;
-    let error = error.map(|error| if error == SEGFAULT { segfault(run, node, life_ns) } else { error });
+    let logs = logs_between(run, &format!("{node}."), life_ns.start, life_ns.end.saturating_add(BACKTRACE_NS));
+    let place = error
+        .as_ref()
+        .and_then(|error| logs.iter().find_map(|log| place_of(error, log)))
+        .map(|place| clipped(place, 100));
+    let error = error.map(|error| if error == SEGFAULT { segfault(&logs) } else { error });
     let is_only_logged = status.is_none()
         && !forbidden_lines.is_empty()
         && (0..forbidden_lines.len()).all(|at| error_line::read(&forbidden_lines, at).severity < Severity::Fatal);
-    Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error, is_only_logged })
+    Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error, place, is_only_logged })
 }
 
-/// The error of a segfault that ended this life, with its function if a backtrace names it.
-fn segfault(run: &Path, node: &str, life_ns: Range<u64>) -> String {
-    let logs = logs_between(run, &format!("{node}."), life_ns.start, life_ns.end.saturating_add(BACKTRACE_NS));
+/// The error of a segfault, with its function if a backtrace in these logs names it.
+fn segfault(logs: &[String]) -> String {
     let function = logs.iter().find_map(|log| crashed_function(log));
     function.map_or(SEGFAULT.to_owned(), |function| format!("{SEGFAULT} in {function}"))
 }

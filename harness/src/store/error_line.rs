@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use super::crash_texts::{CRASH_TEXTS, Position};
+
 /// So many lines at the end are searched, without those of stack traces.
 const LINES: usize = 60;
 /// The same for lines that only mention an error.
@@ -11,11 +13,6 @@ const WIDTH: usize = 1_000;
 
 /// The first line of a signal handler's report, which says nothing about the cause.
 pub(crate) const SEGFAULT: &str = "Segmentation fault";
-/// What runtimes write at a crash: at the beginning of a line, and anywhere in it.
-const CRASH_BEGINS: [&str; 6] =
-    ["panic: ", "fatal error: ", "fatal runtime error: ", "Assertion failed", "terminate called", "what():"];
-const CRASH_HAS: [&str; 5] =
-    [" panicked at ", ": Assertion ", "ERROR: AddressSanitizer", "Check failed: ", "' is not true"];
 /// Panics that follow from that of another thread.
 const SECONDARY: [&str; 5] =
     ["PoisonError", "Any { .. }", "JoinError::Panic", "cannot unwind", "panic in a destructor"];
@@ -81,9 +78,10 @@ pub(crate) fn read(lines: &[&str], at: usize) -> ErrorLine {
     let mut line = lines[at].trim();
     // A crash may interrupt another line.
     let is_glued = |start: &usize| line[..*start].ends_with(char::is_alphanumeric);
-    line = &line[CRASH_BEGINS.iter().filter_map(|text| line.find(text)).find(is_glued).unwrap_or(0)..];
-    let is_crash =
-        CRASH_BEGINS.iter().any(|text| line.starts_with(text)) || CRASH_HAS.iter().any(|text| line.contains(text));
+    let mut messages = CRASH_TEXTS.iter().filter(|known| known.is_message);
+    let beginnings = messages.clone().filter(|known| known.position == Position::LineStart);
+    line = &line[beginnings.filter_map(|known| line.find(&known.text)).find(is_glued).unwrap_or(0)..];
+    let is_crash = messages.any(|known| known.matches(line));
     let (severity, message) = if let Some(fields) = structured(line) {
         fields
     } else if is_crash {

@@ -2,6 +2,7 @@
 
 mod backtrace;
 pub(crate) mod checker;
+pub(crate) mod crash_texts;
 pub(crate) mod crashes;
 pub(crate) mod decompression;
 pub mod diff;

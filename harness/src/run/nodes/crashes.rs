@@ -5,6 +5,7 @@ use temblor_checkers::status::crash_signal;
 
 use super::state::{MemberState, Stage};
 use crate::run::conductor::Conductor;
+use crate::store::crash_texts::Meaning;
 use crate::systems::daemons::{Hit, MemoryReport};
 
 /// How many forbidden lines of one life are recorded.
@@ -28,7 +29,7 @@ impl Conductor<'_> {
         hit.is_forbidden |= is_memory_error;
         hit.is_of_connection &= !is_memory_error;
         if !is_crash && !hit.is_forbidden {
-            return;
+            return self.take_uncertain_line(node, hit);
         }
         if hit.is_of_connection || hit.is_of_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
             return self.note_dead_thread(node, &hit);
@@ -68,6 +69,29 @@ impl Conductor<'_> {
                 value["memory_error"] = true.into();
             }
             self.recorder.node(name, "forbidden-line", &value);
+        }
+    }
+
+    /// Handles a line that proves no crash by itself.
+    fn take_uncertain_line(&mut self, node: usize, mut hit: Hit) {
+        match hit.meaning {
+            Some(Meaning::Exception) => {
+                let is_promised = if hit.memory.is_some() { self.guarantees.memory_safe } else { hit.forbids_crashes };
+                if is_promised {
+                    self.nodes[node].supervised.entry(hit.process).or_default().exception = Some(hit.lines.remove(0));
+                }
+            }
+            Some(Meaning::Remark) if hit.forbids_crashes => {
+                let note = format!(
+                    "the log of {} has crash reports of Erlang processes; <crashes> has nothing for Erlang, because healthy \
+                     systems log them too",
+                    hit.process
+                );
+                if !self.report.notes.contains(&note) {
+                    self.report.notes.push(note);
+                }
+            }
+            _ => {}
         }
     }
 

@@ -2,6 +2,7 @@
 //! until it is clear whether they keep exiting.
 
 use serde_json::json;
+use temblor_checkers::status::ProcessStatus;
 
 use crate::host::text::counted;
 use crate::run::commands::Command;
@@ -27,6 +28,8 @@ pub(crate) struct DaemonExit {
 pub(in crate::run) struct Supervised {
     /// The latest line of this life that shows a crash, and is no violation by itself.
     pub crash: Option<String>,
+    /// The latest failed assertion or dereference of null in this life. It is a crash if the daemon did not catch it.
+    pub exception: Option<String>,
     exits: u64,
     /// How and when it last exited, in ns.
     how: String,
@@ -42,12 +45,27 @@ pub(in crate::run) struct Supervised {
 impl Supervised {
     pub fn begin(&mut self, now_ns: u64) {
         (self.started_ns, self.is_down, self.crash) = (now_ns, false, None);
+        self.exception = None;
+    }
+
+    /// Counts the logged exception as a crash if it is the error with which the daemon has exited.
+    fn blame_exception(&mut self, exit: &DaemonExit) {
+        let Some((exception, error)) = self.exception.take().zip(exit.error.as_ref()) else { return };
+        let has_failed = matches!(ProcessStatus::parse(&exit.status), ProcessStatus::Code(1..128));
+
+        // Either line may have been cut. One with a level or a time in front has come from a handler.
+        let is_same = error.starts_with(exception.trim()) || exception.trim().starts_with(error.as_str());
+        let name = error.split([':', ' ']).next().unwrap_or_default();
+        if has_failed && is_same && name != "Error" && (name.ends_with("Error") || name.ends_with("Exception")) {
+            self.crash.get_or_insert(exception);
+        }
     }
 }
 
 impl Conductor<'_> {
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
+        self.nodes[node].supervised.entry(exit.daemon.clone()).or_default().blame_exception(&exit);
         let (DaemonExit { daemon, status, error, steps_down }, name) = (exit, self.name(node));
         self.note_crash(node, Some(&daemon), &status);
         let (booted_ns, is_scripted) = (self.nodes[node].started_ns, self.is_scripted());

@@ -31,6 +31,9 @@ const TEST_WORDS: usize = 12;
 /// What a process logs so soon after a forbidden line, and its exit, belong to the same crash, in ns.
 const DYING_NS: u64 = 3_000_000_000;
 
+/// Separates the error of a crash from its place. Regressions store both as one text.
+const PLACE: &str = ", raised in ";
+
 /// One failure of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cause {
@@ -110,6 +113,9 @@ impl Cause {
         let details = run.details(witness);
         let signature = Signature::of(&details);
         let error = match crash {
+            Some(Crash { error: Some(error), place: Some(place), .. }) => {
+                Some(format!("{}{PLACE}{place}", without_data(error, "[", "]")))
+            }
             Some(Crash { error: Some(error), .. }) => Some(without_data(error, "[", "]")),
             Some(Crash { status: Some(status), .. }) => Some(format!("no message, {status}")),
             Some(_) => Some(format!("no message, {}", witness.shape)),
@@ -117,7 +123,10 @@ impl Cause {
             None if property == copies::PROPERTY => details.message.as_deref().map(fields_without_data),
             None => (property == TESTS_PASS).then(|| signature.test_error()),
         };
-        let sentence = crash.map_or(witness.sentence.clone(), |crash| crash.in_sentence(&witness.sentence));
+        let mut sentence = crash.map_or(witness.sentence.clone(), |crash| crash.in_sentence(&witness.sentence));
+        if let Some(place) = crash.and_then(|crash| crash.place.as_ref()).filter(|place| !sentence.contains(*place)) {
+            sentence = format!("{sentence} (in {place})");
+        }
         let signature = WITH_SIGNATURE.contains(&&*property).then_some(signature);
         Self { property, shape: witness.shape.clone(), sentence, error, signature }
     }
@@ -137,7 +146,7 @@ impl Cause {
                 SEGFAULT if are_segfaults => Likeness::Same,
                 // A corrupt heap shows in another function each time.
                 _ if are_segfaults => Likeness::Similar,
-                _ => Likeness::Different,
+                _ => compare_places(error, its),
             };
         }
         // Which fields one bug leaves different, and whether a replica gets stuck over it, depends on the requests that came after it.
@@ -185,8 +194,27 @@ impl Cause {
     /// Whether both are listed as one failure, whatever their witnesses say.
     pub(crate) fn is(&self, other: &Self) -> bool {
         let unsigned = Self { signature: None, ..self.clone() };
-        self.error == other.error && unsigned.compare(other) == Likeness::Same
+        let errors = [self, other].map(|cause| cause.error.as_deref().map(|error| split_place(error).0));
+        errors[0] == errors[1] && unsigned.compare(other) == Likeness::Same
     }
+}
+
+/// Compares the errors of two crashes that differ, perhaps only in their places.
+fn compare_places(error: &str, other: &str) -> Likeness {
+    match (split_place(error), split_place(other)) {
+        ((message, _), (other, _)) if message != other => Likeness::Different,
+        // Lines move as a file is edited.
+        ((_, Some(place)), (_, Some(other))) => match (place.split_once(".rs:"), other.split_once(".rs:")) {
+            (Some((file, _)), Some((other, _))) if file == other => Likeness::Similar,
+            _ => Likeness::Different,
+        },
+        // Earlier releases saved no places, and a log may lack its backtrace.
+        _ => Likeness::Same,
+    }
+}
+
+fn split_place(error: &str) -> (&str, Option<&str>) {
+    error.rsplit_once(PLACE).map_or((error, None), |(message, place)| (message, Some(place)))
 }
 
 /// The names of the fields in which replicas differ, each once, and without their numbers: a field may be named after a key.

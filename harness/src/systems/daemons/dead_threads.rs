@@ -1,12 +1,11 @@
-//! Parses the stack trace that Python and Java log when an uncaught exception ends a thread.
+//! Parses the stack trace that Python and Java log when an uncaught exception ends a thread, a task or a child process.
 //!
 //! Such a trace in a daemon's log looks like a crash. The log watcher uses this parser to wait for the whole trace, and to
 //! recognise a thread that only ended because its connection broke.
 
+use crate::store::crash_texts::{CRASH_TEXTS, Meaning};
 use crate::store::failure_kinds::FailureKind;
 
-/// The beginning of a trace's first line, in both languages.
-pub(super) const HEADING: &str = "Exception in thread ";
 /// The most lines of one trace.
 const LINES_MAX: usize = 500;
 /// Socket exceptions whose texts don't mention a connection.
@@ -26,10 +25,18 @@ impl<'a> Trace<'a> {
     pub fn of(lines: &[&'a str]) -> Self {
         let rest = lines.iter().copied().skip(1).take(LINES_MAX);
         // Only Java quotes the thread's name. The exception follows on the same line.
-        if let Some((_, exception)) = lines[0].split_once("\" ")
-            && lines[0][HEADING.len()..].starts_with('"')
+        if let Some((_, exception)) =
+            lines[0].strip_prefix("Exception in thread \"").and_then(|rest| rest.split_once("\" "))
         {
             return Self::parse_java(exception, rest);
+        }
+
+        // A Java logger puts the exception on the next line.
+        if let [_, exception, more @ ..] = lines
+            && is_exception(exception)
+            && more.first().is_none_or(|frame| frame.trim_start().starts_with("at "))
+        {
+            return Self::parse_java(exception, rest.skip(1));
         }
         Self::parse_python(rest)
     }
@@ -49,7 +56,7 @@ impl<'a> Trace<'a> {
             let is_chained = line.starts_with("During handling of ") || line.starts_with("The above exception ");
             if is_chained || (line.starts_with("Traceback ") && trace.exceptions.is_empty()) {
                 trace.is_unfinished = true;
-            } else if trace.is_unfinished && is_python_exception(line) {
+            } else if trace.is_unfinished && is_exception(line) {
                 trace.exceptions.insert(0, line);
                 trace.is_unfinished = false;
             } else if !trace.is_unfinished && !trace.exceptions.is_empty() {
@@ -75,6 +82,31 @@ impl<'a> Trace<'a> {
     }
 }
 
+/// Whether a line is the heading of a dead thread's trace.
+pub(super) fn is_heading(line: &str) -> bool {
+    // Of the many lines that begin like this, only `Process Worker-1:` is a heading.
+    if line.starts_with("Process ") {
+        return line.ends_with(':');
+    }
+    CRASH_TEXTS.iter().any(|known| known.meaning == Meaning::DeadThread && known.matches(line))
+}
+
+/// Where the lines with such headings start in a piece of a log, in order.
+pub(super) fn heading_starts(bytes: &[u8]) -> Vec<usize> {
+    let mut starts = Vec::new();
+    for known in CRASH_TEXTS.iter().filter(|known| known.meaning == Meaning::DeadThread) {
+        for at in memchr::memmem::find_iter(bytes, &known.text) {
+            let start = memchr::memrchr(b'\n', &bytes[..at]).map_or(0, |newline| newline + 1);
+            let end = memchr::memchr(b'\n', &bytes[at..]).map_or(bytes.len(), |length| at + length);
+            if is_heading(&String::from_utf8_lossy(&bytes[start..end])) {
+                starts.push(start);
+            }
+        }
+    }
+    starts.sort_unstable();
+    starts
+}
+
 fn failure_kind(exception: &str) -> FailureKind {
     if SOCKET_EXCEPTIONS.iter().any(|name| exception.contains(name)) {
         return FailureKind::Connection;
@@ -82,11 +114,11 @@ fn failure_kind(exception: &str) -> FailureKind {
     FailureKind::of(exception, "", false)
 }
 
-/// Whether a line names a Python exception: `KeyError: 3` or `queue.Empty`, but not `INFO: ready` or `n1: ready`.
-fn is_python_exception(line: &str) -> bool {
+/// Whether a line names an exception: `KeyError: 3` or `queue.Empty`, but not `INFO: ready` or `n1: ready`.
+fn is_exception(line: &str) -> bool {
     let name = line.split(": ").next().unwrap_or_default();
     let is_class = name.contains('.') || name.starts_with(char::is_uppercase);
-    is_class && name.contains(char::is_lowercase) && name.chars().all(|c| c.is_alphanumeric() || "._<>".contains(c))
+    is_class && name.contains(char::is_lowercase) && name.chars().all(|c| c.is_alphanumeric() || "._<>$".contains(c))
 }
 
 #[cfg(test)]

@@ -5,36 +5,14 @@
 
 use toml::Spanned;
 
-use super::dead_threads::{HEADING, Trace};
+use super::dead_threads::{Trace, is_heading};
 use super::memory_errors::{self, MemoryReport};
 use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
+use crate::store::crash_texts::{CRASH_TEXTS, Meaning, found_in};
 
-/// The placeholder in `forbidden` that stands for [`CRASHES`].
+/// The placeholder in `forbidden` that stands for the crashes in [`CRASH_TEXTS`].
 const WORD: &str = "<crashes>";
-/// What runtimes write when a thread or a child crashes; `descriptions.md` lists these texts.
-const CRASHES: [(&str, Position); 20] = [
-    (HEADING, Position::LineStart),
-    ("' panicked at ", Position::Anywhere),
-    (") panicked at ", Position::Anywhere),
-    ("panic: ", Position::LineStart),
-    ("panic: runtime error: ", Position::Anywhere),
-    ("fatal error: ", Position::LineStart),
-    ("http: panic serving ", Position::Anywhere),
-    (": Assertion `", Position::Anywhere),
-    ("Assertion failed: ", Position::LineStart),
-    ("ERROR: AddressSanitizer", Position::Anywhere),
-    ("ERROR: LeakSanitizer", Position::Anywhere),
-    ("WARNING: MemorySanitizer", Position::Anywhere),
-    ("WARNING: ThreadSanitizer", Position::Anywhere),
-    ("SUMMARY: UndefinedBehaviorSanitizer", Position::Anywhere),
-    ("WARNING: DATA RACE", Position::Anywhere),
-    ("Segmentation fault", Position::Anywhere),
-    ("segmentation fault", Position::Anywhere),
-    ("by signal 11", Position::Anywhere),
-    ("on signal 11", Position::Anywhere),
-    ("signal: 11 (SIGSEGV)", Position::Anywhere),
-];
 /// How many log lines of a hit go to the history.
 const LINES: usize = 6;
 /// How many characters of each line go to the history.
@@ -44,35 +22,11 @@ const WIDTH: usize = 300;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forbidden {
     process: String,
-    /// The description's own texts, followed by [`CRASHES`] and the reports of memory errors. The first rule that matches a line applies.
-    rules: Vec<Rule>,
+    /// The description's own texts. They come before those of crashes.
+    texts: Vec<String>,
+    forbids_crashes: bool,
     /// Texts that exempt a line from the rules.
     allowed: Vec<String>,
-}
-
-/// A text to look for in a log.
-#[derive(Clone, Debug)]
-struct Rule {
-    text: String,
-    position: Position,
-    /// Whether the description forbids the text. Otherwise it only looks like a crash.
-    is_forbidden: bool,
-}
-
-/// Where in a line a text must occur.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Position {
-    LineStart,
-    Anywhere,
-}
-
-impl Rule {
-    fn matches(&self, line: &str) -> bool {
-        match self.position {
-            Position::LineStart => line.starts_with(&self.text),
-            Position::Anywhere => line.contains(&self.text),
-        }
-    }
 }
 
 /// A log line that has a forbidden text, or that looks like a crash.
@@ -82,6 +36,10 @@ pub(crate) struct Hit {
     pub process: String,
     /// The text that was found in the line.
     pub text: String,
+    /// What that text means, if it is one that runtimes log.
+    pub meaning: Option<Meaning>,
+    /// Whether the program's `forbidden` has `<crashes>`.
+    pub forbids_crashes: bool,
     /// The line, and some that follow it.
     pub lines: Vec<String>,
     /// Whether the description forbids the text. Otherwise it only looks like a crash.
@@ -98,12 +56,12 @@ impl Hit {
 
     /// Whether a thread has died of an exception.
     pub fn is_of_thread(&self) -> bool {
-        self.text == HEADING
+        self.meaning == Some(Meaning::DeadThread)
     }
 
     /// Whether its text is one of `<crashes>`.
     pub fn is_crash(&self) -> bool {
-        CRASHES.iter().any(|(text, _)| *text == self.text)
+        matches!(self.meaning, Some(Meaning::Crash | Meaning::DeadThread))
     }
 }
 
@@ -115,23 +73,13 @@ impl Forbidden {
         allowed: &[Spanned<String>],
         values: &Words,
     ) -> Self {
-        let mut rules = Vec::new();
-        let mut forbids_crashes = false;
-        for text in forbidden.iter().map(Spanned::get_ref) {
-            if text == WORD {
-                forbids_crashes = true;
-            } else {
-                rules.push(Rule { text: values.fill(text), position: Position::Anywhere, is_forbidden: true });
-            }
+        let own = forbidden.iter().map(Spanned::get_ref).filter(|text| *text != WORD);
+        Self {
+            process: process.to_owned(),
+            texts: own.map(|text| values.fill(text)).collect(),
+            forbids_crashes: forbidden.iter().any(|text| text.get_ref() == WORD),
+            allowed: allowed.iter().map(|text| values.fill(text.get_ref())).collect(),
         }
-        for (text, position) in CRASHES {
-            rules.push(Rule { text: text.to_owned(), position, is_forbidden: forbids_crashes });
-        }
-        for text in memory_errors::texts() {
-            rules.push(Rule { text: text.to_owned(), position: Position::Anywhere, is_forbidden: false });
-        }
-        let allowed = allowed.iter().map(|text| values.fill(text.get_ref())).collect();
-        Self { process: process.to_owned(), rules, allowed }
     }
 
     /// Checks the entries of `forbidden` and `allowed`.
@@ -155,22 +103,29 @@ impl Forbidden {
 
     /// Whether some line of this text may be a hit. If not, its lines need no separate search.
     pub(super) fn may_match(&self, text: &str) -> bool {
-        self.rules.iter().any(|rule| text.contains(&rule.text))
+        self.texts.iter().chain(CRASH_TEXTS.iter().map(|known| &known.text)).any(|wanted| text.contains(wanted))
     }
 
     /// The hit in the first of these lines, if there is one. The other lines are the rest of the log.
     pub(super) fn hit(&self, lines: &[&str]) -> Option<Hit> {
         let line = *lines.first()?;
-        let rule = self.rules.iter().find(|rule| rule.matches(line))?;
-        let is_dead_thread = rule.position == Position::LineStart && rule.text == HEADING;
+        let own = self.texts.iter().find(|text| line.contains(*text));
+        let known = match own {
+            Some(own) => CRASH_TEXTS.iter().find(|known| known.text == *own && known.matches(line)),
+            None => Some(found_in(line).find(|known| known.meaning != Meaning::DeadThread || begins_trace(lines))?),
+        };
+        let meaning = known.map(|known| known.meaning);
+        let is_dead_thread = own.is_none() && meaning == Some(Meaning::DeadThread);
         let trace = is_dead_thread.then(|| Trace::of(lines));
         // A line that ends with a colon, as in a Rust panic, has its message in the next line.
         let is_continued = line.ends_with(':');
 
         let mut excerpt: Vec<String> = lines.iter().copied().take(LINES).map(str::to_owned).collect();
         // Python names the exception at the end of the trace, which the excerpt may not reach.
-        if is_continued && let Some(exception) = trace.as_ref().and_then(Trace::exception) {
-            excerpt[0] = format!("{line} {exception}");
+        if let Some(exception) =
+            trace.as_ref().and_then(Trace::exception).filter(|exception| !line.ends_with(exception))
+        {
+            excerpt[0] = format!("{}: {exception}", line.trim_end_matches(':'));
         }
         let message_lines = if is_continued { 2 } else { 1 };
         if excerpt.iter().take(message_lines).any(|line| self.is_allowed(line)) {
@@ -180,9 +135,12 @@ impl Forbidden {
         Some(Hit {
             memory: memory_errors::report(message, is_dead_thread),
             process: self.process.clone(),
-            text: rule.text.clone(),
+            text: own.or(known.map(|known| &known.text))?.clone(),
+            meaning,
             lines: excerpt.iter().map(|line| printable(line)).collect(),
-            is_forbidden: rule.is_forbidden,
+            is_forbidden: own.is_some()
+                || self.forbids_crashes && matches!(meaning, Some(Meaning::Crash | Meaning::DeadThread)),
+            forbids_crashes: self.forbids_crashes,
             is_of_connection: trace.is_some_and(|trace| trace.may_be_of_connection()),
         })
     }
@@ -192,7 +150,17 @@ impl Forbidden {
     }
 }
 
+/// Whether the first of these lines begins the trace of a dead thread.
+fn begins_trace(lines: &[&str]) -> bool {
+    // Several children may die at once, so their headings can follow each other.
+    let has_traceback = lines.iter().find(|line| !is_heading(line)).is_some_and(|line| line.starts_with("Traceback "));
+    is_heading(lines[0]) && (has_traceback || !lines[0].starts_with("Process "))
+}
+
 /// The first [`WIDTH`] characters of a line, with spaces for control characters.
 fn printable(line: &str) -> String {
     line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
 }
+
+#[cfg(test)]
+mod tests;

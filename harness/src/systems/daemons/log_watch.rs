@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::dead_threads::{HEADING, Trace};
+use super::dead_threads::{Trace, heading_starts};
 use super::forbidden::{Forbidden, Hit};
 use super::placeholders::Words;
 use super::process::Process;
@@ -220,9 +220,9 @@ impl Claims {
     /// Returns where a stack trace starts that may still be growing, until the wait for it times out. Runtimes write a
     /// trace in many pieces.
     fn wait_for_trace(&mut self, bytes: &[u8]) -> Option<usize> {
-        let mut starts = memchr::memmem::rfind_iter(bytes, HEADING).filter(|at| *at == 0 || bytes[at - 1] == b'\n');
+        let starts = heading_starts(bytes);
         let since = self.waiting_since.take();
-        let last_start = starts.next()?;
+        let last_start = *starts.last()?;
         let since = since.unwrap_or_else(Instant::now);
         let text = String::from_utf8_lossy(&bytes[last_start..]);
         let is_unfinished = Trace::of(&Vec::from_iter(text.lines())).is_unfinished;
@@ -232,7 +232,7 @@ impl Claims {
         }
         self.waiting_since = Some(since);
         // The traces of two threads may be interleaved, so everything from the first trace on has to wait.
-        Some(starts.last().unwrap_or(last_start))
+        starts.first().copied()
     }
 
     /// Adds the signs in a piece of the log to `signs`.

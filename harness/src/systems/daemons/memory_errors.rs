@@ -1,36 +1,8 @@
-//! Recognises reports of memory errors in logs: segmentation faults, and dereferences of nil or null.
+//! Recognises reports of memory errors in logs: segmentation faults, invalid uses of the heap, and dereferences of nil or null.
 
-/// What runtimes and signal handlers write about such an error, anywhere in a line.
-const REPORTS: [&str; 14] = [
-    "nil pointer dereference",
-    "null pointer dereference",
-    "[signal SIGSEGV",
-    "SIGSEGV: segmentation violation",
-    "SIGSEGV (0xb)",
-    "AddressSanitizer: SEGV",
-    "Segmentation fault",
-    "segmentation fault",
-    "by signal 11",
-    "on signal 11",
-    "got signal 11",
-    "by signal: 11",
-    "Got signal: 11",
-    "signal: 11 (SIGSEGV)",
-];
-/// The same in languages whose programs routinely catch and log such errors.
-const EXCEPTIONS: [&str; 9] = [
-    "java.lang.NullPointerException",
-    "System.NullReferenceException",
-    "'NoneType' object",
-    "non-iterable NoneType",
-    "of type 'NoneType'",
-    " properties of null",
-    " properties of undefined",
-    " as it is null",
-    " as it is undefined",
-];
-/// Go can report a failed read of a mapped file like a nil dereference. One of the next lines then names the signal.
-const BUS_ERROR: &str = "[signal SIGBUS";
+use crate::store::crash_texts::{Meaning, found_in};
+
+/// Go names the signal behind a panic within so many lines.
 const SIGNAL_WITHIN: usize = 4;
 
 /// What a line of a log says about a memory error.
@@ -43,23 +15,19 @@ pub(crate) enum MemoryReport {
     BusError,
 }
 
-/// The texts of which such a line has one.
-pub(super) fn texts() -> impl Iterator<Item = &'static str> {
-    REPORTS.into_iter().chain(EXCEPTIONS).chain([BUS_ERROR])
-}
-
 /// What the first of these lines reports. `has_ended_thread` says that it is about an exception that nobody caught.
 pub(super) fn report(lines: &[String], has_ended_thread: bool) -> Option<MemoryReport> {
     let line = lines.first()?;
-    let has_any = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
-    if lines.iter().take(SIGNAL_WITHIN).any(|line| line.contains(BUS_ERROR)) {
-        Some(MemoryReport::BusError)
-    } else if has_any(&REPORTS) {
-        // The line that names the signal of a fatal panic may not have been written yet.
-        Some(if line.starts_with("panic: ") { MemoryReport::ErrorIfFatal } else { MemoryReport::Error })
-    } else {
-        has_any(&EXCEPTIONS).then_some(if has_ended_thread { MemoryReport::Error } else { MemoryReport::ErrorIfFatal })
+    if lines.iter().take(SIGNAL_WITHIN).flat_map(|line| found_in(line)).any(|text| text.meaning == Meaning::BusError) {
+        return Some(MemoryReport::BusError);
     }
+
+    let is_certain = match found_in(line).find(|text| text.is_memory_error)?.meaning {
+        Meaning::Exception => has_ended_thread,
+        // The line that names the signal of a fatal panic may not have been written yet.
+        _ => !line.starts_with("panic: "),
+    };
+    Some(if is_certain { MemoryReport::Error } else { MemoryReport::ErrorIfFatal })
 }
 
 #[cfg(test)]
