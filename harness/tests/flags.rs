@@ -137,7 +137,7 @@ const NOT_FOR_SEARCHES: &[(&str, &str)] = &[
 ];
 
 /// Those about the series of runs, which the functions at the end of this file test. Every run here has `--seed` and `--out`.
-const OF_SERIES: &str = "--runs --for --jobs --keep-going --fail-fast --fail-untested --no-feedback --shard --verbose --resume --trust --verify --seed --out --times --variant";
+const OF_SERIES: &str = "--runs --for --jobs --keep-going --fail-fast --fail-untested --fail-unexercised --no-feedback --shard --verbose --resume --trust --verify --seed --out --times --variant";
 
 pub fn trials() -> Vec<Trial> {
     let all = GROUPS.iter().flat_map(|group| MODES.map(|mode| (group, mode)));

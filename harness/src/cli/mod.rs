@@ -135,6 +135,8 @@ struct Flags {
     is_verbose: bool,
     /// `check --fail-untested`
     fails_untested: bool,
+    /// `check --fail-unexercised`
+    fails_unexercised: bool,
     /// `prune --images`
     prunes_images: bool,
     /// `export --format markdown`
@@ -165,6 +167,9 @@ impl Flags {
             fails_untested: matches
                 .subcommand_matches("check")
                 .is_some_and(|flags| args::new::is_set(flags, "fail_untested")),
+            fails_unexercised: matches
+                .subcommand_matches("check")
+                .is_some_and(|flags| args::new::is_set(flags, "fail_unexercised")),
             prunes_images,
             exports_markdown,
             creates_election,

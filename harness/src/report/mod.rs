@@ -11,6 +11,7 @@ pub(crate) mod reading;
 pub(crate) mod roster;
 pub mod serve;
 pub mod summary;
+pub(crate) mod unexercised;
 pub mod violations;
 
 pub use html::*;

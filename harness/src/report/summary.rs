@@ -15,6 +15,7 @@ use temblor_workloads::faults::{FAULTS, FaultEntry};
 use crate::host::text::{counted, listed, wrap};
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::text::{Charset, Colours, Style};
+use crate::report::unexercised::{IMPLIED, Promises};
 use crate::store::ranking::{broken, names};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -158,13 +159,7 @@ pub fn closing(verdict: &Verdict) -> String {
         Outcome::Clean if !is_tested(verdict) => {
             format!("OK, but untested: nothing in this history could have violated {}.", promised(verdict))
         }
-        Outcome::Clean if of_promises(verdict).any(|of| of.property == copies::PROPERTY && of.exercised == 0) => {
-            format!(
-                "OK: every promised property held, but {} is untested: no compared copy had changed.",
-                copies::PROPERTY
-            )
-        }
-        Outcome::Clean => format!("OK: every promised property held.{}", consistent()),
+        Outcome::Clean => format!("OK: every promised property held{}.{}", unexercised(verdict), consistent()),
         Outcome::Violation => format!("VIOLATION of {}.", names(verdict)),
         Outcome::Inconclusive(reasons) => format!("INCONCLUSIVE: {}.", reasons.join("; ")),
         Outcome::Nothing(reason) => format!("NOTHING TO JUDGE: {reason}."),
@@ -180,6 +175,21 @@ pub(crate) fn fail_if_untested(verdict: &mut Verdict) {
     }
 }
 
+/// The end of an OK's sentence, which names the promises that nothing could have violated.
+fn unexercised(verdict: &Verdict) -> String {
+    match Promises::of(verdict).unexercised()[..] {
+        [] => String::new(),
+        [name @ copies::PROPERTY] => format!(", but {name} is untested: no compared copy had changed"),
+        [name] => format!(", but {name} is untested: nothing in this history could have violated it"),
+        [ref names @ .., last] => {
+            format!(
+                ", but {} and {last} are untested: nothing in this history could have violated them",
+                names.join(", ")
+            )
+        }
+    }
+}
+
 /// Whether any promised property could have failed.
 fn is_tested(verdict: &Verdict) -> bool {
     of_promises(verdict).any(|property| property.exercised > 0) || of_promises(verdict).next().is_none()
@@ -189,12 +199,13 @@ fn promised(verdict: &Verdict) -> String {
     listed(of_promises(verdict).map(|property| property.property.as_str()))
 }
 
-/// The promised properties, without those that every system promises.
+/// The promises whose checks show that a run has tested something. Without a fault, any first election gives a leader in the end.
 fn of_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdict> {
-    verdict
-        .properties
-        .iter()
-        .filter(|of| of.standing == Standing::Promised && !["survives", "recovers"].contains(&&*of.property))
+    let promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
+    promised.filter(|property| match property.property.as_str() {
+        "eventual-leadership" => !verdict.counts.bites.is_empty(),
+        name => !IMPLIED.contains(&name),
+    })
 }
 
 fn happened(counts: &Counts) -> String {

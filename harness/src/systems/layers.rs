@@ -85,6 +85,7 @@ impl System {
             nodes,
             transactions: Default::default(),
             search: None,
+            fails_unexercised: false,
             explore: None,
             expected: Vec::new(),
         })

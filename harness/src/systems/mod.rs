@@ -58,6 +58,8 @@ pub struct System {
     pub(crate) search: Option<Search>,
     pub(crate) explore: Option<ExploreTable>,
     pub(crate) expected: Vec<ExpectedFailure>,
+    /// Whether a campaign is inconclusive if none of its runs exercises one of the promises.
+    pub(crate) fails_unexercised: bool,
 }
 
 /// What the nodes of a system are.

@@ -77,6 +77,7 @@ impl System {
             nodes: Nodes::Daemons(real, served),
             transactions: Transactions::default(),
             search: None,
+            fails_unexercised: false,
             explore: None,
             expected: Vec::new(),
         })

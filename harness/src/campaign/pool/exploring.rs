@@ -107,7 +107,14 @@ fn line(
         }
     }
     let explored = Some(counts);
-    line.reached = Some(Reached { expected: all_expected, faults, excused_exits, explored, ..Reached::default() });
+    line.reached = Some(Reached {
+        expected: all_expected,
+        faults,
+        excused_exits,
+        explored,
+        fail_unexercised: cell.system.fails_unexercised,
+        ..Reached::default()
+    });
     match kept {
         Some(Kept { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
             let reason = if doubt == Doubt::NeverStarted { MarkReason::NeverStarted } else { MarkReason::Other };

@@ -29,6 +29,9 @@ pub struct Reached {
     /// The changes of the leader; `None` if the system names no leaders.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elections: Option<u64>,
+    /// Whether the campaign has `fail-unexercised`. It is in the journal so that `merge` knows it too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) fail_unexercised: bool,
     /// The restarts of nodes.
     pub restarts: u64,
     /// The exits of daemons under their restart policies.
@@ -219,6 +222,7 @@ impl Reached {
     pub(super) fn plus(mut self, other: &Self) -> Self {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.exits = self.exits.into_iter().chain(other.exits).reduce(u64::saturating_add);
+        self.fail_unexercised |= other.fail_unexercised;
         self.restarts = self.restarts.saturating_add(other.restarts);
         self.unexamined_repeats = self.unexamined_repeats.saturating_add(other.unexamined_repeats);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);

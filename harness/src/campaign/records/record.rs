@@ -274,6 +274,9 @@ impl RunLine {
         if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
             copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
         }
+        if cell.system.fails_unexercised {
+            line.reached.get_or_insert_default().fail_unexercised = true;
+        }
         if line.proves_nothing() {
             line.reached.get_or_insert_default().reason = Some(reason);
         }

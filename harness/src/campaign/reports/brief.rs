@@ -36,7 +36,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     lines.extend(earlier.iter().take(SHOWN).cloned());
     lines.extend(more(earlier.len(), "more regression", "more regressions"));
     lines.extend(coverage::versions(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
-    lines.extend(coverage::expected_in(summary));
+    lines.extend(coverage::caveats(summary));
     lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(search.items_in_words());
     lines.extend(coverage::only_counted(summary, folder));

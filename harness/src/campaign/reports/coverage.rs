@@ -9,7 +9,9 @@ use crate::campaign::records::expected_causes::{self, ExpectedCauses};
 use crate::campaign::records::identity::{is_same_system, without_workload};
 use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expected};
 use crate::campaign::records::record::RunLine;
+use crate::campaign::records::status::RunMark;
 use crate::host::text::counted;
+use crate::report::unexercised::Promises;
 use crate::runner::engine::undecided::UndecidedRuns;
 use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 
@@ -17,7 +19,7 @@ use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 const LISTED: usize = 24;
 
 /// The same for a campaign.
-pub(super) fn expected_in(summary: &Summary) -> Vec<String> {
+fn expected_in(summary: &Summary) -> Vec<String> {
     expected(Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).as_ref())
 }
 
@@ -72,6 +74,27 @@ pub(super) fn unevaluated(cells: &[CellSummary]) -> impl Iterator<Item = String>
         *systems.entry(&cell.system).or_default() |= count > 0;
     }
     systems.into_iter().filter(|(_, has_any)| !has_any).map(|(system, _)| format!("{system}: {UNEVALUATED}"))
+}
+
+/// The promises of each system that has a run that held. The others have worse to report.
+pub(super) fn promises(cells: &[CellSummary]) -> BTreeMap<&str, Promises> {
+    let held = cells.iter().filter(|cell| cell.runs.contains_key(RunMark::Held.name()));
+    let mut systems = BTreeMap::from_iter(held.map(|cell| (cell.system.as_str(), Promises::default())));
+    for cell in cells {
+        let Some(promises) = systems.get_mut(cell.system.as_str()) else { continue };
+        cell.exercised.iter().for_each(|(property, checks)| promises.add(property, *checks));
+    }
+    systems
+}
+
+/// A line for each system with promises that no run exercised.
+pub(super) fn unexercised(cells: &[CellSummary]) -> impl Iterator<Item = String> {
+    promises(cells).into_iter().filter_map(|(system, promises)| Some(format!("{} in {system}", promises.in_words()?)))
+}
+
+/// The lines that qualify a campaign's result: its expected failures, and the promises that it did not test.
+pub(super) fn caveats(summary: &Summary) -> Vec<String> {
+    expected_in(summary).into_iter().chain(unexercised(&summary.matrix)).collect()
 }
 
 /// What these runs never reached.

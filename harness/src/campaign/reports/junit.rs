@@ -71,7 +71,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
     )
 }
 
-/// The other test cases: canaries, regressions that are not there any more, and whether anything ran.
+/// The other test cases: canaries, regressions that are not there any more, untested promises, and whether anything ran.
 fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
     let mut cases = Vec::new();
     for canary in &summary.canaries {
@@ -88,6 +88,11 @@ fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
         };
         // CI services follow a test case by its name, so this one stays.
         cases.push((format!("earlier failure {}", regression.name), problem));
+    }
+    for (system, promises) in coverage::promises(&summary.matrix) {
+        for property in promises.unexercised() {
+            cases.push((format!("{property} in {system}"), Some(("skipped", format!("no run exercised {property}")))));
+        }
     }
     let whole = match summary.outcome.as_str() {
         "clean" | "violation" => None,

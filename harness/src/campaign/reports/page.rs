@@ -191,7 +191,7 @@ fn asides(summary: &Summary) -> Markup {
     html! {
         @if let Some(lines) = Some(coverage::load_failures(summary)).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
         @if let Some(lines) = Some(coverage::kept_runs(summary, Path::new(""))).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
-        @for line in coverage::expected_in(summary) { p class="faint" { (safe_text(&capitalised(&line))) "." } }
+        @for line in coverage::caveats(summary) { p class="faint" { (safe_text(&capitalised(&line))) "." } }
         @for canary in &summary.canaries {
             p class=(if canary.found { "faint" } else { "cause" }) {
                 "The canary, a planted bug (" (canary.bug) " in " (canary.executor) "), was " @if canary.found { "found" } @else { "missed: temblor may miss other bugs too" } "."

@@ -48,7 +48,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     text.push_str(&explored::text(summary));
     let lists = [coverage::load_failures(summary), coverage::kept_runs(summary, folder)];
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
-    text.extend(coverage::expected_in(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
+    text.extend(coverage::caveats(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     for (at, failure) in summary.failures.iter().enumerate() {
         let is_first = shown_with(summary, at).is_none();
         let (headline, details) = (harmless(&headline_at(summary, at)), harmless(&details(failure)));

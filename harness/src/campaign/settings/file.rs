@@ -171,6 +171,8 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
 pub(crate) struct LaterKeys {
     pub search: Option<Spanned<SearchTable>>,
     pub expected: Vec<Spanned<ExpectedFailure>>,
+    #[serde(rename = "fail-unexercised")]
+    pub fail_unexercised: bool,
     pub scenario: Vec<LaterScenarioKeys>,
 }
 
@@ -182,7 +184,7 @@ pub(crate) struct LaterScenarioKeys {
 }
 
 impl LaterKeys {
-    const NAMES: [&str; 2] = ["search", "expected"];
+    const NAMES: [&str; 3] = ["search", "expected", "fail-unexercised"];
 
     pub(crate) fn parse(text: &str) -> Result<Self, Mistake> {
         let keys: Self = toml::from_str(text).map_err(mistake)?;

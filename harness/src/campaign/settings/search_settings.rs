@@ -11,6 +11,7 @@ use crate::runner::sources::generator;
 /// Gives a combination what the later keys of its file say.
 pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) -> Result<(), Mistake> {
     cell.system.expected = keys.expected.iter().map(|entry| entry.get_ref().clone()).collect();
+    cell.system.fails_unexercised = keys.fail_unexercised;
     let Some(spanned) = &keys.search else {
         if cell.system.real().is_some() {
             let wishes = cell.wishes_of(0).map_err(|error| Mistake { message: error.to_string(), span: None })?;

@@ -9,7 +9,10 @@ const HEADINGS: [(&str, &[&str]); 8] = [
     ),
     ("Load", &["workload", "time_limit", "rate", "concurrency"]),
     ("Many runs", &["for", "runs", "jobs", "keep_going", "fail_fast", "no_feedback", "shard", "resume", "trust"]),
-    ("Verdict and output", &["require", "availability", "fail_untested", "json", "verbose", "out", "log_stderr"]),
+    (
+        "Verdict and output",
+        &["require", "availability", "fail_untested", "fail_unexercised", "json", "verbose", "out", "log_stderr"],
+    ),
     ("Transactions", &["consistency_models", "key_count", "min_txn_length", "max_txn_length", "max_writes_per_key"]),
     ("Algorithms and your own nodes", &["executor", "verify", "machines", "bug", "http"]),
     ("Broadcasts", &["fanout", "topology", "chain_depth", "burst_size", "fifo_gaps"]),

@@ -10,6 +10,7 @@ use crate::config::durations::parse_some_us;
 /// The verbs that have them.
 pub(in crate::cli) const VERBS: [&str; 2] = ["run", "test"];
 const VERBOSE: &str = "Print the tables of a search too, not only its summary";
+const FAIL_UNEXERCISED: &str = "Exit with 3 if there is any promised property that no run could have violated";
 const FAIL_UNTESTED: &str = "Exit with 4 if nothing could have violated the required properties";
 
 #[derive(Debug, Clone, Default, Args)]
@@ -36,6 +37,8 @@ pub(crate) struct SearchArgs {
     pub verbose: bool,
     #[arg(long, help = FAIL_UNTESTED)]
     pub fail_untested: bool,
+    #[arg(long, help = FAIL_UNEXERCISED)]
+    pub fail_unexercised: bool,
     /// Continue an interrupted search
     #[arg(long, value_name = "DIR", conflicts_with_all = ["for", "runs", "plan", "seed", "nemesis", "bin", "workload"])]
     pub resume: Option<PathBuf>,
@@ -52,8 +55,9 @@ pub(in crate::cli) fn with_verbose(verb: clap::Command) -> clap::Command {
     verb.arg(clap::Arg::new("verbose").long("verbose").action(clap::ArgAction::SetTrue).help(VERBOSE))
 }
 
-/// `check` with the same flag as `run`.
+/// `check` with the same flags as `run`.
 pub(in crate::cli) fn with_fail_untested(verb: clap::Command) -> clap::Command {
     let flag = clap::Arg::new("fail_untested").long("fail-untested").action(clap::ArgAction::SetTrue);
-    verb.arg(flag.help(FAIL_UNTESTED).help_heading(None))
+    let strict = clap::Arg::new("fail_unexercised").long("fail-unexercised").action(clap::ArgAction::SetTrue);
+    verb.arg(flag.help(FAIL_UNTESTED).help_heading(None)).arg(strict.help(FAIL_UNEXERCISED).help_heading(None))
 }

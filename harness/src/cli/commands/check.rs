@@ -4,6 +4,8 @@ use anyhow::Result;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 
 use super::{answer, answer_json, complain};
+use crate::cli::Flags;
+use crate::report::unexercised::Promises;
 use crate::cli::CheckArgs;
 use crate::host::exit::{Exit, UsageError};
 use crate::report::roster;
@@ -12,7 +14,7 @@ use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};
 
 /// Judges each path. The exit code is the worst of all. An invalid history does not prevent the judgement of the others.
-pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
+pub(super) fn check(args: &CheckArgs, flags: &Flags) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let (mut foreign, mut paths) = (args.foreign.clone(), args.paths.clone());
     let are_logs = !paths.is_empty() && foreign.logs.are_meant(&paths);
@@ -26,6 +28,7 @@ pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
         || foreign.model.is_some()
         || foreign.initial.is_some()
         || options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM);
+    let mut promises = Promises::default();
     let mut exit = Exit::Clean;
     for path in &paths {
         let opened = foreign.open(path, &options).inspect(|history| admit_checker(history, Consent::of(args.trust)));
@@ -40,10 +43,11 @@ pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
                 continue;
             }
         };
-        if fails_untested {
+        if flags.fails_untested {
             summary::fail_if_untested(&mut verdict);
         }
         exit = exit.worst(Exit::from(&verdict));
+        promises.add_run(&verdict);
         if args.judge.json {
             answer_json(&reading::json(&history, &verdict)?)?;
         } else {
@@ -65,5 +69,5 @@ pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
             ))?;
         }
     }
-    Ok(exit)
+    Ok(if flags.fails_unexercised { promises.require(exit) } else { exit })
 }

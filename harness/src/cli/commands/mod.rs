@@ -104,7 +104,7 @@ fn execute_with(mut cli: Cli, flags: &Flags) -> Exit {
         Verb::Run(args) => run::run(&args, &flags.search),
         Verb::Test(args) => test::test(&args, &flags.search),
         Verb::New(args) => new::new(&args, flags),
-        Verb::Check(args) => check::check(&args, flags.fails_untested),
+        Verb::Check(args) => check::check(&args, flags),
         Verb::Explain(args) => explain::explain(&args),
         Verb::Report(args) => report::report(&args),
         Verb::Export(args) if flags.exports_markdown => export::markdown(&args),

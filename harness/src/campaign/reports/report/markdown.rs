@@ -97,7 +97,7 @@ pub fn earlier(summary: &Summary) -> String {
     let items: String = coverage::versions(summary)
         .iter()
         .chain(&lines)
-        .chain(&coverage::expected_in(summary))
+        .chain(&coverage::caveats(summary))
         .map(|line| format!("- {}\n", plain(line)))
         .collect();
     let items = if items.is_empty() { items } else { format!("{items}\n") };

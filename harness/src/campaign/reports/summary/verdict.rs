@@ -7,7 +7,7 @@ use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::Today;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::others;
-use crate::campaign::reports::coverage::unevaluated;
+use crate::campaign::reports::coverage::{unevaluated, unexercised};
 use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, listed};
@@ -80,6 +80,9 @@ impl Summary {
         self.failed_starts(runs, schedule).into_iter().for_each(|(exit, reason)| say(exit, reason));
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
+        if self.matrix.iter().flat_map(|cell| &cell.reached).any(|reached| reached.fail_unexercised) {
+            unexercised(&self.matrix).for_each(|reason| say(Exit::Inconclusive, reason));
+        }
         self.late_attempts(runs).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
             say(Exit::Inconclusive, format!("{named} never ran"));

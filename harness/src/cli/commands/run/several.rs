@@ -18,6 +18,7 @@ use crate::host::sort::SortCold;
 use crate::host::terminal::{answer, complain, note};
 use crate::host::text::{counted, wrap};
 use crate::report::summary::fail_if_untested;
+use crate::report::unexercised::Promises;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::runner::engine::pool::{self, Job, Source};
 use crate::runner::engine::settings::{Finished, Runner};
@@ -38,6 +39,8 @@ struct Runs<'a> {
     interrupts: Interrupts,
     tally: Tally,
     fails_untested: bool,
+    fails_unexercised: bool,
+    promises: Promises,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
     reached: Option<Reached>,
@@ -71,6 +74,8 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         interrupts: Interrupts::listen().context("failed to listen for signals")?,
         tally: Tally::new(Tolerance::RUNS),
         fails_untested: many.fail_untested,
+        fails_unexercised: many.fail_unexercised,
+        promises: Promises::default(),
         shown: None,
         reached: None,
         undecided: UndecidedRuns::default(),
@@ -130,6 +135,7 @@ impl<'a> Runs<'a> {
             fail_if_untested(&mut run.record.judged.verdict);
             run.exit = Exit::from(run.record.verdict());
         }
+        self.promises.add_run(run.record.verdict());
         let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
         let sorted = sort(&expected, &run.record.judged, run.record.path());
         let system = &self.runner.settings.system;
@@ -245,6 +251,16 @@ impl<'a> Runs<'a> {
             }
             reached::expected(Some(&met)).iter().for_each(|line| note(&wrap(line, 2)));
         }
+
+        if self.fails_unexercised {
+            exit = self.promises.require(exit);
+        } else if args.runs > 1
+            && exit == Exit::Clean
+            && let Some(line) = self.promises.in_words()
+        {
+            note(&wrap(&line, 2));
+        }
+
         // The first violation, or what to do next.
         match self.shown.filter(|_| is_brief) {
             Some(run) if tally.failed > 0 => {

@@ -59,6 +59,7 @@ impl Tables {
             verbose: _,
             // A search never passes on untested runs.
             fail_untested: _,
+            fail_unexercised,
             typed: _,
         } = search;
         let conflicts = [plan.is_some(), *verify, *log_stderr, *runs > 1, resume.is_some()];
@@ -69,6 +70,7 @@ impl Tables {
         let mut tables =
             Self { file: Table::new(), search: Table::new(), scenario: scenario_of(system, over.as_deref()) };
         set(&mut tables.file, "time", budget.map(time));
+        set(&mut tables.file, "fail-unexercised", fail_unexercised.then_some(true));
         set(&mut tables.search, "feedback", no_feedback.then_some(false));
         set(&mut tables.search, "fail-fast", fail_fast.then_some(true));
         set(&mut tables.search, "machines", machines.then_some(true));

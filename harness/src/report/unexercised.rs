@@ -1,0 +1,55 @@
+//! The promises that held only because nothing could have violated them.
+
+use std::collections::BTreeMap;
+
+use temblor_checkers::verdict::{Standing, Verdict};
+
+use crate::host::exit::Exit;
+use crate::host::terminal::note;
+use crate::host::text::wrap;
+
+/// What every system promises without saying so.
+pub(crate) const IMPLIED: [&str; 2] = ["survives", "recovers"];
+
+/// Whether each promise was checked, in one run or in several.
+#[derive(Debug, Default)]
+pub(crate) struct Promises(BTreeMap<String, bool>);
+
+impl Promises {
+    pub fn of(verdict: &Verdict) -> Self {
+        let mut promises = Self::default();
+        promises.add_run(verdict);
+        promises
+    }
+
+    pub fn add_run(&mut self, verdict: &Verdict) {
+        for property in verdict.properties.iter().filter(|property| property.standing == Standing::Promised) {
+            self.add(&property.property, property.exercised);
+        }
+    }
+
+    /// Adds so many checks of a promise.
+    pub fn add(&mut self, property: &str, checks: u64) {
+        if !IMPLIED.contains(&property) {
+            *self.0.entry(property.to_owned()).or_default() |= checks > 0;
+        }
+    }
+
+    /// The names of the promises without a check.
+    pub fn unexercised(&self) -> Vec<&str> {
+        self.0.iter().filter(|(_, is_checked)| !**is_checked).map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Names all promises without a check, if there are any.
+    pub fn in_words(&self) -> Option<String> {
+        let names = self.unexercised();
+        (!names.is_empty()).then(|| format!("no run exercised {}", names.join(", ")))
+    }
+
+    /// The exit code under `--fail-unexercised`, of a command that would end with `exit`. Says why, if that changes it.
+    pub fn require(&self, exit: Exit) -> Exit {
+        let (Exit::Clean, Some(reason)) = (exit, self.in_words()) else { return exit };
+        note(&wrap(&format!("INCONCLUSIVE: {reason} (--fail-unexercised)."), 0));
+        Exit::Inconclusive
+    }
+}
