@@ -51,3 +51,27 @@ proptest! {
         agree(&run, ask, answer)?;
     }
 }
+
+#[test]
+fn a_poll_may_return_a_message_unless_all_of_its_sends_were_refused() {
+    use crate::judge::{random, script};
+
+    let strict = &["polls-invent-nothing"][..];
+    let of_maelstrom = &["polls-invent-nothing", "no-lost-message"][..];
+    for (ends, promises, violations) in [
+        ("fail", strict, 1),
+        ("fail fail", strict, 1),
+        ("info", strict, 0),
+        ("fail info", strict, 0),
+        ("fail", of_maelstrom, 0),
+    ] {
+        let send = r#"send n1 {"key":"a","msg":7}"#;
+        let mut lines = Vec::from_iter(ends.split(' ').map(|end| format!("c1 invoke {send}\nc1 {end} {send}")));
+        lines.push(r#"c2 invoke poll n1 {"offsets":{"a":0}}"#.to_owned());
+        lines.push(r#"c2 ok poll n1 {"offsets":{"a":0},"msgs":{"a":[[0,7]]}}"#.to_owned());
+
+        let ops = script::ops(&lines.join("\n"));
+        let verdict = script::judge(Some(&script::header(1, promises)), &ops, &Default::default());
+        assert_eq!(random::find(&verdict, strict[0]).violations, violations, "{ends} {promises:?}");
+    }
+}

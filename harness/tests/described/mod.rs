@@ -28,6 +28,7 @@ mod silent_drop;
 mod starts;
 mod stupid;
 mod test_verdicts;
+mod untested;
 pub mod upgrades;
 mod worklists;
 

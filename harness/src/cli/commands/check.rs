@@ -4,11 +4,11 @@ use anyhow::Result;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 
 use super::{answer, answer_json, complain};
-use crate::cli::Flags;
-use crate::report::unexercised::Promises;
 use crate::cli::CheckArgs;
+use crate::cli::Flags;
 use crate::host::exit::{Exit, UsageError};
 use crate::report::roster;
+use crate::report::unexercised::Promises;
 use crate::report::{reading, summary};
 use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};

@@ -105,3 +105,21 @@ fn segfaults_differ_by_their_functions_unless_one_was_saved_without() {
     assert_eq!(segfault(" in wake").compare(&segfault(" in rotate")), Similar);
     assert_eq!(segfault("").compare(&segfault(" in rotate")), Same);
 }
+
+#[test]
+fn crashes_with_one_message_differ_by_their_places() {
+    let crash = |place: &str| {
+        let error = if place.is_empty() { "nil".to_owned() } else { format!("nil{}{place}", super::PLACE) };
+        Cause { property: "survives".to_owned(), shape: "exit".to_owned(), error: Some(error), ..Cause::default() }
+    };
+    for (saved, now, likeness) in [
+        ("main.apply", "main.apply", Same),
+        ("main.apply", "main.renew", Different),
+        ("", "main.renew", Same),
+        ("log.rs:2:7", "log.rs:9:7", Similar),
+        ("log.rs:2:7", "lease.rs:2:7", Different),
+    ] {
+        assert_eq!(crash(saved).compare(&crash(now)), likeness, "{saved} {now}");
+        assert_eq!(crash(saved).is(&crash(now)), likeness == Same, "{saved} {now}");
+    }
+}
