@@ -19,8 +19,6 @@ struct Model {
     of_living_senders: &'static [&'static str],
 }
 
-const ORDERS: [&str; 3] = ["fifo-order", "causal-order", "gap-free-order"];
-
 const MODELS: &[Model] = &[
     Model {
         name: "best-effort",
@@ -62,8 +60,5 @@ fn level(model: &Model, judged: &[Judged]) -> Judgement {
 
     // An excused loss breaks no promise, but neither does it show that every message arrived.
     let has_excused_loss = model.asks.iter().chain(model.of_living_senders).any(|name| find(name).has_excused_loss);
-    // Nor does a promised order that no two messages could have broken.
-    let mut orders = model.asks.iter().filter(|name| ORDERS.contains(name)).map(|name| &find(name).verdict);
-    let is_unexercised = orders.any(|order| order.promised.is_some() && order.exercised == 0);
-    if has_excused_loss || is_unexercised { worst.max(Judgement::Unknown) } else { worst }
+    if has_excused_loss { worst.max(Judgement::Unknown) } else { worst }
 }

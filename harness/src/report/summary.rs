@@ -20,6 +20,8 @@ use crate::store::ranking::{broken, names};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
+/// The orders by which broadcast is classified.
+const ORDERS: [&str; 4] = ["fifo-order", "causal-order", "total-order", "gap-free-order"];
 /// With fewer requests, the time to recover is mostly the wait for the next one.
 const REQUESTS_MIN: u64 = 20;
 
@@ -149,7 +151,8 @@ pub fn closing(verdict: &Verdict) -> String {
     let consistent = || {
         let models = verdict.classification.iter().filter(|model| !model.ends_with("none")).map(String::as_str);
         let models: Vec<&str> = models.collect();
-        if models.is_empty() || strongest_isolation(verdict).is_some() {
+        let has_untested_order = Promises::of(verdict).unexercised().iter().any(|name| ORDERS.contains(name));
+        if models.is_empty() || has_untested_order || strongest_isolation(verdict).is_some() {
             String::new()
         } else {
             format!(" The deliveries are consistent with {} broadcast.", models.join(" and "))

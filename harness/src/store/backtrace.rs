@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_common_message_of_a_runtime_gets_its_place() {
-        let cases = include_str!("../systems/daemons/forbidden/logs.txt").split("### ");
+        let cases = include_str!("../systems/daemons/forbidden/logs.txt").split("### ").skip(1);
         let cases = Vec::from_iter(cases.filter_map(|case| Some((case.lines().next()?.split_once(" at ")?.1, case))));
         assert!(cases.len() >= 4);
         for (place, log) in cases {

@@ -133,7 +133,7 @@ impl Forbidden {
         }
         let message = &excerpt[usize::from(is_continued && !is_dead_thread && excerpt.len() > 1)..];
         Some(Hit {
-            memory: memory_errors::report(message, is_dead_thread),
+            memory: [message, &excerpt].into_iter().find_map(|lines| memory_errors::report(lines, is_dead_thread)),
             process: self.process.clone(),
             text: own.or(known.map(|known| &known.text))?.clone(),
             meaning,
