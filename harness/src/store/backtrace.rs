@@ -66,9 +66,42 @@ fn sanitizer_function<'l>(lines: &[&'l str]) -> Option<&'l str> {
     own.split_once(" in ")?.1.split([' ', '(']).next().filter(|name| !name.is_empty())
 }
 
+/// The exceptions of the Python or Node.js stack trace with which a log ends.
+pub(crate) fn final_exceptions(log: &str) -> Vec<String> {
+    let mut lines = log.lines().rev().filter(|line| !line.trim().is_empty()).peekable();
+    let exceptions = match lines.peek() {
+        Some(last) if last.starts_with("Node.js v") => Vec::from_iter(lines.find_map(bare_exception)),
+        // A group of exceptions has a frame around it.
+        Some(last) if last.trim_start().starts_with("+-") => {
+            lines.take_while(|line| line.trim_start().starts_with(['|', '+'])).filter_map(bare_exception).collect()
+        }
+        _ => Vec::from_iter(lines.next().and_then(bare_exception)),
+    };
+    exceptions.into_iter().map(str::to_owned).collect()
+}
+
+/// `AssertionError: message`, if a line has nothing in front of that. A level or a time would have come from a handler.
+pub(crate) fn bare_exception(line: &str) -> Option<&str> {
+    let line = line.trim_start().strip_prefix("| ").unwrap_or(line).trim_end();
+    let name = line.split([':', ' ']).next()?;
+    (name.ends_with("Error") || name.ends_with("Exception")).then_some(line)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{crashed_function, place_of};
+    use super::{crashed_function, final_exceptions, place_of};
+
+    #[test]
+    fn only_the_trace_at_the_very_end_of_a_log_is_uncaught() {
+        for (log, expected) in [
+            ("Traceback:\n  File\nAssertionError: a\n", "AssertionError: a"),
+            ("Traceback:\n  File\nAssertionError: a\nlost the lease\n", ""),
+            ("  +-+--- 1 ---\n    | AssertionError: a\n    +-------\n", "AssertionError: a"),
+            ("AssertionError [E]: a\n\n1 !== 2\n    at f {\n  code: 'E'\n}\n\nNode.js v22\n", "AssertionError [E]: a"),
+        ] {
+            assert_eq!(final_exceptions(log).concat(), expected);
+        }
+    }
 
     #[test]
     fn a_common_message_of_a_runtime_gets_its_place() {

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use temblor_checkers::status::ProcessStatus;
 
 use Meaning::{BusError, Crash, DeadThread, Exception, Message, Remark};
-use Position::{AfterSourcePosition, Anywhere, LineStart, WholeNumber};
+use Position::{AfterFileAndLine, Anywhere, LineStart, WholeNumber};
 
 /// A text in a log, and what it says.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ pub(crate) enum Position {
     /// Anywhere, unless a digit follows.
     WholeNumber,
     /// Right after `FILE:LINE:COLUMN`.
-    AfterSourcePosition,
+    AfterFileAndLine,
 }
 
 /// All texts. The first one that matches a line says what the line means.
@@ -75,7 +75,6 @@ fn panics() -> Vec<CrashText> {
         text(": Assertion `", Anywhere, Crash).message(),
         text("Assertion failed: ", LineStart, Crash).message(),
         text("terminate called", LineStart, Crash).message(),
-        text("] Check failed: ", Anywhere, Crash).message(),
     ];
 
     // A program's own `malloc(): Cannot allocate memory` is none of glibc's checks.
@@ -101,7 +100,8 @@ fn panics() -> Vec<CrashText> {
         "*** stack smashing detected ***",
         "*** buffer overflow detected ***",
     ];
-    texts.extend(heap_checks.map(|check| text(check, Anywhere, Crash).message().memory()));
+    // Saved regressions know such an exit by the error that came before, so these are no messages.
+    texts.extend(heap_checks.map(|check| text(check, Anywhere, Crash).memory()));
     texts
 }
 
@@ -113,7 +113,7 @@ fn sanitizers() -> Vec<CrashText> {
         text("WARNING: ThreadSanitizer", Anywhere, Crash),
         text("SUMMARY: UndefinedBehaviorSanitizer", Anywhere, Crash),
         // GCC's sanitizer prints no summary.
-        text(": runtime error: ", AfterSourcePosition, Crash),
+        text(": runtime error: ", AfterFileAndLine, Crash),
         text("WARNING: DATA RACE", Anywhere, Crash),
     ];
 
@@ -206,7 +206,7 @@ impl CrashText {
             _ if !line.contains(&self.text) => false,
             Anywhere => true,
             WholeNumber => line.split(&self.text).skip(1).any(|rest| !rest.starts_with(|c: char| c.is_ascii_digit())),
-            AfterSourcePosition => line.split(&self.text).next().is_some_and(ends_with_source_position),
+            AfterFileAndLine => line.split(&self.text).next().is_some_and(ends_with_source_position),
         }
     }
 

@@ -102,7 +102,7 @@ pub(crate) fn growth(folder: &Path, name: &str) -> Vec<(i64, usize)> {
 }
 
 /// The end of these bytes of a log; empty without a log.
-pub(super) fn part(path: &Path, bytes: Range<u64>) -> String {
+pub(crate) fn part(path: &Path, bytes: Range<u64>) -> String {
     String::from_utf8_lossy(&tail(path, bytes, TRACES).unwrap_or_default()).into_owned()
 }
 

@@ -1,6 +1,6 @@
 //! What runs leave on disk: their folders, histories and logs, and exports of them.
 
-mod backtrace;
+pub(crate) mod backtrace;
 pub(crate) mod checker;
 pub(crate) mod crash_texts;
 pub(crate) mod crashes;

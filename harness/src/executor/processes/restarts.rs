@@ -4,6 +4,7 @@ use super::ProcessExecutor;
 use crate::run::inputs::Input;
 use crate::run::nodes::restarts::DaemonExit;
 use crate::store::logs::last_words;
+use crate::store::{backtrace, logs};
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::control::Request;
 
@@ -24,10 +25,13 @@ impl ProcessExecutor<'_> {
         self.restart_log(node, &daemon);
         let node_handle = &mut self.node_handles[node];
         let start = node_handle.log_starts.entry(daemon.clone()).or_default();
+        let this_life = *start..u64::MAX;
         let error = streams.first().and_then(|stream| last_words(node_handle.logs[*stream].1.path(), start));
+        let log = streams.first().map(|stream| logs::part(node_handle.logs[*stream].1.path(), this_life));
+        let final_exceptions = backtrace::final_exceptions(&log.unwrap_or_default());
         self.apply(Input::DaemonExited {
             node,
-            exit: DaemonExit { daemon: daemon.clone(), status, error, steps_down },
+            exit: DaemonExit { daemon: daemon.clone(), status, error, final_exceptions, steps_down },
         });
         // A machine that takes no requests is ending.
         let _ = self.node_handles[node].life.as_ref().map(|life| life.request(&Request::Release { daemon }));

@@ -5,6 +5,7 @@ use temblor_checkers::status::crash_signal;
 
 use super::state::{MemberState, Stage};
 use crate::run::conductor::Conductor;
+use crate::store::backtrace::bare_exception;
 use crate::store::crash_texts::Meaning;
 use crate::systems::daemons::{Hit, MemoryReport};
 
@@ -73,12 +74,13 @@ impl Conductor<'_> {
     }
 
     /// Handles a line that proves no crash by itself.
-    fn take_uncertain_line(&mut self, node: usize, mut hit: Hit) {
+    fn take_uncertain_line(&mut self, node: usize, hit: Hit) {
         match hit.meaning {
             Some(Meaning::Exception) => {
                 let is_promised = if hit.memory.is_some() { self.guarantees.memory_safe } else { hit.forbids_crashes };
-                if is_promised {
-                    self.nodes[node].supervised.entry(hit.process).or_default().exception = Some(hit.lines.remove(0));
+                if is_promised && let Some(line) = bare_exception(&hit.lines[0]) {
+                    let daemon = self.nodes[node].supervised.entry(hit.process).or_default();
+                    daemon.exception = Some((line.to_owned(), self.now_ns));
                 }
             }
             Some(Meaning::Remark) if hit.forbids_crashes => {

@@ -12,7 +12,7 @@ use crate::systems::daemons::{Hit, MemoryReport};
 const STOPS_MAX: usize = 1_000;
 
 /// A program that exits within so many ns after it has logged a dereference of null has died of it.
-const FATAL_WITHIN_NS: u64 = 3_000_000_000;
+pub(super) const FATAL_WITHIN_NS: u64 = 3_000_000_000;
 
 /// A logged dereference of nil or null, which its program may have caught.
 #[derive(Debug)]

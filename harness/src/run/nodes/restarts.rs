@@ -4,6 +4,7 @@
 use serde_json::json;
 use temblor_checkers::status::ProcessStatus;
 
+use super::excuses::FATAL_WITHIN_NS;
 use crate::host::text::counted;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
@@ -19,6 +20,8 @@ pub(crate) struct DaemonExit {
     pub status: String,
     /// The last error in its log, or else the last line.
     pub error: Option<String>,
+    /// The exceptions in the stack trace with which its log ends.
+    pub final_exceptions: Vec<String>,
     /// Whether the claims of its node to lead are this daemon's.
     pub steps_down: bool,
 }
@@ -28,8 +31,8 @@ pub(crate) struct DaemonExit {
 pub(in crate::run) struct Supervised {
     /// The latest line of this life that shows a crash, and is no violation by itself.
     pub crash: Option<String>,
-    /// The latest failed assertion or dereference of null in this life. It is a crash if the daemon did not catch it.
-    pub exception: Option<String>,
+    /// The latest failed assertion or dereference of null in this life, with its time in ns. It is a crash if the daemon did not catch it.
+    pub exception: Option<(String, u64)>,
     exits: u64,
     /// How and when it last exited, in ns.
     how: String,
@@ -48,16 +51,15 @@ impl Supervised {
         self.exception = None;
     }
 
-    /// Counts the logged exception as a crash if it is the error with which the daemon has exited.
-    fn blame_exception(&mut self, exit: &DaemonExit) {
-        let Some((exception, error)) = self.exception.take().zip(exit.error.as_ref()) else { return };
-        let has_failed = matches!(ProcessStatus::parse(&exit.status), ProcessStatus::Code(1..128));
+    /// Counts the logged exception as a crash if it has ended the daemon.
+    fn blame_exception(&mut self, exit: &DaemonExit, now_ns: u64) {
+        let Some((line, logged_ns)) = self.exception.take() else { return };
 
-        // Either line may have been cut. One with a level or a time in front has come from a handler.
-        let is_same = error.starts_with(exception.trim()) || exception.trim().starts_with(error.as_str());
-        let name = error.split([':', ' ']).next().unwrap_or_default();
-        if has_failed && is_same && name != "Error" && (name.ends_with("Error") || name.ends_with("Exception")) {
-            self.crash.get_or_insert(exception);
+        // Python and Node.js exit with 1 right after the trace of an exception that nobody caught.
+        let is_fatal = ProcessStatus::parse(&exit.status) == ProcessStatus::Code(1)
+            && now_ns.saturating_sub(logged_ns) <= FATAL_WITHIN_NS;
+        if is_fatal && exit.final_exceptions.iter().any(|last| last.starts_with(&line)) {
+            self.crash.get_or_insert(line);
         }
     }
 }
@@ -65,8 +67,8 @@ impl Supervised {
 impl Conductor<'_> {
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
-        self.nodes[node].supervised.entry(exit.daemon.clone()).or_default().blame_exception(&exit);
-        let (DaemonExit { daemon, status, error, steps_down }, name) = (exit, self.name(node));
+        self.nodes[node].supervised.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
+        let (DaemonExit { daemon, status, error, steps_down, .. }, name) = (exit, self.name(node));
         self.note_crash(node, Some(&daemon), &status);
         let (booted_ns, is_scripted) = (self.nodes[node].started_ns, self.is_scripted());
         let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();

@@ -31,6 +31,11 @@ impl<'a> Trace<'a> {
             return Self::parse_java(exception, rest);
         }
 
+        // A logger that writes JSON has the whole trace on one line.
+        if let Some(start) = lines[0].find("Traceback (") {
+            return Self { is_unfinished: false, ..Self::parse_python(lines[0][start..].split("\\n")) };
+        }
+
         // A Java logger puts the exception on the next line.
         if let [_, exception, more @ ..] = lines
             && is_exception(exception)

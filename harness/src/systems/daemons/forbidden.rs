@@ -141,7 +141,7 @@ impl Forbidden {
             is_forbidden: own.is_some()
                 || self.forbids_crashes && matches!(meaning, Some(Meaning::Crash | Meaning::DeadThread)),
             forbids_crashes: self.forbids_crashes,
-            is_of_connection: trace.is_some_and(|trace| trace.may_be_of_connection()),
+            is_of_connection: trace.is_some_and(|trace| trace.may_be_of_connection() || is_unreadable(&trace, line)),
         })
     }
 
@@ -155,6 +155,11 @@ fn begins_trace(lines: &[&str]) -> bool {
     // Several children may die at once, so their headings can follow each other.
     let has_traceback = lines.iter().find(|line| !is_heading(line)).is_some_and(|line| line.starts_with("Traceback "));
     is_heading(lines[0]) && (has_traceback || !lines[0].starts_with("Process "))
+}
+
+/// Whether a logger has written a trace in a form of its own, so that it may be about a connection.
+fn is_unreadable(trace: &Trace<'_>, heading: &str) -> bool {
+    trace.exception().is_none() && !heading.starts_with("Exception in thread ")
 }
 
 /// The first [`WIDTH`] characters of a line, with spaces for control characters.
