@@ -92,7 +92,7 @@ fn a_run_that_is_clean_is_0() {
         files: results/RUN
     "#]],
     );
-    assert!(ended.out_has("OK: every promised property held."), "{}", ended.out);
+    assert!(ended.out_has("OK: every promised property held"), "{}", ended.out);
     check(&temblor, "explain", 0, expect![[""]]);
 }
 
