@@ -30,7 +30,9 @@ pub(super) fn place_of<'l>(message: &str, log: &'l str) -> Option<&'l str> {
     let lines = Vec::from_iter(log.lines());
     let at = lines.iter().position(|line| line.contains(message))?;
     let (before, after) = lines.split_at(at);
-    if message.contains("ERROR: AddressSanitizer") {
+    // The title of a double free ends with a colon, so its message is the first frame. Saved regressions have it that way.
+    let title = if message.starts_with("#0 ") { *before.last()? } else { message };
+    if title.contains("ERROR: AddressSanitizer") {
         sanitizer_function(after)
     } else if OF_GO.iter().any(|part| message.contains(part)) {
         go_function(after)
