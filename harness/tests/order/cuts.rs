@@ -65,6 +65,9 @@ const CASES: &[(&str, &[&str], i32, &str)] = &[
     ("b 1,d 1 1,|d 1 1,d 1 2,", &["--settled --cut p1:end"], 3, "the end is missing"),
     ("won 1,|won 2,", &[LEADERS, "--require one-leader-in-the-end --cut p1:end"], 3, "ceased to lead"),
     ("b 1,", &["--cut p7:start"], 2, "--cut p7: no such node"),
+    ("b 1,", &["--cut :end"], 2, "--cut"),
+    ("b 1,", &["--cut ''"], 2, "--cut"),
+    ("b 1,b 2,b 3,|d 1 1,d 1 3,", &["--require fifo-order --cut 'p1:end, p2:1'"], 3, "missing after line 1"),
     ("b 1,", &["--cut p1:middle"], 2, "write NODE, NODE:start"),
     ("b 1,b 2,|d 1 1,", &["--cut p2:50"], 2, "the log has no such line"),
     (
