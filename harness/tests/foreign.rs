@@ -163,6 +163,40 @@ fn the_export_for_jepsen_is_edn_and_keeps_the_verdict() {
 }
 
 #[apply(trial!)]
+fn the_guess_that_nil_is_no_result_hides_no_lost_write() {
+    // Each op is a process, a type, a function and a value.
+    let lost = "0 invoke write [7 1],0 ok write [7 1],1 invoke read [7 nil],1 ok read [7 nil]";
+    let concurrent = "0 invoke write [7 1],1 invoke read [7 nil],0 ok write [7 1],1 ok read [7 nil]";
+    let other_key = "0 invoke write [7 1],0 ok write [7 1],1 invoke read [8 nil],1 ok read [8 nil]";
+    let seen = "0 invoke write [7 1],1 invoke read [7 nil],1 ok read [7 1],1 invoke read [7 nil],1 ok read [7 nil],0 ok write [7 1]";
+    let temblor = Temblor::new();
+    for (ops, flags, code) in [
+        (concurrent, "", 0),
+        (concurrent, "--initial 0", 3),
+        (other_key, "", 0),
+        (seen, "", 3),
+        (lost, "--model register", 1),
+        (lost, "--model cas-register", 0),
+        (lost, "", 3),
+    ] {
+        let mut history = String::new();
+        for op in ops.split(',').chain(["1 invoke read [7 nil]", "1 ok read [7 1]"]) {
+            let [process, kind, f, value] = Vec::from_iter(op.splitn(4, ' '))[..] else { panic!("{op}") };
+            history += &format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n");
+        }
+        temblor.write("history.edn", format!("[{history}]"));
+        temblor.run(format!("check history.edn {flags}").trim_end()).expect(code);
+    }
+
+    let said = unwrapped(&temblor.run("check history.edn").out);
+    assert!(said.contains("using the model cas-register") && said.contains("nil in line 4"), "{said}");
+    temblor.write("single.edn", temblor.read("history.edn").replace("[7 1]", "1").replace("[7 nil]", "nil"));
+    temblor.run("check single.edn").expect(0);
+    temblor.write("results.edn", "{:valid? true}");
+    temblor.run("check .").expect(0);
+}
+
+#[apply(trial!)]
 fn another_verdict_in_the_results_comes_with_the_flags_that_give_it() {
     let request = |f: &str, asked: &str, answered: &str| format!("0 :invoke :{f} {asked}\n0 :ok :{f} {answered}\n");
     let write = request("write", "1", "1");

@@ -219,7 +219,8 @@ impl<W: Write> Conversion<'_, W> {
         let skipped = reading.skipped.iter().filter(|skipped| skipped.matters).map(ToString::to_string);
         let skipped = Some(listed(skipped.collect())).filter(|skipped| !skipped.is_empty());
         let doubt = skipped.map(|skipped| format!("temblor skipped {skipped}"));
-        let value = json!({ "doubt": doubt, "unsettled": self.setup.unsettled, "guess": self.setup.guess });
+        let guess = self.setup.guess.take().or_else(|| self.chosen.model.doubt());
+        let value = json!({ "doubt": doubt, "unsettled": self.setup.unsettled, "guess": guess });
         if !self.survey.facts.is_torn {
             self.write(last, self.time, &[Line::of_nemesis(Kind::Ok, "drained", &value)])?;
         }

@@ -40,6 +40,11 @@ pub trait Model {
     /// Translates a request of the second reading. An error says what its value should be.
     fn translate(&mut self, request: &Request) -> Result<Translation, String>;
 
+    /// Why a guess of the model may have hidden a violation, after the second reading.
+    fn doubt(&self) -> Option<String> {
+        None
+    }
+
     /// What was written and what was read, after the second reading, if the model leaves its values open.
     fn structures(&self) -> Option<&Structures> {
         None

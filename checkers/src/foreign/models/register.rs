@@ -9,6 +9,7 @@
 //! ```
 
 mod initial;
+mod nil_reads;
 mod shapes;
 
 use serde_json::Value;
@@ -20,6 +21,7 @@ use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
 use crate::op::Kind;
 use initial::Initial;
+use nil_reads::NilReads;
 use shapes::Shapes;
 
 pub const FUNCTIONS: [&str; 10] =
@@ -54,6 +56,8 @@ pub struct Registers {
     structures: Structures,
     /// Whether a read of nil means that the result is unknown.
     skips_nil: bool,
+    /// Present if that is a guess about a history with keys, which Knossos's examples don't have.
+    nil_reads: Option<NilReads>,
     is_versioned: bool,
     observes_refusals: bool,
 }
@@ -108,6 +112,11 @@ impl Registers {
             (Err(why), _) if request.is_ok() && !request.answered.is_null() => return Err(why),
             (Err(_), _) => return Ok(Translation::skipped("without a result")),
         };
+        match self.nil_reads.as_mut().filter(|_| request.is_ok()) {
+            Some(nil_reads) if value.is_null() => nil_reads.take_nil(key, request),
+            Some(nil_reads) => nil_reads.take_value(key, request),
+            None => {}
+        }
         if self.skips_nil && request.is_ok() && value.is_null() {
             return Ok(Translation::skipped("of nil"));
         }
@@ -152,7 +161,8 @@ impl Model for Registers {
         let layout = self.layout.map_or_else(|| self.shapes.layout(), Ok).map_err(ImportError::of_file)?;
         self.layout = Some(layout);
         self.is_versioned = self.shapes.is_versioned(layout);
-        self.skips_nil |= context.is_knossos && context.settings.model.is_none();
+        let guesses_nil = context.is_knossos && context.settings.model.is_none();
+        self.skips_nil |= guesses_nil;
         self.observes_refusals = context.is_porcupine && layout == Layout::Single;
         let is_single = layout == Layout::Single && !self.shapes.has_key_fields();
         let guess = || self.initial.guess(is_single, context).filter(|_| self.skips_nil || !self.initial.has_nil);
@@ -164,6 +174,12 @@ impl Model for Registers {
         if context.settings.initial.is_none() && !self.shapes.has_appends && !setup.initially.is_null() {
             let what = if is_single { "the register starts as" } else { "each register starts as" };
             setup.guess_initial(what, &setup.initially.clone());
+        }
+        if guesses_nil && self.initial.has_nil {
+            setup.model = "cas-register";
+        }
+        if guesses_nil && !is_single && setup.was_valid != Some(true) {
+            self.nil_reads = Some(NilReads::new(&setup.initially));
         }
         self.structures.write(&setup.initially);
         setup.observes_refusals = self.observes_refusals;
@@ -197,6 +213,9 @@ impl Model for Registers {
         if matches!(access, Access::Write | Access::Append) {
             self.structures.write(value);
         }
+        if let Some(nil_reads) = self.nil_reads.as_mut().filter(|_| request.is_ok() && !value.is_null()) {
+            nil_reads.take_value(key, request);
+        }
         Ok(match access {
             Access::Cas => self.cas(request, key, value)?,
             Access::Append if !value.is_string() => return Err(expected(request, "a string", value)),
@@ -204,6 +223,10 @@ impl Model for Registers {
             Access::Delete => Translation::of(request, "delete", &[("key", key)], &[]),
             Access::Read | Access::Write => Translation::of(request, "write", &[("key", key), ("value", value)], &[]),
         })
+    }
+
+    fn doubt(&self) -> Option<String> {
+        self.nil_reads.as_ref()?.doubt()
     }
 
     fn structures(&self) -> Option<&Structures> {
