@@ -313,7 +313,10 @@ impl Judge {
             Event::Broadcast(message) => self.broadcast(node, *message),
             Event::Start { incarnation } => {
                 self.start(node);
-                self.ledger.faults.started(names.name(node), *incarnation, self.position());
+                // A caller may pass no names. Then no fault can refer to this node.
+                if node.at() < names.len() {
+                    self.ledger.faults.started(names.name(node), *incarnation, self.position());
+                }
                 self.recount_majority(names);
             }
             Event::Leader { term } => {

@@ -285,10 +285,7 @@ mod tests {
 
     /// How many lines wait after each of these events. Node 0 broadcasts, node 1 delivers.
     fn waiting(events: &[Event]) -> Vec<usize> {
-        let mut judge = Judge::with_checkers(&[], None, [].into(), &Options::default());
-        let mut names = Names::default();
-        names.intern("sender");
-        names.intern("receiver");
+        let (mut judge, names) = (Judge::with_checkers(&[], None, [].into(), &Options::default()), Names::default());
         let ops = events.iter().map(|event| {
             let node = Node(u16::from(!matches!(event, Event::Broadcast(_))));
             Op { index: 0, time: 0, process: Process::Node(node), kind: Kind::Info, event: event.clone() }
