@@ -16,6 +16,8 @@ pub fn trials() -> Vec<Trial> {
         trial("a container that exits during the start is restarted", &[], restarted),
         trial("a health check without its program is named at once", &[], broken),
         trial("a check of the wrong port names the open ones", &["bash"], wrong_port),
+        trial("an image without a health check needs no `true`", &[], without_true),
+        trial("a port after the service's own name beats the usual one", &[], own_port),
         trial("a role that waits for a start does not wait for health", &[], started),
         trial("the commands for Antithesis in an image are the workload", &[], workload),
     ]
@@ -32,6 +34,22 @@ fn translated(config: &Value, more: &str, services: &Value) -> Temblor {
     temblor.write("compose.json", json!({ "services": services }).to_string());
     temblor.run("new system s --from compose.json").expect(0);
     temblor
+}
+
+fn without_true() {
+    assert!(!super::TOOLS.contains("true"));
+    let temblor = super::running(IDLE, "ready = { in = 'd', healthcheck = true, retries = 0, limit = '10s' }");
+    let ended = temblor.run("run store.toml --nemesis pause --time-limit 3s --seed 1");
+
+    assert_says(&ended, "faults that took effect: ");
+    assert!(!ended.said().contains("unavailable") && !ended.said().contains("did not succeed"), "{}", ended.said());
+}
+
+fn own_port() {
+    let service = json!({ "image": "d.tar", "environment": { "PATRONI_RESTAPI_LISTEN": "patroni:8001" } });
+    let temblor = translated(&json!({ "Cmd": ["sh"] }), "", &json!({ "patroni": service }));
+    let description = temblor.read("s-test/s.toml");
+    assert!(description.matches("8001").count() > 1 && !description.contains("8008"), "{description}");
 }
 
 fn early() {

@@ -118,14 +118,14 @@ pub(super) fn likeliest(project: &Project, node: &Node) -> Option<u16> {
     // These may have the image of a server, or be named after one.
     let is_server = service.kind == Kind::Daemon && !has_word(&service.name, "consumer producer client worker");
     let usual = usual.filter(|_| is_server);
-    let mut named = Vec::new();
-    for text in project.services.iter().flat_map(Service::texts) {
-        for place in node.hosts.iter().chain(&service.addresses).map(|host| format!("{host}:")) {
-            let is_whole = |at: &usize| !text[..*at].ends_with(|c: char| c.is_alphanumeric() || "-_.".contains(c));
-            let places = text.match_indices(&place).map(|(at, _)| at).filter(is_whole);
-            named.extend(places.filter_map(|at| number(&text[at + place.len()..])));
-        }
-    }
+    let named = Vec::from_iter(project.services.iter().flat_map(Service::texts).flat_map(|text| ports_in(text, node)));
+
+    // A list of peers also names ports that only a leader opens, so only a variable with this one address counts.
+    let addresses = service.environment.values().filter(|value| !value.contains([',', ';', ' ']));
+    let own = addresses
+        .flat_map(|value| ports_in(value, node).into_iter().filter(|port| value.ends_with(&format!(":{port}"))))
+        .next();
+
     // A published port may be one that nothing listens on, so the usual one is safer, unless something could have changed it.
     let is_set = |port: &u16| service.texts().any(|text| text.contains(&port.to_string()));
     let has_files = service.mounts.iter().any(|mount| !matches!(mount.source, Source::Volume(_)));
@@ -140,8 +140,20 @@ pub(super) fn likeliest(project: &Project, node: &Node) -> Option<u16> {
         .or_else(|| of_settings(service, &command))
         .or(confirmed)
         .or(listed)
+        .or(own.filter(|_| is_server))
         .or(usual)
         .or(named.first().copied())
+}
+
+/// The ports that follow a name or an address of this node in a text.
+fn ports_in(text: &str, node: &Node) -> Vec<u16> {
+    let mut ports = Vec::new();
+    for place in node.hosts.iter().chain(&node.service.addresses).map(|host| format!("{host}:")) {
+        let is_whole = |at: &usize| !text[..*at].ends_with(|c: char| c.is_alphanumeric() || "-_.".contains(c));
+        let places = text.match_indices(&place).map(|(at, _)| at).filter(is_whole);
+        ports.extend(places.filter_map(|at| number(&text[at + place.len()..])));
+    }
+    ports
 }
 
 /// The port that its variables or its command choose. Services often share their variables, so a name alone proves little.

@@ -72,7 +72,9 @@ impl DrawnVariant {
         if let Some(value) =
             values.iter().find(|value| value.contains(|c: char| c == Selection::SEPARATOR || c.is_control()))
         {
-            return Err(format!("the value {value:?} has a + or a control character"));
+            return Err(format!(
+                "the value {value:?} has a + or a control character; a + can stay in the command, as in \"-XX:+{{NAME}}\""
+            ));
         }
         Ok(Some(Self { values, has_values, needs: texts(table, "needs")?, not_with: texts(table, "not-with")? }))
     }
