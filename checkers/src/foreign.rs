@@ -64,6 +64,8 @@ pub struct Imported {
     pub reading: Option<Reading>,
     /// By the index of a converted op: its line in the original file, from 1.
     pub lines: Vec<u64>,
+    /// Whether the file has times. If not, those of the converted ops only give their order.
+    pub has_times: bool,
 }
 
 /// What a verdict on a foreign history rests on.

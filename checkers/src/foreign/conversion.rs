@@ -224,7 +224,7 @@ impl<W: Write> Conversion<'_, W> {
         if !self.survey.facts.is_torn {
             self.write(last, self.time, &[Line::of_nemesis(Kind::Ok, "drained", &value)])?;
         }
-        Ok(Imported { reading: Some(reading), lines: self.lines })
+        Ok(Imported { reading: Some(reading), lines: self.lines, has_times: self.survey.first_time.is_some() })
     }
 
     fn reading(&mut self) -> Reading {

@@ -27,9 +27,11 @@ pub fn is_native(op: &JepsenOp) -> bool {
 /// Writes the ops as JSON lines.
 pub fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Result<Imported, ImportError> {
     let (mut forms, mut lines, mut time) = (Forms::new(input, dialect), Vec::new(), 0);
+    let mut has_times = false;
     while let Some((line, mut form)) = forms.next(|parser| parser.form(0))? {
         sets_to_lists(&mut form);
         if let Value::Object(fields) = form {
+            has_times |= fields.contains_key("time");
             time = fields.get("time").and_then(Value::as_u64).unwrap_or(STEP.saturating_add(time));
             let mut op = Map::from_iter([("index".to_owned(), lines.len().into()), ("time".to_owned(), time.into())]);
             op.extend(fields);
@@ -38,7 +40,7 @@ pub fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Resu
         writeln!(out, "{form}")?;
         lines.push(line);
     }
-    Ok(Imported { reading: None, lines })
+    Ok(Imported { reading: None, lines, has_times })
 }
 
 /// JSON has no sets.

@@ -4,7 +4,7 @@
 use temblor_checkers::verdict::{Bar, Step, Witness};
 
 use crate::host::terminal::Paint;
-use crate::host::text::{clipped, columns, folded, harmless, time_ms};
+use crate::host::text::{clipped, columns, folded, harmless};
 use crate::report::diagram::Diagram;
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::message_ids::MessageIds;
@@ -50,7 +50,7 @@ pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
 /// A diagram, with the operations above it and what belongs to it below.
 pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
     let mut text = String::new();
-    let bars = text::bars(bars, style);
+    let bars = text::bars_with(bars, diagram.cluster.times, style);
     if !bars.is_empty() {
         text.push_str(&format!("{bars}\n"));
     }
@@ -101,7 +101,7 @@ fn steps(witness: &Witness, diagram: &Diagram, style: Style) -> String {
     let (indent, cycle) = (" ".repeat(who + 22), Cycle::of(witness));
     let mut text = format!("  {:>2} {:>13}  {}  {}  line\n", "#", "time", padded("who", who), padded("what", what));
     for (at, step) in witness.steps.iter().enumerate() {
-        let (number, time) = (at + 1, time_ms(step.time));
+        let (number, time) = (at + 1, diagram.cluster.times.show(step.time));
         let done = what_of(step);
         let first = done.first().map_or("", String::as_str);
         let (who, first) = (padded(&who_of(step), who), padded(first, what));

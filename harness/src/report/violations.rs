@@ -146,6 +146,9 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
     diagram.use_ids(ids);
+    if !history.has_times() {
+        diagram.cluster.times = diagram::Times::OrderOnly;
+    }
     let step_of = |index: u64| witness.steps.iter().position(|step| step.index == index).unwrap_or(0) + 1;
     diagram.cluster.quotes =
         history.quotes(witness).into_iter().map(|(index, quote)| (step_of(index), quote)).collect();

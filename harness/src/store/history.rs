@@ -71,6 +71,14 @@ pub struct History {
     dissent: Mutex<Option<String>>,
 }
 
+/// Removes the figures that mean nothing in a history without times.
+fn remove_durations(verdict: &mut Verdict) {
+    verdict.counts.recoveries.clear();
+    if let Some(visibility) = verdict.statistics.as_mut().and_then(|statistics| statistics.visibility.as_mut()) {
+        visibility.stable_latencies = None;
+    }
+}
+
 impl History {
     /// The history at `path`: a file, a run folder, Jepsen's store or a folder in it, or `-` for stdin.
     pub fn open(path: &Path) -> Result<Self> {
@@ -133,7 +141,11 @@ impl History {
             Some(Program::of(&self.at_hand(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
         };
         let _ticker = self.source.as_ref().map(|_| Ticker::start("checking the events"));
-        let typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
+        let mut typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
+        if !self.has_times() {
+            remove_durations(&mut typed.verdict);
+        }
+
         let dissent =
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
         *self.dissent.lock().unwrap_or_else(PoisonError::into_inner) = dissent;
@@ -182,6 +194,11 @@ impl History {
     /// How its ops were understood, if it comes from another tool.
     pub(crate) fn reading(&self) -> Option<&Reading> {
         self.converted.as_ref()?.imported.reading.as_ref()
+    }
+
+    /// Whether the times of its ops were measured. Log files and some histories of other tools only give an order.
+    pub(crate) fn has_times(&self) -> bool {
+        self.source.is_none() && self.converted.as_ref().is_none_or(|converted| converted.imported.has_times)
     }
 
     /// The name of its file.

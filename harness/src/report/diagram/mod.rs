@@ -109,6 +109,26 @@ pub struct Cluster {
     pub(crate) quotes: Vec<(usize, Quote)>,
     /// The kind of each row; read it with [`Diagram::row_kind`].
     pub(crate) row_kinds: Vec<row_kind::RowKind>,
+    pub(crate) times: Times,
+}
+
+/// What the times of a history mean.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Times {
+    #[default]
+    Measured,
+    /// The file has no times, so they only give the order of its ops.
+    OrderOnly,
+}
+
+impl Times {
+    /// `812.034 ms`, or a dash if the time was not measured.
+    pub fn show(self, ns: u64) -> String {
+        match self {
+            Self::Measured => crate::host::text::time_ms(ns),
+            Self::OrderOnly => "-".to_owned(),
+        }
+    }
 }
 
 impl Cluster {
@@ -329,6 +349,10 @@ impl Diagram {
 
     /// The length of the gap before a row, in ns, if it is long compared to the whole diagram.
     pub fn gap_before(&self, row: usize) -> Option<u64> {
+        if self.cluster.times == Times::OrderOnly {
+            return None;
+        }
+
         let time = |at: usize| self.rows.get(at).map_or(0, |row| row.time);
         let whole = self.rows.last().map_or(0, |row| row.time).saturating_sub(time(0));
         let passed = time(row).saturating_sub(time(row.checked_sub(1)?));

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use temblor_checkers::verdict::Bar;
 
 use super::safe_text;
-use crate::host::text::time_ms;
+use crate::report::diagram::Times;
 use crate::report::diagram::bars::{Placed, place};
 
 /// The width of a column, the height of a row, and the thickness of a bar, in px.
@@ -13,7 +13,7 @@ const ROW: f64 = 32.0;
 const THICK: f64 = 12.0;
 
 /// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are none.
-pub fn bars(bars: &[Bar], number: usize) -> Markup {
+pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
     let (placed, moments) = place(bars);
     let (width, height) = ((moments as f64 + 0.5) * COLUMN, placed.len() as f64 * ROW);
     html! {
@@ -26,8 +26,8 @@ pub fn bars(bars: &[Bar], number: usize) -> Markup {
                             tr class=(if one.bar.is_wrong { "wrong" } else { "" }) {
                                 th scope="row" { (safe_text(&one.bar.what)) }
                                 td { "client " (one.bar.client) " at " (safe_text(&one.bar.node)) }
-                                td class="n" { (time_ms(one.bar.begin_ns)) }
-                                td class="n" { (one.bar.end_ns.map_or("no reply".to_owned(), time_ms)) }
+                                td class="n" { (times.show(one.bar.begin_ns)) }
+                                td class="n" { (one.bar.end_ns.map_or("no reply".to_owned(), |ns| times.show(ns))) }
                                 @if at == 0 {
                                     td rowspan=(placed.len()) class="picture" {
                                         svg width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) preserveAspectRatio="none" aria-hidden="true" {

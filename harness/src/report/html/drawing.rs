@@ -7,7 +7,8 @@ use maud::{Markup, html};
 
 use super::layout::{LANE, Layout, NAME_MAX, TOP, fault_name, label};
 use super::safe_text;
-use crate::host::text::{clipped, columns, harmless, time_ms};
+use crate::host::text::{clipped, columns, harmless};
+use crate::report::diagram::Times;
 use crate::report::diagram::{Arrow, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
 
 /// Half the width of a mark.
@@ -44,7 +45,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
                 }
             }
             @for span in diagram.spans.iter().filter(|span| span.lasts == Lasts::Links) { (links(diagram, span, &layout, &hatch)) }
-            @for (at, row) in diagram.rows.iter().enumerate() { (column(row, at, &layout)) }
+            @for (at, row) in diagram.rows.iter().enumerate() { (column(row, diagram.cluster.times, at, &layout)) }
             @for at in 0..diagram.lanes.len() { (lane(diagram, at, &layout)) }
             @for span in &diagram.spans { (on_lane(span, &layout, &hatch)) }
             @for (at, _) in diagram.rows.iter().enumerate() { (gap(diagram, at, &layout)) }
@@ -60,7 +61,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
 }
 
 /// The number of the step above, the time below, and a coloured background for the violation.
-fn column(row: &Row, at: usize, layout: &Layout) -> Markup {
+fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
     let (x, bottom) = (layout.x(at), layout.bottom());
     let [left, right] = [layout.left(at), layout.right(at)];
     html! {
@@ -70,8 +71,8 @@ fn column(row: &Row, at: usize, layout: &Layout) -> Markup {
             circle class=(if row.wrong { "step wrong" } else { "step" }) cx=(x) cy="15" r="11" {}
             text class=(if row.wrong { "number wrong" } else { "number" }) x=(x) y="19.5" { (step) }
         }
-        text class="time" x=(x) y=(bottom + 16.0) { (time_ms(row.time).trim_end_matches(" ms")) }
-        title { (time_ms(row.time)) ": " (safe_text(&row.note)) }
+        text class="time" x=(x) y=(bottom + 16.0) { (times.show(row.time).trim_end_matches(" ms")) }
+        title { (times.show(row.time)) ": " (safe_text(&row.note)) }
     }
 }
 

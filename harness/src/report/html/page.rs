@@ -248,7 +248,7 @@ impl DrawnViolation<'_> {
                 p class="faint" { "A consequence of an earlier violation: " (safe_text(earlier)) "." }
             }
             @if let Some(cycle) = Cycle::of(witness) { (cycle.html()) }
-            (bars::bars(&witness.bars, at))
+            (bars::bars(&witness.bars, diagram.cluster.times, at))
             figure {
                 div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: what happened", at + 1)) { (drawing::drawing(diagram, at, &witness.sentence)) }
                 figcaption {

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use temblor_checkers::verdict::Witness;
 
 use super::safe_text;
-use crate::host::text::{counted, listed, time_ms};
+use crate::host::text::{counted, listed};
 use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::row_kind::RowKind;
 use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
@@ -27,7 +27,7 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
                     @while notes.peek().is_some_and(|(row, _)| *row < place(at + 1)) { (aside(notes.next(), diagram)) }
                     tr class=(if is_wrong(diagram, at + 1) { "wrong" } else { "" }) {
                         th scope="row" { (at + 1) }
-                        td class="n" { (time_ms(step.time)) }
+                        td class="n" { (diagram.cluster.times.show(step.time)) }
                         td { (safe_text(&step.process)) }
                         td { (safe_text(&step.what)) (safe_text(&evidence(diagram, at + 1))) }
                         td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
@@ -58,7 +58,7 @@ fn aside(shown: Option<(usize, &Row)>, diagram: &Diagram) -> Markup {
     html! {
         tr class=(class) {
             td {}
-            td class="n" { (time_ms(row.time)) }
+            td class="n" { (diagram.cluster.times.show(row.time)) }
             td { (safe_text(&who(at, row, diagram))) }
             td colspan="2" { (safe_text(&row.note)) }
             td {}

@@ -78,7 +78,8 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
         let latency = scope.spawn(|| latency::read(history.bytes()?).with_context(|| history.failed()));
         (packed(history, shown), latency.join().expect("reading does not panic"))
     });
-    let (packed, latency) = (packed?, latency?);
+    let packed = packed?;
+    let latency = if history.has_times() { latency? } else { latency::LatencySeries::default() };
     let verdict = &summary::with_named_faults(verdict, &history.effects());
     let page =
         Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &latency, trace: &packed };

@@ -4,7 +4,8 @@ use temblor_checkers::verdict::Bar;
 
 use super::glyphs::{LEFT, RIGHT};
 use super::{Charset, Paint, Style, WIDTH};
-use crate::host::text::{clipped, columns, harmless, time_ms};
+use crate::host::text::{clipped, columns, harmless};
+use crate::report::diagram::Times;
 use crate::report::diagram::bars::{Placed, place};
 
 /// The width of an operation's name, in columns.
@@ -14,6 +15,11 @@ const SLOT_MAX: usize = 5;
 
 /// One line per operation, with the times of its request and its reply; empty if there are none.
 pub fn bars(bars: &[Bar], style: Style) -> String {
+    bars_with(bars, Times::Measured, style)
+}
+
+/// Like [`bars`], for a history that may have no times.
+pub(crate) fn bars_with(bars: &[Bar], times: Times, style: Style) -> String {
     let (placed, moments) = place(bars);
     if placed.is_empty() {
         return String::new();
@@ -35,7 +41,7 @@ pub fn bars(bars: &[Bar], style: Style) -> String {
         let (gap, rest) = (" ".repeat(who - columns(&named)), " ".repeat(what - columns(&done)));
         let picture = picture(placed, slot, moments, style.charset);
         let paint = if placed.bar.is_wrong { Paint::Wrong } else { Paint::Plain };
-        let time = |at_ns: u64| time_ms(at_ns).trim_end_matches(" ms").to_owned();
+        let time = |at_ns: u64| times.show(at_ns).trim_end_matches(" ms").to_owned();
         let (begin, end) = (time(placed.bar.begin_ns), placed.bar.end_ns.map_or("none".to_owned(), time));
         let line = format!("{begin:>12} {end:>9}  {named}{gap}  {done}{rest}  ");
         text.push_str(&format!("{line}{}\n", style.paint(picture.trim_end(), paint)));

@@ -23,6 +23,7 @@ pub use tables::tables;
 
 use super::Diagram;
 pub use bars::bars;
+pub(crate) use bars::bars_with;
 use canvas::Canvas;
 
 /// The width in columns.

@@ -6,6 +6,7 @@ use super::glyphs::{DOWN, Glyph, LEFT, RIGHT, UP};
 use super::{Paint, WIDTH};
 use crate::host::sort::SortCold;
 use crate::host::text::{clipped, columns, folded};
+use crate::report::diagram::Times;
 
 /// The column of the first lane, after the numbers and the times.
 const LANES_X: usize = 16;
@@ -42,7 +43,7 @@ pub fn plot(diagram: &Diagram, canvas: &mut Canvas) {
     for (at, row) in diagram.rows.iter().enumerate() {
         let y = layout.lines[at].0;
         marks(row, y, &layout, canvas);
-        words(row, y, &layout, canvas);
+        words(row, diagram.cluster.times, y, &layout, canvas);
     }
 }
 
@@ -255,12 +256,12 @@ fn label(label: &str, Place { x, y, room, paint }: Place, canvas: &mut Canvas) {
     }
 }
 
-fn words(row: &Row, y: usize, layout: &Layout, canvas: &mut Canvas) {
+fn words(row: &Row, times: Times, y: usize, layout: &Layout, canvas: &mut Canvas) {
     if let Some(step) = row.step {
         let number = format!("{step:>3}");
         canvas.text((0, y), &number, Paint::Strong);
     }
-    let time = crate::host::text::time_ms(row.time);
+    let time = times.show(row.time);
     let time = time.trim_end_matches(" ms");
     canvas.text((14_usize.saturating_sub(columns(time)), y), time, Paint::Plain);
     let paint = if row.wrong { Paint::Wrong } else { Paint::Plain };
