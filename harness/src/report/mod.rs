@@ -2,6 +2,7 @@
 
 pub(crate) mod bug_report;
 pub mod diagram;
+pub(crate) mod excused_losses;
 pub mod explanation;
 pub mod html;
 pub mod log_excerpt;

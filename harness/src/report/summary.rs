@@ -15,6 +15,7 @@ use temblor_workloads::faults::{FAULTS, FaultEntry};
 use crate::host::text::{counted, listed, wrap};
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::text::{Charset, Colours, Style};
+use crate::report::excused_losses;
 use crate::report::unexercised::{IMPLIED, Promises};
 use crate::store::ranking::{broken, names};
 use crate::systems::daemons::ASSERTIONS_HOLD;
@@ -162,7 +163,10 @@ pub fn closing(verdict: &Verdict) -> String {
         Outcome::Clean if !is_tested(verdict) => {
             format!("OK, but untested: nothing in this history could have violated {}.", promised(verdict))
         }
-        Outcome::Clean => format!("OK: every promised property held{}.{}", unexercised(verdict), consistent()),
+        Outcome::Clean => match excused_losses::of_run(verdict) {
+            Some(caveat) => format!("OK, but {caveat}. Every other promised property held{}.", unexercised(verdict)),
+            None => format!("OK: every promised property held{}.{}", unexercised(verdict), consistent()),
+        },
         Outcome::Violation => format!("VIOLATION of {}.", names(verdict)),
         Outcome::Inconclusive(reasons) => format!("INCONCLUSIVE: {}.", reasons.join("; ")),
         Outcome::Nothing(reason) => format!("NOTHING TO JUDGE: {reason}."),

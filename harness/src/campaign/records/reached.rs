@@ -32,6 +32,9 @@ pub struct Reached {
     /// Whether the campaign has `fail-unexercised`. It is in the journal so that `merge` knows it too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fail_unexercised: bool,
+    /// The runs that passed only because dequeues without a reply excuse their missing elements.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) excused_losses: Option<u64>,
     /// The restarts of nodes.
     pub restarts: u64,
     /// The exits of daemons under their restart policies.
@@ -223,6 +226,9 @@ impl Reached {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.exits = self.exits.into_iter().chain(other.exits).reduce(u64::saturating_add);
         self.fail_unexercised |= other.fail_unexercised;
+        if let Some(runs) = other.excused_losses {
+            *self.excused_losses.get_or_insert(0) += runs;
+        }
         self.restarts = self.restarts.saturating_add(other.restarts);
         self.unexamined_repeats = self.unexamined_repeats.saturating_add(other.unexamined_repeats);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);

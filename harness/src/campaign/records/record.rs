@@ -17,6 +17,7 @@ use super::reached::{Reached, RunItem};
 use crate::campaign::records::status::{RunMark, of_outcome};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
+use crate::report::excused_losses;
 use crate::runner::engine::cause::{Cause, causes_in, wording};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::expected::Sorted;
@@ -273,6 +274,9 @@ impl RunLine {
             Self { reached: Reached::of_run(facts), ..Self::marked(k, cell, plan, &judged.verdict, marking) };
         if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
             copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
+        }
+        if excused_losses::of_run(&judged.verdict).is_some() {
+            line.reached.get_or_insert_default().excused_losses = Some(1);
         }
         if cell.system.fails_unexercised {
             line.reached.get_or_insert_default().fail_unexercised = true;

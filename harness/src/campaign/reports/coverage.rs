@@ -11,6 +11,7 @@ use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expecte
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::host::text::counted;
+use crate::report::excused_losses;
 use crate::report::unexercised::Promises;
 use crate::runner::engine::undecided::UndecidedRuns;
 use crate::store::excused_exits::{ExcusedExits, list_with_runs};
@@ -92,9 +93,14 @@ pub(super) fn unexercised(cells: &[CellSummary]) -> impl Iterator<Item = String>
     promises(cells).into_iter().filter_map(|(system, promises)| Some(format!("{} in {system}", promises.in_words()?)))
 }
 
-/// The lines that qualify a campaign's result: its expected failures, and the promises that it did not test.
+/// The lines that qualify a campaign's result: its expected failures, and the promises that it did not test or prove.
 pub(super) fn caveats(summary: &Summary) -> Vec<String> {
-    expected_in(summary).into_iter().chain(unexercised(&summary.matrix)).collect()
+    expected_in(summary).into_iter().chain(unexercised(&summary.matrix)).chain(unproven_queues(summary)).collect()
+}
+
+/// A line about the runs whose missing elements only dequeues without a reply excuse.
+pub(super) fn unproven_queues(summary: &Summary) -> Option<String> {
+    excused_losses::of_runs(summary.matrix.iter().filter_map(|cell| cell.reached.as_ref()?.excused_losses).sum())
 }
 
 /// What these runs never reached.

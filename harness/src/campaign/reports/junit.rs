@@ -94,6 +94,9 @@ fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
             cases.push((format!("{property} in {system}"), Some(("skipped", format!("no run exercised {property}")))));
         }
     }
+    if let Some(caveat) = coverage::unproven_queues(summary) {
+        cases.push(("losses of queues".to_owned(), Some(("skipped", caveat))));
+    }
     let whole = match summary.outcome.as_str() {
         "clean" | "violation" => None,
         _ => Some(("error", summary.reasons.join("; "))),

@@ -16,6 +16,7 @@ use crate::cli::commands::next::next;
 use crate::cli::commands::{answer, answer_json, note, scene};
 use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
+use crate::report::excused_losses;
 use crate::report::html::run::REPORT;
 use crate::report::{outages, roster, summary, violations};
 use crate::store::history::History;
@@ -119,7 +120,7 @@ pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
 pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> String {
     let verdict = record.verdict();
     let text = match &verdict.outcome {
-        Outcome::Clean => {
+        Outcome::Clean if excused_losses::of_run(verdict).is_none() => {
             let (requests, faults) = (verdict.counts.invoked, verdict.counts.bites.values().sum::<u64>());
             let done = match verdict.properties.iter().find(|of| of.property == TESTS_PASS).filter(|_| requests == 0) {
                 Some(tests) if tests.exercised > 0 => counted(tests.exercised, "test", "tests"),

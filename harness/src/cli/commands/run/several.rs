@@ -17,6 +17,7 @@ use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
 use crate::host::terminal::{answer, complain, note};
 use crate::host::text::{counted, wrap};
+use crate::report::excused_losses;
 use crate::report::summary::fail_if_untested;
 use crate::report::unexercised::Promises;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
@@ -41,6 +42,7 @@ struct Runs<'a> {
     fails_untested: bool,
     fails_unexercised: bool,
     promises: Promises,
+    runs_with_excused_losses: u64,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
     reached: Option<Reached>,
@@ -76,6 +78,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         fails_untested: many.fail_untested,
         fails_unexercised: many.fail_unexercised,
         promises: Promises::default(),
+        runs_with_excused_losses: 0,
         shown: None,
         reached: None,
         undecided: UndecidedRuns::default(),
@@ -136,6 +139,9 @@ impl<'a> Runs<'a> {
             run.exit = Exit::from(run.record.verdict());
         }
         self.promises.add_run(run.record.verdict());
+        if excused_losses::of_run(run.record.verdict()).is_some() {
+            self.runs_with_excused_losses += 1;
+        }
         let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
         let sorted = sort(&expected, &run.record.judged, run.record.path());
         let system = &self.runner.settings.system;
@@ -252,6 +258,11 @@ impl<'a> Runs<'a> {
             reached::expected(Some(&met)).iter().for_each(|line| note(&wrap(line, 2)));
         }
 
+        if args.runs > 1
+            && let Some(line) = excused_losses::of_runs(self.runs_with_excused_losses)
+        {
+            note(&wrap(&line, 2));
+        }
         if self.fails_unexercised {
             exit = self.promises.require(exit);
         } else if args.runs > 1
