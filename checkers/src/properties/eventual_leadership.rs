@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::final_leader::{HIDDEN, UNFLUSHED};
+use super::final_leader::{HIDDEN, UNFLUSHED, shows_final_leaders};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -84,7 +84,7 @@ impl Property for EventualLeadership {
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
-        if !end.promises.contains_key(NAME) {
+        if !end.promises.contains_key(NAME) && !shows_final_leaders(end.ledger) {
             let unknown = Some("this system does not promise to elect leaders".to_owned());
             return Finding::of_safety(tally, 0).or_unknown(unknown);
         }

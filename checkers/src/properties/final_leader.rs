@@ -42,6 +42,12 @@ pub fn one_leader_in_the_end() -> Box<dyn Property> {
     Box::<OneLeaderInTheEnd>::default()
 }
 
+/// Whether settled log files show who leads in the end. That is worth reporting even if it is not promised.
+pub(super) fn shows_final_leaders(ledger: &Ledger) -> bool {
+    let logs = &ledger.logs;
+    logs.summary.of_files && logs.summary.settled && ledger.reported.leaders
+}
+
 impl Property for OneLeaderInTheEnd {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let last_ended = match report.what {
@@ -64,7 +70,7 @@ impl Property for OneLeaderInTheEnd {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        if !end.promises.contains_key(NAME) {
+        if !end.promises.contains_key(NAME) && !shows_final_leaders(end.ledger) {
             return Finding::of_safety(Tally::new(), 0);
         }
         let (ledger, mut tally, mut unknown) = (end.ledger, Tally::new(), None);
