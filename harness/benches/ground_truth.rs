@@ -1,7 +1,7 @@
 //! Compares verdicts on real processes with what really happened: `cargo bench --workspace --bench ground_truth [-- ROUNDS]`.
 //!
-//! The stand-in `tests/order/bus.py` runs under generated kills, pauses and partitions. It has one flaw or none, and records
-//! whether the flaw struck. A round runs each flaw once in each view. The logs of each run are also checked as plain files.
+//! The stand-ins `tests/order/bus.py` and `ground_truth.py` run under generated kills, pauses and partitions. Each has one flaw or
+//! none, and records whether the flaw struck. A round runs each flaw once in each view. Logs are also checked as plain files.
 //! `TEMBLOR_BASELINE` names another temblor program to measure instead.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -21,6 +21,15 @@ const VIEWS: [&str; 3] = ["adapter", "flushed", "buffered"];
 const FLAWS: [&str; 10] = ["none", "none", "none", "none", "lost", "swapped", "repeated", "invented", "deaf", "leader"];
 const PROMISES: [&str; 7] =
     ["validity", "agreement", "no-creation", "fifo-order", "causal-order", "total-order", "one-leader-per-term"];
+const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/ground_truth.py");
+/// The views of the store, each with its flaws.
+const STORE_VIEWS: [(&str, &[&str]); 4] = [
+    ("set", &["none", "none", "none", "none", "lost", "forgotten", "invented", "refused", "crash"]),
+    ("registers", &["none", "none", "none", "absent", "invented"]),
+    ("queue", &["none", "none", "none", "none", "lost", "lost", "repeated", "invented", "refused"]),
+    ("replicas", &["none", "none", "none", "diverged", "diverged", "stuck", "stuck"]),
+];
+const ODDITIES: [&str; 4] = ["none", "busy", "unsure", "slow"];
 const SECONDS: u64 = 8;
 /// The runs mostly wait.
 const JOBS: usize = 6;
@@ -35,6 +44,8 @@ struct Case {
 #[derive(Default)]
 struct Verdicts {
     ok: u32,
+    /// OK, but the verdict says that an excuse has decided it.
+    excused: u32,
     violation: u32,
     inconclusive: u32,
 }
@@ -43,10 +54,11 @@ struct Verdicts {
 type Table = BTreeMap<(&'static str, bool), Verdicts>;
 
 fn main() {
-    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(2);
+    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);
     figures::heading(&format!("cargo bench --workspace --bench ground_truth -- {rounds}"));
 
-    let kinds = (0..rounds).flat_map(|_| VIEWS).flat_map(|view| FLAWS.map(|flaw| (view, flaw)));
+    let views = (0..rounds).flat_map(|_| VIEWS.map(|view| (view, &FLAWS[..])).into_iter().chain(STORE_VIEWS));
+    let kinds = views.flat_map(|(view, flaws)| flaws.iter().map(move |flaw| (view, *flaw)));
     let cases = Vec::from_iter((1..).zip(kinds).map(|(seed, (view, flaw))| Case { seed, view, flaw }));
     let table = Mutex::new(Table::new());
     thread::scope(|scope| {
@@ -55,10 +67,12 @@ fn main() {
         }
     });
 
-    println!("| View | Truth | OK | Violation | Inconclusive |\n| --- | --- | --- | --- | --- |");
-    for ((view, is_damaged), Verdicts { ok, violation, inconclusive }) in table.into_inner().unwrap() {
+    println!(
+        "| View | Truth | OK | OK, but not proven | Violation | Inconclusive |\n| --- | --- | --- | --- | --- | --- |"
+    );
+    for ((view, is_damaged), Verdicts { ok, excused, violation, inconclusive }) in table.into_inner().unwrap() {
         let truth = if is_damaged { "damaged" } else { "correct" };
-        println!("| {view} | {truth} | {ok} | {violation} | {inconclusive} |");
+        println!("| {view} | {truth} | {ok} | {excused} | {violation} | {inconclusive} |");
     }
 }
 
@@ -66,21 +80,23 @@ impl Case {
     /// Runs the case and counts its verdicts. Keeps its files if a verdict differs from the truth.
     fn measure(&self, table: &Mutex<Table>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        fs::write(folder.path().join("bus.toml"), self.description())?;
+        let is_bus = VIEWS.contains(&self.view);
+        fs::write(folder.path().join("system.toml"), if is_bus { self.describe_bus() } else { self.describe_store() })?;
 
-        let run = format!("run bus.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
+        let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
         let mut codes = vec![(self.view, temblor(&run, folder.path())?)];
-        if self.view != "adapter" {
+        if is_bus && self.view != "adapter" {
             let logs = ["n1", "n2", "n3"].map(|node| format!("{node}=results/latest/nodes/{node}.bus.stdout.log"));
-            let check = format!("check {} --texts-from bus.toml --settled", logs.join(" "));
+            let check = format!("check {} --texts-from system.toml --settled", logs.join(" "));
             codes.push(("log files", temblor(&check, folder.path())?));
         }
 
         let is_damaged = folder.path().join("harm").exists();
-        for (view, code) in codes {
+        for (view, (code, output)) in codes {
             let mut table = table.lock().unwrap();
             let verdicts = table.entry((view, is_damaged)).or_default();
             match code {
+                0 if output.contains("is not proven") => verdicts.excused += 1,
                 0 => verdicts.ok += 1,
                 1 => verdicts.violation += 1,
                 _ => verdicts.inconclusive += 1,
@@ -94,7 +110,25 @@ impl Case {
         Ok(())
     }
 
-    fn description(&self) -> String {
+    fn describe_store(&self) -> String {
+        let Self { seed, view, flaw } = *self;
+        let (workload, promises) = match view {
+            "registers" => ("lin-kv", "'linearizable'"),
+            "queue" => ("queue", "'acknowledged-survives', 'nothing-invented', 'dequeued-once'"),
+            _ => ("g-set", "'reads-complete', 'reads-invent-nothing', 'reads-omit-refused'"),
+        };
+        let replicas = if view == "replicas" { "replicas.command = ['cat', '{data}/copy']" } else { "" };
+
+        let oddity = ODDITIES[mix(seed, &[0]) as usize % ODDITIES.len()];
+        let at = 10 + mix(seed, &[1]) % 100;
+        format!(
+            "format = 1\nabout = 'a stand-in'\nrate = 30\neach.peers = '{{address}}'\nmodel.settle = '3s'\n\
+             model.patience = '500ms'\npromises.{workload} = [{promises}]\n{replicas}\n[adapter]\nasks = ['{workload}']\n\
+             command = ['{STORE}', '{{here}}', '{{name}}', '{{others.peers}}', '{flaw}', '{at}', '{oddity}']\n"
+        )
+    }
+
+    fn describe_bus(&self) -> String {
         let Self { seed, view, flaw } = *self;
         let mut promises = PROMISES.to_vec();
         let replays = flaw != "repeated" && mix(seed, &[0]).is_multiple_of(3);
@@ -121,12 +155,12 @@ impl Case {
     }
 }
 
-/// Runs temblor in a folder, and returns its exit code.
-fn temblor(arguments: &str, folder: &Path) -> Result<i32> {
+/// Runs temblor in a folder, and returns its exit code and its output.
+fn temblor(arguments: &str, folder: &Path) -> Result<(i32, String)> {
     let program = env::var("TEMBLOR_BASELINE").unwrap_or(env!("CARGO_BIN_EXE_temblor").to_owned());
     let output = Command::new(program).args(arguments.split(' ')).current_dir(folder).output()?;
     match output.status.code() {
-        Some(code @ (0 | 1 | 3 | 4)) => Ok(code),
+        Some(code @ (0 | 1 | 3 | 4)) => Ok((code, String::from_utf8(output.stdout)?)),
         _ => anyhow::bail!("temblor {arguments}: {}", String::from_utf8_lossy(&output.stderr)),
     }
 }
