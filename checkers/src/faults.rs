@@ -4,10 +4,12 @@
 //! [`FaultTimeline`] knows which line ends a fault. `HISTORY.md` describes the lines.
 
 mod call_hit;
+mod disk_excuse;
 pub mod evidence;
 mod op;
 mod timeline;
 
 pub use call_hit::{CallHit, CallRetry, CallerResult};
+pub use disk_excuse::{DiskExcuse, FILES_INTACT, RecoveryStep};
 pub use op::{FaultKind, FaultOp, Link};
 pub use timeline::{Effect, EndedBy, FaultChange, FaultInterval, FaultTimeline, Moment};

@@ -38,7 +38,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::members::Members;
 use crate::ledger::messages::{Id, MessageFlag};
-use crate::ledger::nodes::MAX_NODES;
+use crate::ledger::nodes::{Comeback, ExitCause, MAX_NODES};
 use crate::ledger::transactions::micro_ops::TXN;
 use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
 use crate::orders::Orders;
@@ -402,6 +402,12 @@ impl Judge {
             checker.reported(&self.ledger, report);
         }
         self.ledger.reported.take(&report.what);
+        if let ReportContent::Exited(ExitCause::Itself, ..)
+        | ReportContent::Logged(..)
+        | ReportContent::Misbehaved(..) = report.what
+        {
+            self.ledger.nodes.get_mut(report.node).comeback = Comeback::NotRestarted;
+        }
         if self.ledger.logs.are_declared()
             && let ReportContent::Leads(_)
             | ReportContent::Claims { .. }

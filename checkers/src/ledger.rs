@@ -28,6 +28,7 @@ pub mod parts;
 pub mod payments;
 pub mod reads;
 pub mod recovery;
+mod refusals;
 pub mod registers;
 pub mod replicas;
 pub mod replicated_log;
@@ -42,6 +43,7 @@ pub mod transactions;
 pub mod values;
 pub mod watches;
 
+use crate::faults::RecoveryStep;
 use crate::guarantees::Guarantees;
 use crate::header::{Acknowledges, Crashes};
 use crate::op::{Message, Node};
@@ -377,6 +379,8 @@ impl Ledger {
         let line = at.index;
         if !self.messages.get(id).is(MessageFlag::Invoked) {
             self.logs.record(node, at, EventKind::Request(id));
+        } else {
+            self.messages.get_mut(id).mark(MessageFlag::Retried);
         }
         let stream = stream_of(&mut self.streams, node);
         let entry = self.messages.get_mut(id);
@@ -472,6 +476,8 @@ impl Ledger {
         let state = self.nodes.get_mut(node);
         state.lives += 1;
         (state.lacks_process, state.started, state.gave_up) = (false, at.index, None);
+        state.recover(RecoveryStep::Started);
+        state.comeback.restart();
         state.passing_errors.retain(|id| self.faults.is_in_force(*id));
         state.version = state.next_version.take().or(state.version);
         let came_back = state.down.take().is_some();

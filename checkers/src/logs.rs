@@ -75,3 +75,9 @@ pub struct Summary {
 fn is_zero(count: &u64) -> bool {
     *count == 0
 }
+
+/// A log line without its words that have digits, such as times and IDs. Repeats of a message are then equal.
+pub fn without_ids(line: &str) -> String {
+    let words = line.split(|c: char| !c.is_alphanumeric() && c != '-');
+    words.filter(|word| !word.contains(|c: char| c.is_ascii_digit())).collect()
+}

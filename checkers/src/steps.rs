@@ -36,6 +36,8 @@ pub struct DownNodes {
     pub last_starts: BTreeMap<String, u64>,
     /// The broken promises about deliveries, final reads and leaders that would have no violation if a fault had killed them.
     pub properties: Vec<String>,
+    /// For each node that has restarted and acknowledged a write since its latest crash: the time of that write, in ns.
+    pub back_since_ns: BTreeMap<String, u64>,
 }
 
 /// The steps of one witness, in its order.

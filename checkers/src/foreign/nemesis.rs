@@ -12,12 +12,13 @@ use crate::op::Kind;
 const LASTING: [&str; 7] = ["kill", "crash", "pause", "partition", "isolate", "disconnect", "split"];
 const ENDING: [&str; 8] = ["stop", "heal", "resume", "restart", "recover", "reset", "connect", "fix"];
 /// These mean something else in temblor's histories.
-const RESERVED: [&str; 11] = [
+const RESERVED: [&str; 12] = [
     "run",
     "drained",
     "interrupted",
     "part",
     "impaired",
+    "files-intact",
     "action",
     "shutdown",
     "late",

@@ -3,7 +3,7 @@
 
 use crate::header::Header;
 use crate::ledger::Ledger;
-use crate::ledger::service::{ByKind, Period, Replies};
+use crate::ledger::service::{ByKind, Period, Replies, RequestKind, Service};
 use crate::reason::Reason;
 
 /// One request in so many must be answered.
@@ -42,8 +42,8 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reas
         .or_else(|| rarely_answered(&whole, ""))
         .or_else(|| rarely_answered(&disturbed, " after the first fault"))
         .or_else(|| match (header?.settle_us?, service.of(Period::Faulty).all().asked) {
-            (_, 0) => refused_alone(&whole, WITHOUT_FAULTS, "").or_else(|| unanswered(&whole, 1, "")),
-            _ => refused_alone(&disturbed, OFTEN, " after the first fault")
+            (_, 0) => refused_alone(&whole, WITHOUT_FAULTS, "", service).or_else(|| unanswered(&whole, 1, "")),
+            _ => refused_alone(&disturbed, OFTEN, " after the first fault", service)
                 .or_else(|| unanswered(&whole, 1, ""))
                 .or_else(|| unanswered(&disturbed, OFTEN, " after the first fault")),
         })?;
@@ -57,18 +57,35 @@ fn never_succeeded(requests: &ByKind, ledger: &Ledger) -> Option<String> {
         let often = if kind.f == "release" { RELEASES } else { OFTEN };
         replies.succeeded == 0 && (replies.asked >= often || kind.f == "cas" && is_cas_ignored)
     })?;
+    let advice = advice(kind, requests, &ledger.service, "check how the nodes handle it");
     let kind = requests.name(kind);
-    Some(format!("none of {} {kind} requests succeeded (check how the nodes handle it)", replies.asked))
+    Some(format!("none of {} {kind} requests succeeded ({advice})", replies.asked))
 }
 
 /// A kind of request without any answer, while as many writes succeeded: that is no outage.
-fn refused_alone(requests: &ByKind, often: u64, when: &str) -> Option<String> {
+fn refused_alone(requests: &ByKind, often: u64, when: &str, service: &Service) -> Option<String> {
     let (kind, replies) = requests.iter().find(|(kind, replies)| {
         let often = if kind.f == "release" { RELEASES } else { often };
         replies.answered == 0 && replies.asked >= often && requests.writes().succeeded >= often
     })?;
+    let advice = advice(kind, requests, service, "check how they handle it");
     let kind = requests.name(kind);
-    Some(format!("nodes answered none of {} {kind} requests{when} (check how they handle it)", replies.asked))
+    Some(format!("nodes answered none of {} {kind} requests{when} ({advice})", replies.asked))
+}
+
+/// What to do about a kind of request that was always refused, with its first error. `usual` applies unless it was bad luck.
+fn advice(kind: &RequestKind, requests: &ByKind, service: &Service, usual: &str) -> String {
+    let Some(position) = service.position(kind) else { return usual.to_owned() };
+    let has_answer = requests.iter().any(|(other, replies)| other == kind && replies.answered > 0);
+    let is_unlucky =
+        !has_answer && requests.writes().succeeded > 0 && service.refusals.are_only_of_idle_nodes(position);
+    let advice =
+        if is_unlucky { "none reached a node that accepts writes, so try a longer --time-limit" } else { usual };
+
+    match service.refusals.error(position) {
+        Some(error) => format!("{advice}; the first error was {error}"),
+        None => advice.to_owned(),
+    }
 }
 
 fn unanswered(requests: &ByKind, often: u64, when: &str) -> Option<String> {

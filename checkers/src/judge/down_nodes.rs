@@ -9,6 +9,7 @@ use super::findings::weighed;
 use crate::budgets::Census;
 use crate::header::Condition;
 use crate::ledger::Ledger;
+use crate::ledger::nodes::Comeback;
 use crate::op::{Names, Node};
 use crate::steps::DownNodes;
 use crate::table::find;
@@ -36,8 +37,15 @@ pub(super) fn down_nodes(
     names: &Names,
 ) -> DownNodes {
     let nodes = Vec::from_iter(processes.iter().copied().filter(|node| stays_down(*node, &judge.ledger)));
+    let back_since_ns = processes
+        .iter()
+        .filter_map(|node| match judge.ledger.nodes.get(*node).comeback {
+            Comeback::Served(at_ns) if node.at() < names.len() => Some((names.name(*node).to_owned(), at_ns)),
+            _ => None,
+        })
+        .collect();
     if nodes.is_empty() {
-        return DownNodes::default();
+        return DownNodes { back_since_ns, ..DownNodes::default() };
     }
     for node in &nodes {
         let state = judge.ledger.nodes.get_mut(*node);
@@ -52,7 +60,7 @@ pub(super) fn down_nodes(
         let restart = judge.ledger.service.unready.get(node).map_or(0, |at| at.index);
         (names.name(*node).to_owned(), judge.ledger.nodes.get(*node).started.max(restart))
     };
-    DownNodes { last_starts: nodes.iter().map(last_start).collect(), properties }
+    DownNodes { last_starts: nodes.iter().map(last_start).collect(), properties, back_since_ns }
 }
 
 fn stays_down(node: Node, ledger: &Ledger) -> bool {

@@ -49,7 +49,7 @@ impl Judge {
     pub(super) fn process_exit(&mut self, node: Node, value: &Value) {
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
         let status = shortened(value["status"].as_str().unwrap_or("status unknown"));
-        if let Some(line) = value["crash"].as_str().filter(|_| !self.excuses_lines(node)) {
+        if let Some(line) = value["crash"].as_str().filter(|_| !self.excuses_lines(node, &daemon)) {
             let what = format!("crashed ({daemon}: {status}): {}", quoted(line));
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
         } else if let Some(what) = self.memory_error(node, Some(&daemon), &status, value) {
@@ -87,7 +87,8 @@ impl Judge {
     fn io_error_without_excuse(&self, node: Node) -> Option<&str> {
         let state = self.ledger.nodes.get(node);
         let is_memory_safe = self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.memory_safe);
-        let impairment = state.impairment.as_ref().filter(|_| is_memory_safe && !state.has_damaged_files)?;
+        let impairment =
+            state.impairment.as_ref().filter(|_| is_memory_safe && !state.disk_excuse.has_damaged_files())?;
         Some(&impairment.fault)
     }
 
@@ -127,11 +128,15 @@ impl Judge {
             return Some(ReportContent::Logged(what, lines));
         }
         let is_joining = members.is_changing(node) && !members.has_left(node);
-        if is_joining && value["crash"] == true && !self.is_disturbed(node) {
+        if is_joining && value["crash"] == true && !self.is_disturbed(node, &daemon) {
             let what = format!("crashed ({daemon}) again while it was joining: {}", lines.first()?);
             return self.crashes_again(node).then_some(ReportContent::Misbehaved(Misbehaviour::Crash, what));
         }
-        if self.excuses_lines(node) {
+
+        // A reason to exit is no reason for a memory error, in a log as in a status.
+        let is_memory_error =
+            value["memory_error"] == true && !is_joining && self.ledger.nodes.get(node).impairment.is_none();
+        if !is_memory_error && self.excuses_lines(node, &daemon) {
             return None;
         }
         // With `crash`, the description forbids the line too.
@@ -140,16 +145,19 @@ impl Judge {
         Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines))
     }
 
-    fn excuses_lines(&self, node: Node) -> bool {
-        !self.ledger.members.has(node) || self.is_disturbed(node)
+    fn excuses_lines(&self, node: Node, daemon: &str) -> bool {
+        !self.ledger.members.has(node) || self.is_disturbed(node, daemon)
     }
 
-    /// Whether a fault gives a node's daemons a reason to end.
-    fn is_disturbed(&self, node: Node) -> bool {
+    /// Whether a fault gives this daemon a reason to end. Its own kill gives it none: it has to recover from that.
+    fn is_disturbed(&self, node: Node, daemon: &str) -> bool {
         let state = self.ledger.nodes.get(node);
-        let lacks_daemon =
-            self.ledger.faults.in_force().any(|of| of.kind == FaultKind::KillProcess && of.node == Some(node));
-        state.impairment.is_some() || state.lacks_process || state.is_terminating || lacks_daemon
+        let lacks_other_daemon = self.ledger.faults.in_force().any(|fault| {
+            fault.kind == FaultKind::KillProcess
+                && fault.node == Some(node)
+                && fault.process.as_deref().is_none_or(|killed| shortened(killed) != daemon)
+        });
+        state.impairment.is_some() || state.lacks_process || state.is_terminating || lacks_other_daemon
     }
 }
 

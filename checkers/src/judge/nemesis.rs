@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::Judge;
 use super::first_ending::RETURN;
 use crate::copies;
-use crate::faults::{Effect, EndedBy, FaultChange, FaultOp};
+use crate::faults::{Effect, EndedBy, FILES_INTACT, FaultChange, FaultOp, RecoveryStep};
 use crate::ledger::contact::CONTACT;
 use crate::ledger::faults::Position;
 use crate::ledger::members::Transition;
@@ -15,9 +15,6 @@ use crate::logs;
 use crate::op::{Kind, Names, Node, Op, Other};
 use crate::property::Close;
 use crate::text::{quoted, shortened};
-
-/// The faults that make calls fail, and damage no file.
-const IO_ERRORS: [&str; 3] = ["disk-full", "fsync-error", "read-error"];
 
 impl Judge {
     /// Takes an op of the nemesis.
@@ -61,12 +58,20 @@ impl Judge {
             ("restart", kind) if other.value.get("of").is_some() => {
                 match (node_in(&other.value["node"], names), kind) {
                     (Some(node), Kind::Invoke) => self.begin_restart(node),
+                    (Some(node), Kind::Ok) => {
+                        self.ledger.service.unready.remove(&node);
+                        self.recover(node, RecoveryStep::Ready);
+                    }
                     // With `fail`, the harness could not start it.
-                    (Some(node), Kind::Ok | Kind::Fail) => drop(self.ledger.service.unready.remove(&node)),
+                    (Some(node), Kind::Fail) => drop(self.ledger.service.unready.remove(&node)),
                     _ => {}
                 }
             }
             ("impaired", Kind::Info) => return self.impairment(&other.value, names),
+            (FILES_INTACT, Kind::Info) => {
+                let Some(node) = node_in(&other.value["node"], names) else { return };
+                return self.recover(node, RecoveryStep::FilesIntact);
+            }
             ("upgrade-command" | "quiet" | "late-reply" | "client-timeout" | "background", Kind::Info) => return,
             (copies::END, Kind::Info) => return self.ledger.copies.take_end(self.last, &other.value),
             (copies::ROUND, Kind::Info) => return self.ledger.copies.take_round(self.last, &other.value),
@@ -94,6 +99,7 @@ impl Judge {
     fn follow_fault(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) {
         for change in self.ledger.faults.take(kind, &FaultOp::read(f, value), value, self.position(), names) {
             let FaultChange::Ended(fault, by) = change else { continue };
+            self.ledger.nodes.end_fault(fault.id);
 
             // There is no recovery from a fault without an effect, and a killed node recovers from its kill.
             if by == EndedBy::Resume || by == EndedBy::Completion && fault.effect == Effect::Observed {
@@ -116,6 +122,8 @@ impl Judge {
         let unready = value["unready"].as_object().into_iter().flatten();
         let unready = unready.filter_map(|(name, reason)| Some((names.find(name)?, quoted(reason.as_str()?))));
         self.ledger.service.failed_checks = unready.collect();
+        let silent = value["maybe_silent"].as_array().into_iter().flatten();
+        self.ledger.service.maybe_silent = silent.filter_map(|name| node_in(name, names)).collect();
         self.ledger.service.unanswered_final = value["unanswered"].as_str().map(str::to_owned);
         [self.limits.behind_us, self.limits.unread_us] = ["behind_us", "unread_us"].map(|key| value[key].as_u64());
         self.limits.offered = Vec::deserialize(&value["offered"]).unwrap_or_default();
@@ -171,8 +179,14 @@ impl Judge {
         }
     }
 
-    /// A fault of a disk excuses a node for good, unless the system claims to recover from it. The fault of one process only excuses
-    /// this life: the next has to recover.
+    /// Records a step of a node's recovery from a fault of its disk, in a history whose requests are followed.
+    pub(super) fn recover(&mut self, node: Node, step: RecoveryStep) {
+        if self.follows {
+            self.ledger.nodes.get_mut(node).recover(step);
+        }
+    }
+
+    /// A fault of a disk excuses a node until it has recovered. The fault of one process only excuses this life.
     fn impairment(&mut self, value: &Value, names: &Names) {
         let Some(node) = node_in(&value["node"], names) else { return };
         let (ledger, id) = (&mut self.ledger, value["of"].as_u64());
@@ -182,7 +196,10 @@ impl Judge {
             return;
         }
         let fault = id.and_then(|id| Some((id, ledger.faults.name(id)?)));
-        state.has_damaged_files |= fault.is_none_or(|(_, f)| !IO_ERRORS.contains(&f));
+        // An unknown fault may have done anything to the files.
+        let (id, name) = fault.unwrap_or_default();
+        state.disk_excuse.begin(id, name);
+
         let is_claimed = |f: &str| ledger.guarantees.iter().flat_map(|of| &of.recovers_from).any(|name| name == f);
         match fault.filter(|(_, f)| is_claimed(f)) {
             Some((id, _)) => state.passing_errors.push(id),

@@ -11,7 +11,7 @@ use crate::header::{Condition, Header};
 use crate::ledger::Ledger;
 use crate::op::Node;
 use crate::proof::Proof;
-use crate::properties::test_commands;
+use crate::properties::{majority, test_commands};
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::reason::Reason;
 use crate::spread::{Spread, spread};
@@ -74,7 +74,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let lived = |sender: Option<Node>| sender.is_none_or(|node| end.ledger.nodes.get(node).crashes == 0);
     let overall = judgement(&finding, |_| true);
     let of_living_senders = judgement(&finding, lived);
-    let mut standing = standing(kind, promised, header, end);
+    let mut standing = standing(name, kind, promised, header, end);
     let by_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
     let lost_by_crashes = (of_living_senders, overall) == (Judgement::Valid, Judgement::Invalid);
     let counts = |sender| !by_sender || lost_by_crashes || lived(sender);
@@ -193,8 +193,11 @@ pub(super) fn conclude(
         && !has_tests
         && !lacks_lines
     {
-        let why = "no request was acknowledged and nothing was delivered".to_owned();
-        return Conclusion::Nothing(Reason::NothingHappened { why });
+        let why = match ledger.copies.are_all_answers_empty() {
+            true => "the `replicas` command printed nothing on any node, so there were no copies to compare",
+            false => "no request was acknowledged and nothing was delivered",
+        };
+        return Conclusion::Nothing(Reason::NothingHappened { why: why.to_owned() });
     }
     for Judged { verdict, unknown, .. } in judged {
         if verdict.standing == Standing::Promised && verdict.judgement == Judgement::Unknown {
@@ -269,10 +272,20 @@ fn sender_crashed(kept: &[(Option<Node>, Proof)], end: &Ending<'_>) -> String {
 }
 
 /// Whether a promise was in force for the whole run.
-fn standing(kind: PropertyKind, promised: Option<Condition>, header: Option<&Header>, end: &Ending<'_>) -> Standing {
+fn standing(
+    name: &str,
+    kind: PropertyKind,
+    promised: Option<Condition>,
+    header: Option<&Header>,
+    end: &Ending<'_>,
+) -> Standing {
     let Some(condition) = promised else { return Standing::NotPromised };
     let broken = condition_broken(condition, end);
-    let outside = || header.filter(|_| kind == PropertyKind::Liveness).and_then(|h| outside_the_model(h, end));
+    let outside = || {
+        let header = header.filter(|_| kind == PropertyKind::Liveness)?;
+        let why = outside_the_model(header, end)?;
+        (!majority::was_violated_by(name, within_model_until(header, end), end)).then_some(why)
+    };
     match broken.or_else(outside) {
         Some(why) => Standing::NotInForce(why),
         None => Standing::Promised,
@@ -306,6 +319,18 @@ fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
         Some((term, leaders)) => (leaders.clone(), format!("the leader of term {term}")),
         None => (end.founders().take(1).collect(), "the leader".to_owned()),
     }
+}
+
+/// A line up to which the run was certainly within the model: no fault beyond it had begun, and none had hit a faulty node.
+fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
+    let faults = &end.ledger.faults;
+    let beyond = header.beyond.iter().filter(|name| faults.effects.has(name));
+    let beyond = beyond.map(|name| faults.first_lines.get(name).copied().unwrap_or(0));
+
+    let has_faulty = end.processes.iter().any(|node| end.ledger.faulty(*node));
+    let of_faulty =
+        faults.all().filter(|fault| fault.node.map_or(has_faulty && fault.has_killed, |node| end.ledger.faulty(node)));
+    beyond.chain(of_faulty.map(|fault| fault.began.index)).min().unwrap_or(0)
 }
 
 fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {

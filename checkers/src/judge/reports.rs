@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::Judge;
 use crate::applied;
 use crate::copies;
+use crate::faults::RecoveryStep;
 use crate::ledger::members::Members;
 use crate::ledger::replicated_log::Entry;
 use crate::logs;
@@ -19,7 +20,7 @@ impl Judge {
         let what = match other.f.as_str() {
             f if applied::has_index(f, &other.value) => return self.applied(node, other),
             applied::START => return self.program_started(node),
-            "process-start" => return self.process_started(node),
+            "process-start" => return self.process_started(node, &other.value),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
             "forbidden-line" => self.forbidden_line(node, &other.value),
@@ -64,7 +65,13 @@ impl Judge {
         }
     }
 
-    fn process_started(&mut self, node: Node) {
+    fn process_started(&mut self, node: Node, value: &Value) {
+        // Of several daemons, another one may have got the error of the disk.
+        if value["only"] == true {
+            self.recover(node, RecoveryStep::Started);
+        }
+
+        self.ledger.nodes.get_mut(node).comeback.restart();
         self.ledger.daemon_restarts(node);
         if !self.ledger.logs.has_deliveries {
             self.ledger.applied.restart(node, self.last);

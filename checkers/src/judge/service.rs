@@ -3,9 +3,10 @@
 use serde_json::Value;
 
 use super::Judge;
+use crate::faults::RecoveryStep;
 use crate::guarantees::Guarantees;
 use crate::ledger::attempts::{Access, Attempt, Completion, Part};
-use crate::ledger::nodes::MAX_NODES;
+use crate::ledger::nodes::{Comeback, MAX_NODES};
 use crate::ledger::service::Reply;
 use crate::ledger::transactions::micro_ops::MicroOps;
 use crate::op::{Kind, Names, Node, Op, Process};
@@ -22,7 +23,8 @@ impl Judge {
     /// Takes the error of the op that comes next, if a witness may quote it.
     #[inline]
     pub(crate) fn take_error(&mut self, op: &Op, error: impl FnOnce() -> Option<String>) {
-        if self.quotes_errors && matches!((op.process, op.kind), (Process::Client(_), Kind::Fail | Kind::Info)) {
+        let (Process::Client(client), Kind::Fail | Kind::Info) = (op.process, op.kind) else { return };
+        if self.quotes_errors || self.follows && self.ledger.service.lacks_error(client) {
             self.error = error();
             if let Some(earlier) = self.first_ending.judge() {
                 earlier.error.clone_from(&self.error);
@@ -46,10 +48,25 @@ impl Judge {
         }
         let Some(attempt) = ledger.attempts.remove(&client) else { return };
         let is_ok = op.kind == Kind::Ok;
-        let Reply { is_answer, is_success } = reply.unwrap_or(Reply { is_answer: is_ok, is_success: is_ok });
+        let is_answer = reply.map_or(is_ok, |reply| reply.is_answer);
+        let is_success = reply.map_or(is_ok, |reply| reply.is_success);
+        if let Some(reply) = reply.filter(|_| ledger.service.healed.is_none()) {
+            ledger.service.refusals.record(reply, attempt.node, error.as_deref());
+        }
+
+        let error = error.filter(|_| self.quotes_errors);
         if let Some(error) = error.as_ref().filter(|_| !is_answer && attempt.node.at() < MAX_NODES) {
             ledger.nodes.get_mut(attempt.node).take_error(error);
         }
+        if attempt.node.at() < MAX_NODES {
+            let step = if is_ok { RecoveryStep::RequestSucceeded } else { RecoveryStep::RequestFailed };
+            let state = ledger.nodes.get_mut(attempt.node);
+            state.recover(step);
+            if is_ok && state.comeback == Comeback::Restarted && reply.is_some_and(|reply| reply.is_write) {
+                state.comeback = Comeback::Served(at.time);
+            }
+        }
+
         let completion = Completion { attempt, at, kind: op.kind, is_answer, is_success, error };
         ledger.parts.take(&completion, ledger.service.healed);
         ledger.outages.take(&completion, ledger.service.healed);

@@ -74,6 +74,11 @@ impl Copies {
         }
     }
 
+    /// Whether the command has succeeded, but has never printed a copy.
+    pub fn are_all_answers_empty(&self) -> bool {
+        !self.first.is_empty() && self.lines.is_empty()
+    }
+
     /// Forgets the rounds before the final writes, unless they have ended the comparison.
     pub fn restart_final_rounds(&mut self) {
         if self.end.closed.is_none() {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::calm::{Calm, Harm};
 pub use crate::faults::Moment;
-use crate::faults::{FaultChange, FaultKind, FaultOp, FaultTimeline};
+use crate::faults::{Effect, FaultChange, FaultKind, FaultOp, FaultTimeline};
 use crate::op::{Kind, Names};
 use crate::status::ProcessStatus;
 use crate::text::shortened;
@@ -28,8 +28,10 @@ pub struct FaultLedger {
     /// Whether more faults were in force at once than the ledger tracks.
     pub has_dropped: bool,
     pub effects: Effects,
-    /// The first fault of each kind that made a clock wrong, with its id.
-    pub of_clocks: BTreeMap<String, (Moment, u64)>,
+    /// The beginnings of the faults that may have made a clock wrong, by their names and ids.
+    pub of_clocks: BTreeMap<String, BTreeMap<u64, Moment>>,
+    /// The line of the first fault with each name, and of the first one in each class.
+    pub first_lines: BTreeMap<String, u64>,
     /// When faults could have lost messages.
     pub calm: Calm,
     /// Kills without an exit so far, by the node's name.
@@ -164,6 +166,11 @@ impl FaultLedger {
 
     fn count_invocation(&mut self, op: &FaultOp, at: Moment) {
         self.begun += 1;
+        for name in [Some(&op.f), op.class.as_ref()].into_iter().flatten() {
+            if self.first_lines.len() < KEPT && !self.first_lines.contains_key(name) {
+                self.first_lines.insert(name.clone(), at.index);
+            }
+        }
         if let (FaultKind::Kill, Some(node)) = (op.kind(), &op.node) {
             *self.kills.entry(node.clone()).or_default() += 1;
         }
@@ -214,7 +221,7 @@ impl FaultLedger {
         }
 
         if op.class.as_deref() == Some("clock") && self.of_clocks.len() < KEPT {
-            self.of_clocks.entry(shortened(&fault.f)).or_insert((fault.began, fault.id));
+            self.of_clocks.entry(shortened(&fault.f)).or_default().insert(fault.id, fault.began);
         }
         self.open.insert(fault.id, fault);
     }
@@ -226,6 +233,9 @@ impl FaultLedger {
                 if let Some(fault) = fault {
                     fault.effect = *effect;
                 }
+                if *effect == Effect::Missed {
+                    self.forget_clock_fault(*id);
+                }
             }
             // Only faulty nodes are behind a cut that outlasts the heal, and it excuses nothing at the others.
             FaultChange::LeftInForce(fault) => {
@@ -236,8 +246,15 @@ impl FaultLedger {
             FaultChange::NotApplied(fault) => {
                 self.open.remove(&fault.id);
                 self.calm.cancelled(fault.id);
+                self.forget_clock_fault(fault.id);
             }
             FaultChange::Began(_) | FaultChange::Resuming(_) => {}
+        }
+    }
+
+    fn forget_clock_fault(&mut self, id: u64) {
+        for faults in self.of_clocks.values_mut() {
+            faults.remove(&id);
         }
     }
 

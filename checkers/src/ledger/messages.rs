@@ -32,6 +32,8 @@ pub enum MessageFlag {
     Judged = 16,
     /// The last life of its sender broadcast it again.
     Resent = 32,
+    /// Clients requested it more than once.
+    Retried = 64,
 }
 
 /// How many blocks of numbers to cache; a power of two.

@@ -6,6 +6,7 @@ use super::bits::Bits;
 use super::delivery_log::DeliveryLog;
 use super::faults::Moment;
 use super::messages::Id;
+use crate::faults::{DiskExcuse, RecoveryStep};
 use crate::op::Node;
 
 /// How many nodes can be judged. One bit per node and message must fit into memory, whatever the file says.
@@ -58,6 +59,24 @@ pub struct Impairment {
     pub fault: String,
 }
 
+/// Whether a node has got over its latest violation of `survives`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Comeback {
+    #[default]
+    NotRestarted,
+    Restarted,
+    /// It acknowledged its first write at this time, in ns.
+    Served(u64),
+}
+
+impl Comeback {
+    pub fn restart(&mut self) {
+        if *self == Self::NotRestarted {
+            *self = Self::Restarted;
+        }
+    }
+}
+
 /// One node.
 #[derive(Default)]
 pub struct NodeState {
@@ -87,12 +106,12 @@ pub struct NodeState {
     pub down: Option<ExitCause>,
     /// Whether the heal did not reach it: it is down, or cut off, for good.
     pub unhealed: bool,
-    /// The latest fault that made its disk report an error, or damaged a file. From then on it may stop.
+    /// The latest fault that made its disk report an error, or damaged a file. It may stop until it has recovered.
     pub impairment: Option<Impairment>,
-    /// Whether such a fault excuses it for good.
+    /// Whether the system makes no claim to recover from one of those faults.
     pub is_damaged: bool,
-    /// Whether such a fault was no I/O error, and so may have left anything in its files.
-    pub has_damaged_files: bool,
+    /// How far the node has recovered from such faults.
+    pub disk_excuse: DiskExcuse,
     /// The ids of such faults that the system claims to recover from. Each excuses the node until it starts after the fault's end.
     pub passing_errors: Vec<u64>,
     /// The exit with which it has stopped again after such a start, with its status.
@@ -101,6 +120,7 @@ pub struct NodeState {
     pub error: Option<String>,
     /// The line in which this life began.
     pub started: u64,
+    pub comeback: Comeback,
     /// Whether its daemons have got SIGTERM.
     pub is_terminating: bool,
     /// How often it has crashed while it joined.
@@ -130,6 +150,16 @@ impl NodeState {
     /// Whether a fault of its disk lets it refuse to start or to serve.
     pub fn is_excused(&self) -> bool {
         self.is_damaged || !self.passing_errors.is_empty()
+    }
+
+    /// Records a step of its recovery from the faults of its disk. After the last one, they excuse nothing.
+    pub fn recover(&mut self, step: RecoveryStep) {
+        // A node that has given up is judged by the error that preceded it.
+        if self.disk_excuse.advance(step) && self.gave_up.is_none() {
+            self.impairment = None;
+            self.is_damaged = false;
+            self.passing_errors.clear();
+        }
     }
 
     /// Takes the error of a request to it. That of a node which is down or dying is the harness's own.
@@ -190,6 +220,13 @@ impl Nodes {
     /// All nodes seen so far.
     pub fn iter(&self) -> impl Iterator<Item = (Node, &NodeState)> {
         self.states.iter().enumerate().map(|(at, state)| (Node(at as u16), state))
+    }
+
+    /// Records the end of the fault with this id.
+    pub fn end_fault(&mut self, id: u64) {
+        for state in &mut self.states {
+            state.recover(RecoveryStep::FaultEnded(id));
+        }
     }
 
     /// How many nodes are gone.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::faults::Moment;
+use super::refusals::Refusals;
 use crate::linearizability::hashing::NumberMap;
 use crate::op::{ERROR_CODE, Event, Kind, Names, Node, Op};
 
@@ -55,6 +56,9 @@ pub struct Replies {
 pub struct Reply {
     pub is_answer: bool,
     pub is_success: bool,
+    pub is_write: bool,
+    /// The position of the request's kind.
+    pub kind: usize,
 }
 
 /// The replies to each kind of request.
@@ -117,6 +121,8 @@ pub struct Service {
     pub has_own_requests: bool,
     /// A node that was still serving timed-out requests in the end.
     pub overloaded: Option<Node>,
+    /// The nodes whose silence at the end may be due to an overload or a busy host.
+    pub maybe_silent: Vec<Node>,
     /// The nodes that served a read before the first fault.
     pub read_in_calm: BTreeSet<Node>,
     /// Those that served one from then until the heal.
@@ -126,6 +132,7 @@ pub struct Service {
     pub reader_changes: u64,
     /// The nodes that got a read after the heal, and whether they served any.
     pub read_after_heal: BTreeMap<Node, bool>,
+    pub refusals: Refusals,
     kinds: Kinds,
     now: Period,
     /// By client: the kind of its open request, and when it was sent.
@@ -147,6 +154,16 @@ impl Service {
     /// Whether a client sent a request of this kind.
     pub fn has_seen(&self, f: &str) -> bool {
         self.kinds.0.iter().any(|(kind, periods)| kind.f == f && periods.iter().any(|replies| replies.asked > 0))
+    }
+
+    /// The position of a kind of request, as in a [`Reply`].
+    pub fn position(&self, kind: &RequestKind) -> Option<usize> {
+        self.kinds.0.iter().rposition(|(other, _)| other == kind)
+    }
+
+    /// Whether no error is known yet for the kind of this client's open request.
+    pub fn lacks_error(&self, client: u32) -> bool {
+        self.open.get(&client).is_some_and(|(kind, _)| self.refusals.error(*kind).is_none())
     }
 
     /// A fault begins.
@@ -231,7 +248,7 @@ impl Service {
             }
             _ => {}
         }
-        Some(Reply { is_answer, is_success })
+        Some(Reply { is_answer, is_success, is_write: !*only_reads, kind })
     }
 }
 

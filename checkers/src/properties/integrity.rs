@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use crate::header::Crashes;
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
+use crate::ledger::messages::MessageFlag;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Delivery, Ending, Finding, Invention, Property};
@@ -142,9 +143,38 @@ impl Property for NoCreation {
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let (exercised, unlogged) = (end.deliveries, end.ledger.logs.summary.unlogged);
-        Finding::of_safety(self.tally.map(|invention| created(&invention, end)), exercised).noting([
+        let mut tally = self.tally.map(|invention| created(&invention, end));
+
+        // Only the protocol of users' nodes and adapters defines a refusal as having no effect.
+        if end.settle_us.is_some() {
+            add_refused(&mut tally, end);
+        }
+        Finding::of_safety(tally, exercised).noting([
             (unlogged > 0).then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged}"))
         ])
+    }
+}
+
+/// Adds the messages that were delivered although their only request was refused.
+fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) {
+    for (id, entry) in end.ledger.messages.iter() {
+        if !entry.is(MessageFlag::Refused) || entry.is(MessageFlag::Retried) || entry.is(MessageFlag::Acknowledged) {
+            continue;
+        }
+        let Some((node, _)) = end.ledger.nodes.iter().find(|(_, state)| state.ever(id)) else { continue };
+
+        let (name, sender) = (end.name(node), end.name(entry.sender));
+        tally.add(None, Rank::First, end.last.index, || Proof {
+            sentence: format!("{name} delivered {}, although {sender} refused to broadcast it", end.message(id)),
+            points: vec![
+                Point::find(OpRef::Request(entry.number), format!("{sender} refuses this request")),
+                Point::find(OpRef::DeliveryAt(entry.number, node), "a refused request has no effect"),
+            ],
+            nodes: vec![node, entry.sender],
+            messages: vec![entry.number],
+            shape: "refused",
+            consequence_of: None,
+        });
     }
 }
 

@@ -43,7 +43,8 @@ impl Property for LeaseKept {
 fn wrong_clock(end: &Ending<'_>) -> Option<(Moment, String)> {
     let is_claimed = |f: &String| end.ledger.guarantees.as_ref().is_some_and(|of| of.survives.contains(f));
     let unclaimed = end.ledger.faults.of_clocks.iter().filter(|(f, _)| !is_claimed(f));
-    let (f, (at, id)) = unclaimed.min_by_key(|(_, (at, _))| at.index)?;
+    let faults = unclaimed.flat_map(|(f, faults)| faults.iter().map(move |(id, at)| (f, id, at)));
+    let (f, id, at) = faults.min_by_key(|(.., at)| at.index)?;
     Some((*at, format!("after {f} #{id}, which the system does not claim to survive")))
 }
 

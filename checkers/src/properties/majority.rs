@@ -23,10 +23,8 @@ impl Property for MajorityServes {
             let why = "the history has no bound for it; `serves-within` under [majority] in a description sets one";
             return Finding::of_safety(tally, 0).or_unknown(end.promises.contains_key(NAME).then_some(why));
         };
-        let is_excused = |Stall { since, until, .. }: &&Stall| {
-            (until.time - since.time).saturating_sub(ledger.service.late_ns(since.time, until.time)) <= bound_ns
-        };
-        let (excused, proven): (Vec<&Stall>, Vec<&Stall>) = ledger.majorities.stalls.iter().partition(is_excused);
+        let (excused, proven): (Vec<&Stall>, Vec<&Stall>) =
+            ledger.majorities.stalls.iter().partition(|stall| is_excused(stall, bound_ns, end));
         let doubt = (proven.is_empty() && !excused.is_empty())
             .then(|| "the harness or a node waited for a processor".to_owned());
         for stall in if proven.is_empty() { excused } else { proven } {
@@ -34,6 +32,17 @@ impl Property for MajorityServes {
         }
         Finding::of_safety(tally, ledger.majorities.exercised).or_doubt(doubt)
     }
+}
+
+/// Whether a stall is within the bound without the time in which the host was busy.
+fn is_excused(Stall { since, until, .. }: &Stall, bound_ns: u64, end: &Ending<'_>) -> bool {
+    (until.time - since.time).saturating_sub(end.ledger.service.late_ns(since.time, until.time)) <= bound_ns
+}
+
+/// Whether this is the property's name, and it was violated by a stall that had ended at this line.
+pub(crate) fn was_violated_by(name: &str, line: u64, end: &Ending<'_>) -> bool {
+    let Some(bound_ns) = end.ledger.serves_within_ns().filter(|_| name == NAME) else { return false };
+    end.ledger.majorities.stalls.iter().any(|stall| stall.until.index <= line && !is_excused(stall, bound_ns, end))
 }
 
 fn stalled(stall: &Stall, bound_ns: u64, end: &Ending<'_>) -> Proof {

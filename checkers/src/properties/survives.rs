@@ -7,11 +7,12 @@
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::nodes::ExitCause;
+use crate::logs::without_ids;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, Misbehaviour, NodeReport, Property, ReportContent};
 use crate::steps::Details;
-use crate::tally::{Rank, Tally};
+use crate::tally::{KEPT, Rank, Tally};
 use crate::verdict::NEVER_STARTED;
 
 /// The shape of a failure before the first start was complete. Many correct systems don't survive a fault then.
@@ -22,6 +23,8 @@ struct Survives {
     tally: Tally<Failure>,
     /// The nodes that have failed already, and how.
     failed: Vec<(Node, String)>,
+    /// The forbidden lines that were kept as consequences, without their IDs.
+    later_lines: Vec<String>,
 }
 
 struct Failure {
@@ -37,7 +40,7 @@ struct Failure {
 
 /// A checker of `survives`.
 pub fn survives() -> Box<dyn Property> {
-    Box::new(Survives { tally: Tally::new(), failed: Vec::new() })
+    Box::new(Survives { tally: Tally::new(), failed: Vec::new(), later_lines: Vec::new() })
 }
 
 impl Property for Survives {
@@ -79,6 +82,13 @@ impl Property for Survives {
         let rank = if consequence_of.is_some() { Rank::Consequence } else { Rank::First };
         if consequence_of.is_none() {
             self.failed.push((report.node, what.clone()));
+        } else if !lines.is_empty() && self.later_lines.len() < KEPT {
+            // A line that repeats must not crowd out the witness of another one.
+            let text = without_ids(&what);
+            if self.later_lines.contains(&text) {
+                return self.tally.count_more(None, 1);
+            }
+            self.later_lines.push(text);
         }
         let failure = Failure { node: report.node, at: report.at, shape, what, lines, details, consequence_of };
         self.tally.add(None, rank, report.at.index, || failure);
@@ -88,8 +98,16 @@ impl Property for Survives {
         let lives = end.ledger.nodes.iter().filter(|(_, state)| state.seen).count() as u64;
         // The cause is the set-up far more often than the system.
         let doubt = end.ledger.service.unstarted.as_ref().map(|_| NEVER_STARTED.to_owned());
-        Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), lives).or_doubt(doubt)
+        Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), lives)
+            .or_doubt(doubt)
+            .or_unknown(excused_silence(end))
     }
+}
+
+/// Why it is unknown whether a node still works, if its silence had to be excused.
+fn excused_silence(end: &Ending<'_>) -> Option<String> {
+    let node = end.ledger.service.maybe_silent.first()?;
+    Some(format!("{} left requests unanswered, but {}", end.name(*node), end.excuse()?))
 }
 
 impl Failure {

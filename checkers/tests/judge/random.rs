@@ -211,6 +211,9 @@ pub fn agrees_with_twins(lines: &[String], header: &Header, options: &Options) -
     let (header, ops) = separated(header, &ops);
     let past = Past::new(&header, &ops, options.fifo_gaps.unwrap_or_default());
     for (name, twin) in TWINS {
+        if *name == "no-lost-message" && !header.promises.contains_key(*name) {
+            continue;
+        }
         // Causality is undefined where nodes deliver messages before these are broadcast, in a circle.
         if *name == "causal-order" && circular(&past) {
             continue;

@@ -85,6 +85,8 @@ pub(crate) enum Input {
         process: String,
         line: Vec<u8>,
     },
+    /// The failed calls of this node have left none of its files incomplete.
+    FilesIntact(usize),
     DiskCalls {
         node: usize,
         call: Call,
@@ -227,6 +229,7 @@ impl Conductor<'_> {
             Input::LastError { node, error } => self.set_error(node, error),
             Input::SdkLine { node, process, line } => self.sdk_wrote(now_ns, node, &process, &line),
             Input::DiskCalls { node, call, path, times } => self.called(now_ns, node, (call, &path), times),
+            Input::FilesIntact(node) => self.files_intact(now_ns, node),
             Input::Unread { node, requests } => self.nodes[node].unread = requests,
             Input::ExitCause { node, daemon } => self.blame_daemon(node, daemon),
             Input::DaemonExited { node, exit } => self.daemon_exited(now_ns, node, exit),

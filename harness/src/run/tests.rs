@@ -279,3 +279,10 @@ fn a_users_node_may_lose_a_request_under_faults_however_short_the_drain() {
         assert!(!conductor.is_missed(&lost));
     });
 }
+
+#[test]
+fn lateness_excuses_from_a_tenth_for_the_harness_and_from_a_third_for_a_node() {
+    for (harness_ns, node_ns, excuses) in [(29, 99, false), (30, 0, true), (0, 100, true)] {
+        assert_eq!(Lateness { harness_ns, node_ns, crowd_ns: 0 }.excuses(300), excuses);
+    }
+}

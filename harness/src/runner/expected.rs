@@ -74,6 +74,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
             || crash(violation).is_some_and(|crash| contains(&crash.in_sentence(&violation.1.sentence), text))
     };
     let mut down_ns = u64::MAX;
+    let mut back_ns = 0;
     let mut crashed = BTreeSet::new();
     let mut unexplained = judged.down.last_starts.clone();
     // A crash state that is being explored has no plan in its folder, and its system has left out the entries of other variants.
@@ -91,7 +92,8 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
             if ["survives", "recovers"].contains(&&*property.property)
                 && !crash((property, witness)).is_some_and(|crash| crash.is_only_logged)
             {
-                down_ns = down_ns.min(witness.steps.iter().map(|step| step.time).min().unwrap_or(u64::MAX));
+                down_ns = down_ns.min(begin_ns(witness));
+                back_ns = back_ns.max(end_of_outage_ns((property, witness), judged));
                 crashed.extend(witness.node.as_deref().filter(|_| is_crash(&property.property, &witness.shape)));
                 unexplained.retain(|node, start| !is_of_life(witness, node, *start));
             }
@@ -102,11 +104,30 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
     let follows = |(property, witness): &Violation<'_>| {
         OF_SERVICE.contains(&&*property.property)
             && end_ns(witness) >= down_ns
+            && !is_after((property, witness), back_ns)
             && !is_other_crash(witness, &crashed, is_back)
             || unexplained.is_empty() && judged.down.properties.contains(&property.property)
     };
     sorted.others.retain(|violation| !follows(violation));
     sorted
+}
+
+/// When the node of an expected crash had restarted and served again, in ns; `u64::MAX` if it never did.
+fn end_of_outage_ns((property, witness): Violation<'_>, judged: &TypedVerdict) -> u64 {
+    match witness.node.as_ref().and_then(|node| judged.down.back_since_ns.get(node)) {
+        Some(&back_ns) if property.property == "survives" && back_ns > end_ns(witness) => back_ns,
+        _ => u64::MAX,
+    }
+}
+
+/// Whether a violation of one of [`OF_SERVICE`] is about a later time than this.
+fn is_after((property, witness): Violation<'_>, time_ns: u64) -> bool {
+    match &*property.property {
+        "recovers" => end_ns(witness) > time_ns,
+        "majority-serves" => begin_ns(witness) > time_ns,
+        // Availability is a share of the whole run.
+        _ => false,
+    }
 }
 
 /// Whether there are such nodes, and all of them are up and serving in the end.
@@ -167,6 +188,10 @@ fn sentences((of, witness): Violation<'_>) -> Vec<String> {
         })
     };
     [witness.sentence.clone()].into_iter().chain(former()).collect()
+}
+
+fn begin_ns(witness: &Witness) -> u64 {
+    witness.steps.iter().map(|step| step.time).min().unwrap_or(u64::MAX)
 }
 
 fn end_ns(witness: &Witness) -> u64 {

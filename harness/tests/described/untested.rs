@@ -97,3 +97,95 @@ fn every_report_names_a_promise_that_no_run_exercised() {
         }
     }
 }
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_campaign_does_not_pass_with_a_node_that_hangs() {
+    let temblor =
+        applier("ready = { command = ['sh', '-c', 'test -e started && ! test -e hangs'], limit = '4s' }", 600, "");
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['pause']\ntime-limit = '1s'";
+    temblor.write("campaign.toml", format!("runs = 1\ncanary = false\n{scenario}"));
+
+    temblor.run("campaign campaign.toml --seed 1").expect(3);
+    for file in ["index.html", "junit.xml", "runs.jsonl"] {
+        assert!(temblor.read(&format!("results/latest/{file}")).contains("did not succeed again"), "{file}");
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_single_election_tests_nothing() {
+    let script = "[ {name} = n1 ] && echo won 1 >&2; : > done; exec sleep 600";
+    let top = "promises.logs = ['one-leader-per-term', 'eventual-leadership']\nready = ['test', '-e', 'done']";
+    let temblor = system(top, &format!("command = ['sh', '-c', '{script}']\nleader = ['won <term>']"));
+
+    assert_says(&temblor.run_in_time("run store.toml --nemesis none --time-limit 1s --seed 1", 0), "OK, but untested");
+    temblor.run("check results/latest --fail-untested").expect(4);
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_replicas_command_that_prints_nothing_is_named() {
+    let temblor = system(
+        "replicas.command = ['true']\nready = ['true']",
+        "command = ['sleep', '600']\n[[test]]\nname = 'load'\nwhen = 'during'\nkinds = ['put']\ncommand = ['sleep', '600']",
+    );
+    assert_says(&temblor.run_in_time("run store.toml --nemesis none --time-limit 1s --seed 1", 4), "printed nothing");
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn an_expected_line_hides_no_other_however_often_it_comes() {
+    let script = "for n in $(seq 12); do echo lost peer $(cat /proc/sys/kernel/random/uuid); seq 50; sleep 0.1; done; echo bad checksum; : > done; exec sleep 600";
+    let second = format!(
+        "[[process]]\nname = 'second'\ncommand = ['sh', '-c', '{script}']\nforbidden = ['lost peer', 'bad checksum']\n\
+         [[expected]]\nname = 'known'\nwitness = 'lost peer'"
+    );
+    let temblor = applier("ready = ['test', '-e', 'done']", 0, &second);
+    assert_says(
+        &temblor.run("run store.toml --nemesis none --time-limit 1s --seed 1 --runs 2").expect(1),
+        "bad checksum",
+    );
+}
+
+#[apply(trial!)]
+fn settled_logs_show_two_final_leaders_without_failing() {
+    let temblor = Temblor::new();
+    temblor.write("n1.log", "won=1\n");
+    temblor.write("n2.log", "won=2\nresigned\nwon=3\n");
+
+    let check = "check n1.log n2.log --text leader=won=<term> --settled";
+    let line = "one-leader-in-the-end not promised, did not hold";
+    assert_says(&temblor.run(&format!("{check} --text steps-down=resigned")).expect(0), line);
+}
+
+#[apply(trial!)]
+fn a_history_without_times_is_explained_without_times() {
+    let temblor = Temblor::new();
+    let ops = [("invoke", "write", 1), ("ok", "write", 1), ("invoke", "read", 0), ("ok", "read", 2)];
+    let lines = ops.map(|(kind, f, value)| format!("{{:process 0 :type :{kind} :f :{f} :value {value}}}\n"));
+    temblor.write("history.edn", lines.concat());
+
+    let ended = temblor.run("explain history.edn --model register");
+    assert!(ended.out_has("reads 2") && !ended.out_has(".000"), "{}", ended.said());
+}
+
+#[apply(trial!)]
+fn the_verdict_says_when_a_dequeue_without_a_reply_decides_it() {
+    for (unanswered, code, text) in [(2, 0, "OK, but acknowledged-survives is not proven: 2 of 3"), (1, 1, "VIOLATION")]
+    {
+        let mut requests = vec![("enqueue", "ok", "1"), ("enqueue", "ok", "2"), ("enqueue", "ok", "3")];
+        requests.extend(vec![("dequeue", "info", "nil"); unanswered]);
+        requests.push(("drain", "ok", "[3]"));
+
+        let mut history = String::new();
+        for (client, (f, end, value)) in requests.into_iter().enumerate() {
+            for kind in ["invoke", end] {
+                history += &format!("{{:process {client} :type :{kind} :f :{f} :value {value}}}\n");
+            }
+        }
+        let temblor = Temblor::new();
+        temblor.write("history.edn", history);
+        assert_says(&temblor.run("check history.edn").expect(code), text);
+    }
+}

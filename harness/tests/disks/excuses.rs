@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::recovery::failing;
 use super::{assert_says, run, trial};
+use crate::command::Temblor;
 use crate::described::describe;
 use crate::runner::Trial;
 
@@ -23,6 +24,17 @@ const ENDS: [(&str, i32, &str); 9] = [
     ("exits", 0, "1 exit (code 1) after disk-full: failed to sync the log"),
 ];
 
+/// A fault, what `relapse.py` does about its log, and whether its later crash is a violation.
+const RELAPSES: [(&str, &str, bool); 7] = [
+    ("read-error", "appends", true),
+    ("disk-full", "appends", true),
+    ("disk-full", "truncates", true),
+    ("disk-full", "overwrites", true),
+    ("disk-full", "ignores", false),
+    ("disk-full", "abandons", false),
+    ("fsync-error", "truncates", false),
+];
+
 pub fn trials() -> Vec<Trial> {
     let ends =
         ENDS.map(|(way, code, text)| trial(format!("excuses: {way} after a full disk"), move || ends(way, code, text)));
@@ -35,7 +47,31 @@ pub fn trials() -> Vec<Trial> {
         trial("excuses: an exploration lists it too", || listed("explore store.toml")),
         trial("excuses: several runs list it once", several_runs),
     ];
-    ends.into_iter().chain(others).collect()
+    let relapses = RELAPSES.map(|(fault, way, is_violation)| {
+        trial(format!("excuses: a node that {way} and serves after {fault} aborts"), move || {
+            relapse(fault, way, is_violation)
+        })
+    });
+    ends.into_iter().chain(others).chain(relapses).collect()
+}
+
+fn relapse(fault: &str, way: &str, is_violation: bool) {
+    let temblor = Temblor::new();
+    super::link(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/disks/relapse.py").as_ref(), &temblor.file("relapse.py"));
+    let head =
+        "format = 1\nabout = 'a log'\nnodes = 1\nrate = 100\nmodel.settle = '2s'\npromises.echo = ['echoes-exact']";
+    let adapter = format!("adapter = {{ asks = ['echo'], command = ['{{here}}/relapse.py', '{way}', '{{here}}'] }}");
+    temblor.write("store.toml", format!("{head}\n{adapter}"));
+
+    let mut faults = vec![json!({ fault: { "node": "n1" } })];
+    if fault == "read-error" {
+        faults.push(json!({ "restart": { "node": "n1" } }));
+    }
+
+    // The only node stays down, so an excused crash leaves the run without a verdict.
+    let ended = run(&temblor, &faults, if is_violation { 1 } else { 3 });
+    let expected = if is_violation { "exited by itself (code 134" } else { "(code 134, SIGABRT) after" };
+    assert_says(&ended, expected);
 }
 
 fn disk_full() -> [Value; 1] {

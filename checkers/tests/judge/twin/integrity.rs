@@ -1,6 +1,7 @@
 //! No duplication: no life of a node delivers twice what was broadcast. No creation: whatever is delivered has a sender.
 
 use temblor_checkers::header::Crashes;
+use temblor_checkers::op::Kind;
 
 use super::Past;
 
@@ -26,5 +27,11 @@ pub fn no_duplication(past: &Past) -> Vec<Option<u16>> {
 pub fn no_creation(past: &Past) -> Vec<Option<u16>> {
     let invented = past.messages().into_iter().filter(|m| past.sender(*m).is_none());
     let deliveries = invented.flat_map(|m| past.nodes().into_iter().flat_map(move |p| past.deliveries(p, m)));
-    deliveries.map(|_| None).collect()
+    let refused = past.messages().into_iter().filter(|m| {
+        let [asked, acknowledged, refused] =
+            [Kind::Invoke, Kind::Ok, Kind::Fail].map(|kind| past.requests(*m, kind).len());
+        let is_delivered = past.nodes().into_iter().any(|p| past.delivered(p, *m));
+        past.header.settle_us.is_some() && asked <= 1 && acknowledged == 0 && refused > 0 && is_delivered
+    });
+    vec![None; deliveries.count() + refused.count()]
 }

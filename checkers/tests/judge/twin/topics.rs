@@ -88,8 +88,10 @@ pub fn offsets_unique(past: &Past) -> Vec<Option<u16>> {
 
 pub fn polls_invent_nothing(past: &Past) -> Vec<Option<u16>> {
     let strange = |said: &Said| {
-        let mut sends = sends(past, &said.key, &said.message).into_iter();
-        !said.acknowledged && !sends.any(|send| send.question.is_some() && send.asked < said.at)
+        let sends = sends(past, &said.key, &said.message);
+        let is_sent = sends.iter().any(|send| send.question.is_some() && send.asked < said.at);
+        let is_aborted = !past.header.promises.contains_key("no-lost-message") && !sends.iter().any(Request::may_be);
+        !said.acknowledged && (!is_sent || is_aborted)
     };
     let strange: BTreeSet<(String, String)> =
         said(past).into_iter().filter(strange).map(|said| (said.key, said.message)).collect();

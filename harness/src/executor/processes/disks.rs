@@ -101,6 +101,7 @@ impl ProcessExecutor<'_> {
                 match notice {
                     Notice::Stopped(fault) => _ = self.end_wait_on_disk(fault),
                     Notice::Failed(fault) => self.notify(Event::Impaired { fault, node }),
+                    Notice::Intact => self.observe(Input::FilesIntact(node)),
                     Notice::Overflowed(what) => self.notify(Event::Overflowed { node, what }),
                 }
             }

@@ -50,6 +50,11 @@ impl Nemesis {
         Some(kill.id)
     }
 
+    /// Whether another daemon of this node has been killed, and the node is not ready again yet.
+    pub fn has_killed_other_daemon(&self, node: usize, daemon: &str) -> bool {
+        self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Start && fault.daemon != daemon)
+    }
+
     /// Ends the faults whose daemons have had their time to get ready. Returns what became of the first one.
     pub fn give_up_daemons(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let mut first = None;

@@ -10,6 +10,7 @@
 //! If it has stayed up, a [`Probation`] may follow.
 
 use serde_json::Value;
+use temblor_checkers::faults::RecoveryStep;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{Call, Fault, IoPoint, Kind};
 
@@ -184,6 +185,7 @@ impl Degradation {
     /// Handles the end of the fault, with the evidence of the disk or the clock.
     pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> Progress {
         let ended = self.op.conclude(effect, evidence, cx);
+        cx.nodes[self.node].recover(RecoveryStep::FaultEnded(self.id.into()), cx.task.header);
         if self.state == State::Applied || !cx.allows_restarts() {
             return ended;
         }
@@ -215,6 +217,9 @@ impl Degradation {
 
 /// Records that the fault with this id has made a call of a node fail, or has damaged one of its files.
 pub(super) fn impair(id: u32, node: usize, cx: &mut Context<'_>) {
+    let name = cx.planned(id).map_or("", |fault| name_of(&fault.fault));
+    cx.nodes[node].disk_excuse.begin(id.into(), name);
+    cx.nodes[node].was_impaired = true;
     cx.nodes[node].impaired_by = Some(id);
     cx.nodes[node].restored_ns = None;
     if cx.planned(id).is_some_and(|fault| matches!(fault.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. })) {

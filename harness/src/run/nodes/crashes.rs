@@ -1,6 +1,7 @@
 //! What a real system's machines tell of their daemons: which one ended, and what their logs show of crashes and errors.
 
 use serde_json::json;
+use temblor_checkers::logs::without_ids;
 use temblor_checkers::status::crash_signal;
 
 use super::state::{MemberState, Stage};
@@ -9,8 +10,25 @@ use crate::store::backtrace::bare_exception;
 use crate::store::crash_texts::Meaning;
 use crate::systems::daemons::{Hit, MemoryReport};
 
-/// How many forbidden lines of one life are recorded.
-const LINES_MAX: u32 = 10;
+/// How many forbidden lines of one life are recorded whatever they say, and how many different ones at most.
+const LINES_MAX: usize = 10;
+const MESSAGES_MAX: usize = 100;
+
+/// The forbidden lines of one life that are in the history, without their IDs.
+#[derive(Debug, Default)]
+pub(in crate::run) struct RecordedLines(Vec<String>);
+
+impl RecordedLines {
+    /// Whether to record this line too. A frequent message, which the user may expect, must not hide a new one.
+    fn admit(&mut self, line: &str) -> bool {
+        let message = without_ids(line);
+        let has_room = self.0.len() < LINES_MAX || self.0.len() < MESSAGES_MAX && !self.0.contains(&message);
+        if has_room {
+            self.0.push(message);
+        }
+        has_room
+    }
+}
 
 impl Conductor<'_> {
     /// Names the daemon whose end is the node's next exit, if it is one.
@@ -37,10 +55,11 @@ impl Conductor<'_> {
         }
         let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
         let is_member = self.cluster().is_member(node);
-        let is_excused = match self.nodes[node].impaired_by {
-            Some(_) => !is_memory_error,
-            None => !is_member || self.nemesis.is_shutting_down(node),
-        };
+        let may_exit = self.nodes[node].impaired_by.is_some()
+            || !is_member
+            || self.nemesis.is_shutting_down(node)
+            || self.nemesis.has_killed_other_daemon(node, &process);
+        let is_excused = may_exit && (!is_memory_error || self.counts_crashes(node));
         if is_forbidden_crash && self.counts_crashes(node) && !self.nemesis.is_shutting_down(node) {
             self.crashed_in_join(node, &format!("{process}: {}", lines[0]));
         } else if !is_forbidden || is_excused {
@@ -58,9 +77,7 @@ impl Conductor<'_> {
             }
         }
         // Lines from before a join must not use up the room for those after it.
-        let count = &mut self.nodes[node].forbidden_lines[usize::from(is_excused)];
-        if is_forbidden && *count < LINES_MAX {
-            *count += 1;
+        if is_forbidden && self.nodes[node].forbidden_lines[usize::from(is_excused)].admit(&lines[0]) {
             let mut value = json!({ "process": process, "text": text, "lines": lines });
             if is_forbidden_crash {
                 value["crash"] = true.into();

@@ -1,10 +1,12 @@
 //! What a fault of a disk excuses. A node may then exit or crash, and the run lists that. A memory error may still be a violation.
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use temblor_checkers::faults::{FILES_INTACT, RecoveryStep};
 use temblor_checkers::status::{ProcessStatus, crash_signal, is_segmentation_fault};
 use temblor_workloads::faults::name_of;
 
 use crate::run::conductor::Conductor;
+use crate::run::recorder::Type;
 use crate::store::excused_exits::Stop;
 use crate::systems::daemons::{Hit, MemoryReport};
 
@@ -40,7 +42,7 @@ impl Conductor<'_> {
 
     /// Takes a memory error of a node. Returns whether that is a violation even after an I/O error.
     fn note_memory_error(&mut self, node: usize) -> bool {
-        let is_violation = self.guarantees.memory_safe && !self.nodes[node].has_damaged_files;
+        let is_violation = self.guarantees.memory_safe && !self.nodes[node].disk_excuse.has_damaged_files();
         self.nodes[node].has_memory_error |= is_violation;
         is_violation
     }
@@ -68,6 +70,13 @@ impl Conductor<'_> {
         if let Some(fault) = self.disk_excuse(node).filter(|_| crash_signal(status).is_some()) {
             self.list_exit(node, fault, Some(daemon), status);
         }
+    }
+
+    /// Records that the failed calls of a node have left none of its files incomplete.
+    pub(in crate::run) fn files_intact(&mut self, now_ns: u64, node: usize) {
+        self.set_time(now_ns);
+        self.recorder.nemesis(Type::Info, FILES_INTACT, &json!({ "node": self.name(node) }));
+        self.nodes[node].recover(RecoveryStep::FilesIntact, self.task.header);
     }
 
     /// The name of the fault of its disk that lets a node stop now.

@@ -2,6 +2,7 @@
 //! until it is clear whether they keep exiting.
 
 use serde_json::json;
+use temblor_checkers::faults::RecoveryStep;
 use temblor_checkers::status::ProcessStatus;
 
 use super::excuses::FATAL_WITHIN_NS;
@@ -100,7 +101,13 @@ impl Conductor<'_> {
 
     pub(in crate::run) fn daemon_restarted(&mut self, now_ns: u64, node: usize, daemon: String) {
         self.set_time(now_ns);
-        self.recorder.node(self.name(node), "process-start", &json!({ "process": daemon }));
+        let mut value = json!({ "process": daemon });
+        if self.nodes[node].impaired_by.is_some() && self.layout.role(node).has_one_daemon {
+            value["only"] = true.into();
+            self.nodes[node].recover(RecoveryStep::Started, self.task.header);
+        }
+        self.recorder.node(self.name(node), "process-start", &value);
+
         self.note_disruption();
         self.nodes[node].failed_write = None;
         let state = self.nodes[node].supervised.entry(daemon).or_default();

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use temblor_checkers::faults::{DiskExcuse, RecoveryStep};
+use temblor_checkers::header::Header;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Plan;
 
@@ -34,12 +36,14 @@ pub struct ClusterNode {
     pub kept_down_by: Option<u32>,
     /// The fault that stops it.
     pub stopped_by: Option<u32>,
-    /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file.
+    /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file. `None` once it has recovered.
     pub impaired_by: Option<u32>,
     /// The fault that has made a write or a sync of this life fail.
     pub(in crate::run) failed_write: Option<u32>,
-    /// Whether a fault has damaged one of its files.
-    pub(in crate::run) has_damaged_files: bool,
+    /// How far it has recovered from such faults.
+    pub(in crate::run) disk_excuse: DiskExcuse,
+    /// Whether such a fault has ever hit it.
+    pub(in crate::run) was_impaired: bool,
     /// Whether this life has had a memory error that is a violation.
     pub(in crate::run) has_memory_error: bool,
     /// The position among the excused stops of the crash in this life's log.
@@ -59,8 +63,8 @@ pub struct ClusterNode {
     pub has_crashed: bool,
     /// The latest error in its logs, if it is not ready.
     pub error: Option<String>,
-    /// How many forbidden lines of this life are recorded, by whether it was a member.
-    pub forbidden_lines: [u32; 2],
+    /// The forbidden lines of this life that are recorded, by whether they were excused.
+    pub(in crate::run) forbidden_lines: [super::crashes::RecordedLines; 2],
     /// The lives that have crashed in its latest join: that of the node, and the last exit of one of its daemons before, in ns.
     pub(in crate::run) crashes_in_join: BTreeSet<(u32, u64)>,
     /// The durable bytes of each file, as the node reported them.
@@ -124,10 +128,11 @@ impl ClusterNode {
     pub fn begin(&mut self, now_ns: u64) {
         self.incarnation += 1;
         (self.stage, self.started_ns) = (Stage::Starting, now_ns);
-        (self.refusal, self.error, self.forbidden_lines) = (None, None, [0; 2]);
+        (self.refusal, self.error, self.forbidden_lines) = Default::default();
         (self.failed_check, self.logged_crash, self.has_memory_error) = (None, None, false);
         self.dereference = None;
         self.failed_write = None;
+        self.disk_excuse.advance(RecoveryStep::Started);
         self.supervised.values_mut().for_each(|daemon| daemon.begin(now_ns));
         self.ignored.clear();
         self.timed_out.clear();
@@ -137,6 +142,16 @@ impl ClusterNode {
     pub fn start_order(&self, node: usize, plan: &Plan) -> Order {
         let seed = mix(plan.seed, &[node as u64, u64::from(self.incarnation)]);
         Order::Start { node, life: Life { incarnation: self.incarnation, seed } }
+    }
+
+    /// Records a step of its recovery from the faults of its disk. After the last one, they excuse nothing.
+    pub(in crate::run) fn recover(&mut self, step: RecoveryStep, header: &Header) {
+        // Without a time to settle, the checker does not follow the requests, and so does not see the recovery.
+        if header.settle_us.is_some() && self.disk_excuse.advance(step) {
+            self.impaired_by = None;
+            self.restored_ns = None;
+            self.dereference = None;
+        }
     }
 
     /// Whether this life began after an error of the disk from which the system claims to recover.

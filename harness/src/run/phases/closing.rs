@@ -38,7 +38,14 @@ impl Conductor<'_> {
             || overloaded.is_some()
             || lateness.excuses(self.task.bound_ms * 1_000_000)
             || of_reads.excuses(TIMEOUT_NS);
-        if !is_late {
+
+        // Lateness may explain why a node is silent, but it doesn't show that the node works.
+        let mut maybe_silent = Vec::new();
+        if is_late {
+            let silent = (0..self.nodes.len()).filter(|node| self.missed_requests(*node) > 0 && !is_behind(node));
+            maybe_silent
+                .extend(silent.filter(|node| self.nodes[*node].impaired_by.is_none()).map(|node| self.name(node)));
+        } else {
             self.report_silence();
         }
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
@@ -48,7 +55,7 @@ impl Conductor<'_> {
             self.with_nemesis(Nemesis::note_untested_durability);
         }
         let unmet = self.obligations.unmet();
-        let (kind, mut value) = match (met, is_late) {
+        let (kind, mut value) = match (met && maybe_silent.is_empty(), is_late) {
             (true, _) => (Type::Ok, json!({})),
             (false, false) => (Type::Ok, json!({ "unmet": unmet })),
             (false, true) => {
@@ -62,6 +69,9 @@ impl Conductor<'_> {
             }
         };
         self.record_overdue(&mut value);
+        if !maybe_silent.is_empty() {
+            value["maybe_silent"] = json!(maybe_silent);
+        }
         if !self.phases.readiness.unready.is_empty() {
             value["unready"] = json!(self.phases.readiness.unready);
         }
@@ -141,20 +151,28 @@ impl Conductor<'_> {
         self.phases.current = Phase::Over;
     }
 
-    /// The running nodes that have left requests unanswered beyond the bound.
+    /// Records the running nodes that have left requests unanswered beyond the bound.
     fn report_silence(&mut self) {
         for node in 0..self.nodes.len() {
-            let unanswered = self.requests.clients().unanswered(Some(node));
-            let open = unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count()
-                + self.nodes[node].ignored.len();
-            // A node that has not answered its first `init` was judged by that.
-            let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
-            if open > 0 && is_known && !self.is_restarting(node) && self.cluster().is_reached(node) {
+            let open = self.missed_requests(node);
+            if open > 0 {
                 let value = json!({ "reason": "requests had no reply at the end of the run", "requests": open });
                 self.recorder.node(self.name(node), "silent", &value);
                 self.explain(node, format!("left {} unanswered", counted(open, "request", "requests")));
             }
         }
+    }
+
+    /// How many requests a node should have answered, and has not.
+    fn missed_requests(&self, node: usize) -> usize {
+        // A node that has not answered its first `init` was judged by that.
+        let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
+        if !is_known || self.is_restarting(node) || !self.cluster().is_reached(node) {
+            return 0;
+        }
+
+        let unanswered = self.requests.clients().unanswered(Some(node));
+        unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count() + self.nodes[node].ignored.len()
     }
 
     /// Whether an unanswered request counts against its node. A user's node or an adapter may lose a request during a fault, if it

@@ -75,7 +75,7 @@ impl Conductor<'_> {
         let (state, sent) = (&self.nodes[node], self.requests.closed_loop.sent);
         let period = match (state.incarnation, state.stage) {
             _ if self.nemesis.is_shutting_down(node) => Period::Closing,
-            _ if state.impaired_by.is_some() => Period::AfterError,
+            _ if state.was_impaired => Period::AfterError,
             (..=1, _) if self.phases.is_in_first_start() => Period::FirstStart,
             (..=1, _) => Period::Service,
             (_, Stage::Ready) => Period::AfterRecovery,

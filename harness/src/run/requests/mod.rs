@@ -12,6 +12,7 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use temblor_checkers::faults::RecoveryStep;
 use temblor_workloads::plan::Operation;
 use temblor_workloads::workloads::clients::{Outcome, Turn};
 use temblor_workloads::workloads::request::{Effect, Record};
@@ -399,6 +400,9 @@ impl Conductor<'_> {
             state.written = state.written.max(if error.is_none() { msg_id } else { 0 });
             state.unwritten = state.unwritten.max(if is_answer { 0 } else { msg_id });
         }
+
+        let step = if error.is_none() { RecoveryStep::RequestSucceeded } else { RecoveryStep::RequestFailed };
+        self.nodes[node].recover(step, self.task.header);
 
         let is_unsupported = error.is_some_and(|(code, _)| code == NOT_SUPPORTED);
         if is_unsupported && matches!(asked, Asked::Broadcast(_)) && !self.senders_beside(node).is_empty() {

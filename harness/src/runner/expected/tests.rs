@@ -179,3 +179,17 @@ fn the_other_nodes_have_to_elect_a_leader_if_there_are_enough_of_them() {
     assert_eq!(unexpected(&promises, "taken", &parts[..2]), promises);
     assert_eq!(unexpected(&promises, "taken", &parts), NONE);
 }
+
+#[test]
+fn it_explains_an_outage_only_until_its_node_has_restarted_and_served() {
+    let echo = json!({ "node": "n1", "echo": "a" });
+    let served = request(1, "echo", echo.clone(), "ok", echo.clone());
+    let refused = Vec::from_iter((0..20).flat_map(|_| request(1, "echo", echo.clone(), "fail", echo.clone())));
+    let start = vec![(json!("n1"), "info", "start", json!({ "incarnation": 2 }))];
+
+    let before = [crash("n1"), start.clone(), heal(), refused.clone()];
+    assert_eq!(unexpected_in(&Example::of_three_stores(before.concat())), NONE);
+    let kill = vec![nemesis("invoke", "kill", json!({ "id": 1, "class": "kill", "node": "n1" }))];
+    let after = [crash("n1"), start.clone(), served, kill, exit("n1", "signal 9"), start, heal(), refused];
+    assert_eq!(unexpected_in(&Example::of_three_stores(after.concat())), ["recovers"]);
+}

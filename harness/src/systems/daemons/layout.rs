@@ -58,6 +58,7 @@ pub(crate) struct RoleLayout {
     /// Whether the nodes take requests.
     pub serves: bool,
     pub has_daemons: bool,
+    pub has_one_daemon: bool,
     /// Whether faults leave the nodes alone, because they only send background requests.
     pub is_spared: bool,
     /// Whether a command shows that the nodes are ready.
@@ -215,6 +216,7 @@ impl Description {
             name: role.name.clone(),
             nodes: self.nodes_of(position, &plan.nodes),
             serves: role.adapter.is_some() && !self.is_of_tests(&plan.workload),
+            has_one_daemon: self.processes_of(role).count() == 1,
             has_daemons: self.processes_of(role).next().is_some(),
             is_spared: role.is_spared,
             has_ready: role.all_ready().any(|ready| ready.is_given()),

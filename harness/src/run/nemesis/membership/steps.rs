@@ -1,5 +1,6 @@
 //! The steps of a change of the members.
 
+use temblor_checkers::faults::DiskExcuse;
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::evidence::MembershipEvidence;
 use temblor_workloads::plan::Kind;
@@ -180,6 +181,7 @@ impl Change {
         }
         node.membership = MemberState::Joining;
         node.impaired_by = None;
+        node.disk_excuse = DiskExcuse::default();
         node.deliveries = 0;
         node.crashes_in_join.clear();
 

@@ -68,7 +68,6 @@ impl Reboot {
             cx.members.wiped.insert(node);
         }
         if self.kind.damages() && !files.is_empty() && cx.task.header.disk.is_some() {
-            cx.nodes[node].has_damaged_files = true;
             machines::impair(self.id, node, cx);
         }
         self.advance(cx)

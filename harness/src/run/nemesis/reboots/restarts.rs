@@ -1,6 +1,7 @@
 //! A node's way back: its `restart` op begins with the start, and completes when the node is ready or has exited.
 
 use temblor_checkers::faults::FaultOp;
+use temblor_checkers::faults::RecoveryStep;
 use temblor_checkers::faults::evidence::RestartEvidence;
 use temblor_workloads::plan::READY;
 
@@ -46,6 +47,7 @@ impl Nemesis {
         let Some(id) = cx.nodes[node].restarted_by.take() else { return false };
         complete_restart(id, node, end, cx);
         if let RestartEnd::Ready = end {
+            cx.nodes[node].recover(RecoveryStep::Ready, cx.task.header);
             cx.notify(Notice::NodeRestarted);
             cx.fire(READY, node);
         }

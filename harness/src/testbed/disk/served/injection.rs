@@ -280,6 +280,10 @@ impl Injection {
         Some(Failure::Whole(Errno::EIO))
     }
 
+    pub fn has_caused_error(&self) -> bool {
+        self.calls > 0 && matches!(self.effect, Effect::Full { .. } | Effect::Error { .. } | Effect::Refusal { .. })
+    }
+
     pub fn count(&mut self, path: String) {
         self.calls += 1;
         if self.files.len() < NAMED_MAX || self.files.contains_key(&path) {

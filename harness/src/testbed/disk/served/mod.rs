@@ -12,6 +12,7 @@ mod descriptors;
 mod examination;
 mod files;
 mod fuse;
+mod incomplete;
 mod injection;
 mod points;
 mod retries;

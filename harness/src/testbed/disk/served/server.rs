@@ -11,6 +11,7 @@ use serde_json::Value;
 use temblor_workloads::plan::Call;
 
 use super::DiskSettings;
+use super::incomplete::IncompleteFiles;
 use super::injection::{Effect, Failure, Injection, Io, Origin, Subject};
 use super::points::CrashPoints;
 use super::retries::Retries;
@@ -36,6 +37,8 @@ pub(crate) enum Notice {
     Stopped(u32),
     /// This fault has made a call fail for the first time.
     Failed(u32),
+    /// The calls that have failed so far have left no file incomplete.
+    Intact,
     /// It stands still for good, because it would take too much memory; the words follow its name.
     Overflowed(String),
 }
@@ -63,6 +66,7 @@ pub(super) struct State {
     /// What the coming power failures have to tear, by their faults.
     pub tears: BTreeMap<u32, Tear>,
     retries: Retries,
+    incomplete: IncompleteFiles,
     settings: DiskSettings,
     mode: Mode,
     has_power: bool,
@@ -125,6 +129,7 @@ impl Server {
             is_used: false,
             tears: BTreeMap::new(),
             retries: Retries::default(),
+            incomplete: IncompleteFiles::default(),
             settings,
             mode: Mode::Released,
             has_power: true,
@@ -179,6 +184,9 @@ impl State {
     pub fn restore(&mut self, copy: DiskState) {
         self.begun = Instant::now().checked_sub(copy.volume.age()).expect("this host has served it for so long");
         (self.volume, self.protected) = (copy.volume, copy.protected);
+
+        // A copy does not say which of its files are incomplete.
+        self.incomplete.assume_loss();
     }
 
     /// The memory of its files, and of its crash points, in bytes.
@@ -257,6 +265,7 @@ impl State {
         if !self.faults.values().any(|other| matches!(other.effect, Effect::Full { .. })) {
             self.volume.room = None;
         }
+        self.report_repair();
         evidence
     }
 
@@ -313,6 +322,7 @@ impl State {
             footprint.extend((bytes.start / PAGE..bytes.end.div_ceil(PAGE)).map(|page| (*ino, page)));
         }
         if let Some(error) = io.and_then(|io| self.retries.error_for(io)) {
+            self.record_failure(io);
             return job(Err(error));
         }
         let mut faults = self.faults.iter_mut().filter(|_| self.mode == Mode::Serving);
@@ -323,7 +333,10 @@ impl State {
         }
         failure.iter().filter(|(_, how)| !matches!(how, Failure::Unseen)).for_each(|(fault, _)| self.failed(*fault));
         let answer = match failure {
-            Some((_, Failure::Whole(error))) => return job(Err(error)),
+            Some((_, Failure::Whole(error))) => {
+                self.record_failure(io);
+                return job(Err(error));
+            }
             Some((_, Failure::Unseen)) => return job(Err(Errno::EIO)),
             Some((_, Failure::NoRoom)) => {
                 let room = self.volume.room.replace(0);
@@ -338,9 +351,27 @@ impl State {
             let path = self.volume.path(ino);
             let faults: Vec<u32> = full.map(|(fault, of)| (of.count(path.clone()), *fault).1).collect();
             faults.into_iter().for_each(|fault| self.failed(fault));
+            self.record_failure(io);
+        } else if let Some(io) = io {
+            self.incomplete.record_success(io);
+            self.report_repair();
         }
         self.check_memory();
         answer
+    }
+
+    fn record_failure(&mut self, io: Option<&Io>) {
+        match io {
+            Some(io) => self.incomplete.record_failure(io, &self.volume),
+            None => self.incomplete.assume_loss(),
+        }
+    }
+
+    /// Reports that the files are intact again. A fault announces only its first error, so this has to wait for its end.
+    fn report_repair(&mut self) {
+        if !self.faults.values().any(Injection::has_caused_error) && self.incomplete.take_repair(&self.volume) {
+            self.notify(Notice::Intact);
+        }
     }
 
     /// The harness has to know of an error before the node can exit because of it.

@@ -1,0 +1,96 @@
+//! The files that failed calls have left incomplete. A program may stumble over one long after the error.
+//!
+//! A file is complete again once the program has deleted it, truncated it to where the failed write began, or written there again.
+//! To append is not enough if the file may end in half a record.
+
+use std::collections::BTreeMap;
+
+use temblor_workloads::plan::Call;
+
+use super::injection::{Io, Subject};
+use crate::testbed::disk::model::{Ino, Volume};
+
+#[derive(Default)]
+pub(super) struct IncompleteFiles {
+    files: BTreeMap<Ino, FailedWrite>,
+    /// Whether a call that changes files has failed since they were last reported intact.
+    has_failure: bool,
+    /// Whether data may be gone for good, as after a failed sync.
+    has_lost_data: bool,
+}
+
+struct FailedWrite {
+    /// The lowest and the highest offset at which a failed call began.
+    first: u64,
+    last: u64,
+    /// The size of the file, if it had unsynced data after such a call. That data may be the first half of a record.
+    torn_size: Option<u64>,
+}
+
+impl IncompleteFiles {
+    /// Records a call that has failed, or has been cut short.
+    pub fn record_failure(&mut self, io: &Io, volume: &Volume) {
+        let Some(call) = io.call else { return };
+        self.has_failure = true;
+
+        match (call, &io.subject) {
+            (Call::Sync, _) => self.assume_loss(),
+            (Call::Write | Call::Allocate | Call::Truncate, Subject::Inode(ino)) => {
+                let offset = io.bytes.start;
+                let failed =
+                    self.files.entry(*ino).or_insert(FailedWrite { first: offset, last: offset, torn_size: None });
+                failed.first = failed.first.min(offset);
+                failed.last = failed.last.max(offset);
+
+                if let Ok(inode) = volume.get(*ino)
+                    && inode.file.is_dirty()
+                {
+                    failed.torn_size.get_or_insert(inode.file.live.size);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Records a call that no fault has affected.
+    pub fn record_success(&mut self, io: &Io) {
+        let Subject::Inode(ino) = io.subject else { return };
+        let Some(failed) = self.files.get(&ino) else { return };
+
+        let repairs = match io.call {
+            Some(Call::Truncate) => io.bytes.end <= failed.first,
+            Some(Call::Write | Call::Allocate) => {
+                let overwrites = |size: u64| io.call == Some(Call::Write) && io.bytes.start < size;
+                io.bytes.contains(&failed.first)
+                    && io.bytes.contains(&failed.last)
+                    && failed.torn_size.is_none_or(overwrites)
+            }
+            _ => false,
+        };
+        if repairs {
+            self.files.remove(&ino);
+        }
+    }
+
+    /// Makes sure that the files are never reported intact.
+    pub fn assume_loss(&mut self) {
+        self.has_lost_data = true;
+    }
+
+    /// Whether all files are intact again after a failure. Returns `true` once, until the next failure.
+    pub fn take_repair(&mut self, volume: &Volume) -> bool {
+        if !self.has_failure || self.has_lost_data {
+            return false;
+        }
+
+        // This runs after every call, so it stops at the first file that still exists.
+        while let Some(first) = self.files.first_entry() {
+            if volume.get(*first.key()).is_ok_and(|inode| inode.links > 0) {
+                return false;
+            }
+            first.remove();
+        }
+        self.has_failure = false;
+        true
+    }
+}
