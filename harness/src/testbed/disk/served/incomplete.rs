@@ -3,7 +3,7 @@
 //! A file is complete again once the program has deleted it, truncated it to where the failed write began, or written there again.
 //! To append is not enough if the file may end in half a record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_workloads::plan::Call;
 
@@ -19,10 +19,10 @@ pub(super) struct IncompleteFiles {
     has_lost_data: bool,
 }
 
+#[derive(Default)]
 struct FailedWrite {
-    /// The lowest and the highest offset at which a failed call began.
-    first: u64,
-    last: u64,
+    /// The offsets at which failed calls began, until they are written again.
+    offsets: BTreeSet<u64>,
     /// The size of the file, if it had unsynced data after such a call. That data may be the first half of a record.
     torn_size: Option<u64>,
 }
@@ -36,11 +36,8 @@ impl IncompleteFiles {
         match (call, &io.subject) {
             (Call::Sync, _) => self.assume_loss(),
             (Call::Write | Call::Allocate | Call::Truncate, Subject::Inode(ino)) => {
-                let offset = io.bytes.start;
-                let failed =
-                    self.files.entry(*ino).or_insert(FailedWrite { first: offset, last: offset, torn_size: None });
-                failed.first = failed.first.min(offset);
-                failed.last = failed.last.max(offset);
+                let failed = self.files.entry(*ino).or_default();
+                failed.offsets.insert(io.bytes.start);
 
                 if let Ok(inode) = volume.get(*ino)
                     && inode.file.is_dirty()
@@ -55,19 +52,19 @@ impl IncompleteFiles {
     /// Records a call that no fault has affected.
     pub fn record_success(&mut self, io: &Io) {
         let Subject::Inode(ino) = io.subject else { return };
-        let Some(failed) = self.files.get(&ino) else { return };
+        let Some(failed) = self.files.get_mut(&ino) else { return };
 
-        let repairs = match io.call {
-            Some(Call::Truncate) => io.bytes.end <= failed.first,
-            Some(Call::Write | Call::Allocate) => {
-                let overwrites = |size: u64| io.call == Some(Call::Write) && io.bytes.start < size;
-                io.bytes.contains(&failed.first)
-                    && io.bytes.contains(&failed.last)
-                    && failed.torn_size.is_none_or(overwrites)
+        match io.call {
+            Some(Call::Truncate) if failed.offsets.first() >= Some(&io.bytes.end) => failed.offsets.clear(),
+            Some(call @ (Call::Write | Call::Allocate)) if failed.offsets.range(io.bytes.clone()).next().is_some() => {
+                failed.torn_size.take_if(|size| call == Call::Write && io.bytes.start < *size);
+                if failed.torn_size.is_none() {
+                    failed.offsets.retain(|offset| !io.bytes.contains(offset));
+                }
             }
-            _ => false,
-        };
-        if repairs {
+            _ => {}
+        }
+        if failed.offsets.is_empty() {
             self.files.remove(&ino);
         }
     }
