@@ -1,4 +1,4 @@
-//! Checks a history file and returns the verdict. Reads the file at most twice.
+//! Checks a history file and returns the verdict. Reads the whole file at most twice.
 //!
 //! The first reading finds the violations. The second one finds the ops that prove them; a clean history does not need it.
 //!
@@ -40,8 +40,8 @@ impl fmt::Display for CheckError {
 
 impl std::error::Error for CheckError {}
 
-/// Judges a history. `open` returns its bytes from the beginning. It is called once, and a second time if there is a
-/// violation. It starts no program, so the property of a history's own checker is unknown.
+/// Judges a history. `open` returns its bytes from the beginning. It is called again if messages turn out to have groups,
+/// and if there is a violation. It starts no program, so the property of a history's own checker is unknown.
 pub fn check<R: Read>(open: impl FnMut() -> io::Result<R>, options: &Options) -> Result<Verdict, CheckError> {
     Ok(check_typed(open, options)?.verdict)
 }
@@ -61,7 +61,14 @@ pub fn check_with<R: Read>(
     options: &Options,
     ask: impl FnOnce(&OwnChecker, u64) -> Option<Answer>,
 ) -> Result<TypedVerdict, CheckError> {
-    check_boxed(&mut || Ok(Box::new(open()?)), options, Box::new(ask))
+    check_boxed(&mut || Ok(Box::new(open()?)), options, Box::new(ask), Groups::Unseen)
+}
+
+/// Whether an op is known to name a group of messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Groups {
+    Unseen,
+    Seen,
 }
 
 type Ask<'a> = Box<dyn FnOnce(&OwnChecker, u64) -> Option<Answer> + 'a>;
@@ -71,6 +78,7 @@ fn check_boxed<'a>(
     open: &mut dyn FnMut() -> io::Result<Box<dyn Read + 'a>>,
     options: &Options,
     ask: Ask<'_>,
+    groups: Groups,
 ) -> Result<TypedVerdict, CheckError> {
     let mut reader = Reader::new(open().map_err(CheckError::Reopen)?);
     let first = reader.next().map_err(CheckError::History)?;
@@ -83,17 +91,32 @@ fn check_boxed<'a>(
     let unknown = |error: JudgeError| HistoryError { line: 1, offset: 0, what: ErrorKind::Line(error.to_string()) };
     let judge = Judge::new(reader.header().cloned(), options);
     let mut judge = judge.map_err(|error| CheckError::History(unknown(error)))?;
+    if groups == Groups::Seen {
+        judge.expect_groups();
+    }
+
     if let Some(mut op) = first {
-        judge.op(&op, reader.names());
         let (mut line, mut has_transactions) = (TransactionLine::default(), false);
-        while reader.read(&mut op).map_err(CheckError::History)? {
+        loop {
+            if let Some(group) = reader.take_group() {
+                // Groups need all earlier ops, which the judge does not keep for other histories.
+                if !judge.expects_groups() {
+                    drop((judge, reader));
+                    return check_boxed(open, options, ask, Groups::Seen);
+                }
+                judge.take_group(&op, &group);
+            }
             judge.take_error(&op, || reader.last_error());
             judge.op(&op, reader.names());
+
             // Transactions have a fast path of their own. Other histories don't pay for trying it.
             has_transactions |= !is_own && matches!(&op.event, Event::Other(other) if other.f == TXN);
             while has_transactions && reader.transaction(&mut line).map_err(CheckError::History)? {
                 judge.take_error(&line.op, || reader.last_error());
                 judge.transaction_line(&line, reader.names());
+            }
+            if !reader.read(&mut op).map_err(CheckError::History)? {
+                break;
             }
         }
     }

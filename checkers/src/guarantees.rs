@@ -8,11 +8,12 @@ use serde_json::Value;
 use crate::checksum::{CHECKSUM, checksum};
 use crate::excerpt::abridged;
 use crate::header::Header;
+use crate::messaging::Messaging;
 
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
 /// The keys below it.
-pub(crate) const KEYS: [&str; 8] = [
+pub(crate) const KEYS: [&str; 9] = [
     "survives",
     "recovers_from",
     "memory_safe",
@@ -21,6 +22,7 @@ pub(crate) const KEYS: [&str; 8] = [
     "logs",
     "other_workloads",
     "faulty_return",
+    "messaging",
 ];
 
 /// The guarantees of a real system.
@@ -52,6 +54,9 @@ pub struct Guarantees {
     /// Whether nodes that the heal leaves out may come back at a `return` line.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faulty_return: bool,
+    /// Which messages its receivers owe.
+    #[serde(skip_serializing_if = "Messaging::is_default")]
+    pub messaging: Messaging,
 }
 
 /// A failure that leaves a node half alive.

@@ -13,6 +13,7 @@ mod evidence;
 mod exits;
 mod findings;
 mod first_ending;
+mod groups;
 mod hold_back;
 mod log_ends;
 mod logs;
@@ -38,13 +39,13 @@ use crate::ledger::faults::Moment;
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::members::Members;
 use crate::ledger::messages::{Id, MessageFlag};
-use crate::ledger::nodes::{Comeback, ExitCause, MAX_NODES};
+use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::transactions::micro_ops::TXN;
 use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
 use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
 use crate::properties::durability;
-use crate::property::{Close, Delivery, NodeReport, Property, ReportContent};
+use crate::property::{Close, Delivery, Property, ReportContent};
 use crate::statistics::Availability;
 use crate::table::{CHECKERS, Checker};
 use crate::verdict::Counts;
@@ -85,6 +86,10 @@ pub struct Judge {
     /// The program that judges all requests, if there is one.
     own: Option<own::Own>,
     first_ending: first_ending::FirstEnding,
+    /// The ops about messages, if they are judged group by group in the end.
+    recording: Option<Box<groups::Recording>>,
+    /// In the judge of one group, which gets no faults: whether one has met a message of that group.
+    has_met_fault: bool,
     counts: Counts,
     /// Requests that have completed in any way.
     completed: u64,
@@ -119,15 +124,15 @@ impl Judge {
         Ok(Self::with_checkers(CHECKERS, header, promises, &options))
     }
 
-    fn with_checkers(
-        table: &[Checker],
+    fn with_checkers<'t>(
+        table: impl IntoIterator<Item = &'t Checker>,
         header: Option<Header>,
         promises: BTreeMap<String, Condition>,
         options: &Options,
     ) -> Judge {
         let judges_reads = promises.keys().any(|name| name.starts_with("reads-") || name == durability::NAME);
         let fifo_gaps = options.fifo_gaps.unwrap_or_default();
-        let checkers: Vec<_> = table.iter().map(|checker| (checker.start)(fifo_gaps)).collect();
+        let checkers: Vec<_> = table.into_iter().map(|checker| (checker.start)(fifo_gaps)).collect();
         let delivery_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_deliveries()).collect();
         let broadcast_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_broadcasts()).collect();
         let invention_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_inventions()).collect();
@@ -161,6 +166,8 @@ impl Judge {
             delivery_checkers,
             broadcast_checkers,
             invention_checkers,
+            recording: None,
+            has_met_fault: false,
             counts: Counts::default(),
             completed: 0,
             awaited: 0,
@@ -177,6 +184,11 @@ impl Judge {
 
     /// Takes the next op of the file.
     pub fn op(&mut self, op: &Op, names: &Names) {
+        if let Some(recording) = &mut self.recording
+            && self.close.is_none()
+        {
+            recording.add(op, names);
+        }
         match self.ledger.members.renamed() {
             None => self.take(op, names),
             Some(names) => self.take(&self.ledger.members.translated(op), &names),
@@ -248,7 +260,7 @@ impl Judge {
     /// The end of the file.
     pub fn finish(mut self, names: &Names, tail: Tail) -> Findings {
         if self.close.is_none() {
-            self.release_all();
+            self.release_all(None);
         }
         if let Some(bound_ns) = self.ledger.serves_within_ns() {
             self.ledger.majorities.set(Default::default(), self.last, &self.ledger.attempts, bound_ns);
@@ -302,7 +314,8 @@ impl Judge {
             Event::Deliver { .. } | Event::Broadcast(_)
                 if !self.ledger.members.serves(node) || self.limits.has_overflowed => {}
             Event::Deliver { message, pos } => {
-                let position = pos.map(|pos| u64::from(pos.get()));
+                // Each group counts its own positions.
+                let position = if self.expects_groups() { None } else { pos.map(|pos| u64::from(pos.get())) };
                 if self.positioned(node, *message, position) {
                     self.delivery(node, *message);
                 }
@@ -389,53 +402,23 @@ impl Judge {
         }
     }
 
-    fn report(&mut self, node: Node, what: ReportContent) {
-        self.report_at(node, self.last, what);
-    }
-
-    fn report_at(&mut self, node: Node, at: Moment, what: ReportContent) {
-        self.pass_report(&NodeReport { node, at, what, group: None });
-    }
-
-    fn pass_report(&mut self, report: &NodeReport) {
-        for checker in &mut self.checkers {
-            checker.reported(&self.ledger, report);
-        }
-        self.ledger.reported.take(&report.what);
-        if let ReportContent::Exited(ExitCause::Itself, ..)
-        | ReportContent::Logged(..)
-        | ReportContent::Misbehaved(..) = report.what
-        {
-            self.ledger.nodes.get_mut(report.node).comeback = Comeback::NotRestarted;
-        }
-        if self.ledger.logs.are_declared()
-            && let ReportContent::Leads(_)
-            | ReportContent::Claims { .. }
-            | ReportContent::StepsDown(_)
-            | ReportContent::Follows(..) = report.what
-        {
-            self.ledger.logs.gaps.note_role(report.node, report.at.index);
-        }
-        // A leader may name itself as the one that it follows.
-        let follows_itself = matches!(report.what, ReportContent::Follows(_, leader) if leader == self.ledger.members.first(report.node));
-        if report.group.is_none() && !follows_itself {
-            self.ledger.replicas.take(report.node, &report.what);
-        }
-    }
-
     /// Passes a delivery to the checkers, in the node's own order, once the position of its message is known.
     #[inline]
     fn pass(&mut self, node: Node, id: Id, at: Moment) {
         let sender = self.ledger.messages.get(id).sender;
         let remote = sender != node;
         // A log does not say when its events happened, so each may have met a fault.
-        let disturbed = remote && (!self.ledger.faults.calm_since(id.at()) || self.ledger.logs.has_deliveries);
+        let disturbed = remote
+            && (!self.ledger.faults.calm_since(id.at()) || self.ledger.logs.has_deliveries || self.has_met_fault);
         let contested = disturbed || remote && self.ledger.nodes.get(node).late > id.at();
         if disturbed {
             self.ledger.disturbed.insert(id.at());
             self.ledger.nodes.get_mut(node).late = self.ledger.messages.len();
         }
         let again = !self.ledger.nodes.deliver(node, id);
+        if again {
+            self.ledger.redeliveries += 1;
+        }
         let place = self.ledger.place(id);
         let is_partial = self.ledger.nodes.get(node).owes_from.is_some();
         let mut delivery =

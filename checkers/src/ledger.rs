@@ -158,6 +158,10 @@ pub struct Ledger {
     pub recovery: Recovery,
     /// Messages whose delivery at some other node than the sender met a fault.
     pub disturbed: Bits,
+    /// How often a node delivered a message again.
+    pub redeliveries: u64,
+    /// The nodes that subscribe only to groups without messages.
+    pub idle_subscribers: Vec<Node>,
     /// The highest term with a leader, and the nodes that claimed to lead it.
     pub led: Option<(u64, Vec<Node>)>,
     /// How many nodes the system has, if the history says so and no more can join.
@@ -218,6 +222,8 @@ impl Ledger {
             faults: FaultLedger::default(),
             recovery: Recovery::default(),
             disturbed: Bits::default(),
+            redeliveries: 0,
+            idle_subscribers: Vec::new(),
             led: None,
             size: None,
             joined_unannounced: false,

@@ -46,6 +46,7 @@ mod latencies;
 mod ledger;
 pub mod linearizability;
 pub mod logs;
+pub mod messaging;
 pub mod op;
 pub mod options;
 mod orders;

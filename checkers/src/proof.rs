@@ -134,6 +134,11 @@ impl Point {
         Point { details: Some(Box::new(details)), ..self }
     }
 
+    /// The index of the op, if it is known already.
+    pub fn line(&self) -> Option<u64> {
+        self.found.as_ref().map(|(step, _)| step.index)
+    }
+
     /// Adds the interval of the operation.
     pub fn with_bar(self, bar: Bar) -> Point {
         Point { bar: Some(bar), ..self }

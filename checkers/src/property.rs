@@ -181,7 +181,7 @@ impl Finding {
     }
 
     /// Adds the deliveries that logs lack without proving a violation.
-    fn with_absences(self, absences: &Absences) -> Finding {
+    pub fn with_absences(self, absences: &Absences) -> Finding {
         let mut finding = self.or_unknown(absences.unknown()).noting(absences.notes());
         if absences.has_excused_loss()
             && let Some(Remark::Excused(notes)) = finding.remark.take()

@@ -91,6 +91,8 @@ struct Context {
     /// Whether a description defines the requests. Then each keeps its JSON, whatever its name.
     has_own_requests: bool,
     ids: MessageIds,
+    /// The group of messages that the latest op has named, until it is taken.
+    group: Option<String>,
     /// Whether an op has changed the members, or named a node's version.
     has_changing_nodes: bool,
     /// The index of the next op.
@@ -107,6 +109,7 @@ impl<R: Read> Reader<R> {
             header: None,
             has_own_requests: false,
             ids: MessageIds::default(),
+            group: None,
             has_changing_nodes: false,
             index: 0,
             time: 0,
@@ -164,6 +167,12 @@ impl<R: Read> Reader<R> {
     pub(crate) fn last_error(&self) -> Option<String> {
         let read = self.buffer[..self.used].strip_suffix(b"\n")?;
         tolerant::error(&read[memchr::memrchr(b'\n', read).map_or(0, |at| at + 1)..])
+    }
+
+    /// The group of messages that the latest op has named. An [`Op`] has no room for it. Call this after every op.
+    #[inline]
+    pub(crate) fn take_group(&mut self) -> Option<String> {
+        self.context.group.take()
     }
 
     /// The nodes known so far. With a header these are all nodes.

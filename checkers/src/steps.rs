@@ -48,7 +48,7 @@ pub struct TypedSteps {
     pub(crate) message_ids: BTreeMap<Message, String>,
 }
 
-/// What a witness says about a test, an assertion or a program that has failed. Empty for all other witnesses.
+/// What a witness says about a group of messages, or a test, an assertion or a program that has failed. Empty for all other witnesses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Details {
@@ -60,6 +60,8 @@ pub struct Details {
     pub is_before_faults: bool,
     /// Whether an assertion marks a place that must never be reached. A correct run doesn't evaluate it.
     pub is_unreachable: bool,
+    /// The group of the messages, if the history has several.
+    pub group: Option<std::sync::Arc<crate::messaging::Group>>,
 }
 
 /// The meaning of a [`Step`].

@@ -67,6 +67,19 @@ impl<V> Tally<V> {
         }
     }
 
+    /// Adds all violations of another tally.
+    pub fn merge(&mut self, other: Tally<V>) {
+        for (at, shelf) in other.shelves.into_iter().enumerate().filter(|(_, shelf)| shelf.count > 0) {
+            let unkept = shelf.count - (shelf.firsts.len() + shelf.rest.len()) as u64;
+            for (rank, kept) in [(Rank::First, shelf.firsts), (Rank::Consequence, shelf.rest)] {
+                for (order, violation) in kept {
+                    self.add(sender(at), rank, order, || violation);
+                }
+            }
+            self.count_more(sender(at), unkept);
+        }
+    }
+
     /// Counts more violations like one that has been added.
     pub fn count_more(&mut self, sender: Option<Node>, more: u64) {
         self.shelves[sender.map_or(0, |node| node.at() + 1)].count += more;

@@ -95,9 +95,18 @@ type nodeObserver struct {
 // Broadcast reports a message, which send puts on the node's one ordered channel. Calls run one at a time, so messages leave
 // in the order of their reports. A report can't be taken back, so no error of send is a refusal.
 func (o *nodeObserver) Broadcast(message any, send func() error) error {
+	return o.broadcast(Body{"message": message}, send)
+}
+
+// BroadcastIn is Broadcast for a message that is only ordered within its group: a topic, a partition or a key.
+func (o *nodeObserver) BroadcastIn(group string, message any, send func() error) error {
+	return o.broadcast(Body{"message": message, "group": group}, send)
+}
+
+func (o *nodeObserver) broadcast(report Body, send func() error) error {
 	o.sending.Lock()
 	defer o.sending.Unlock()
-	o.Report("broadcast", Body{"message": message})
+	o.Report("broadcast", report)
 	if err := send(); err != nil {
 		return fmt.Errorf("failed after its report: %v", err)
 	}
@@ -106,6 +115,14 @@ func (o *nodeObserver) Broadcast(message any, send func() error) error {
 
 // Deliver reports a delivery. Call it from the goroutine that receives.
 func (o *nodeObserver) Deliver(message any) { o.Report("deliver", Body{"message": message}) }
+
+// DeliverIn is Deliver for a message of a group. It is only needed if the sender does not report the group.
+func (o *nodeObserver) DeliverIn(group string, message any) {
+	o.Report("deliver", Body{"message": message, "group": group})
+}
+
+// Session reports a new subscription or view. Call it before the first delivery in that session.
+func (o *nodeObserver) Session() { o.Report("session", nil) }
 
 // Applied reports a message of a replicated log, at the log's own index. It counts as a "deliver".
 func (o *nodeObserver) Applied(index uint64, message any) {

@@ -463,36 +463,50 @@ class Observer:
         self.sending = threading.Lock()
 
     @contextmanager
-    def broadcasting(self, message: int) -> Iterator[None]:
+    def broadcasting(self, message: int, group: str | int | None = None) -> Iterator[None]:
         """Reports a broadcast, which the block sends on the node's one ordered channel. Blocks run one at a time, so messages
-        leave in the order of their reports. A report can't be taken back, so nothing in the block is a refusal."""
+        leave in the order of their reports. A report can't be taken back, so nothing in the block is a refusal.
+
+        `group` is the topic, partition or key within which the message is ordered."""
         if not self.sending.acquire(timeout=TIMEOUT):
             raise Refused("an earlier broadcast is still being sent")
         try:
-            self._report("broadcast", message=message)
+            self._report("broadcast", message=message, group=group)
             with partly_done():
                 yield
         finally:
             self.sending.release()
 
-    def deliver(self, message: int, position: int | None = None) -> None:
+    def deliver(self, message: int, position: int | None = None, group: str | int | None = None) -> None:
         """Call this from the thread that receives. `position` counts from 1, in a log that outlives restarts."""
-        self._report("deliver", message=message, pos=position)
+        self._report("deliver", message=message, pos=position, group=group)
 
-    def applied(self, index: int, message: int | None = None, entry: object = None, state: object = None) -> None:
+    def session(self, group: str | int | None = None) -> None:
+        """Reports a new subscription or view, for all groups or for one. Call this before its first delivery."""
+        self._report("session", group=group)
+
+    def applied(
+        self,
+        index: int,
+        message: int | None = None,
+        entry: object = None,
+        state: object = None,
+        group: str | int | None = None,
+    ) -> None:
         """Reports an entry of a replicated log, at the log's own index. It counts as a "deliver".
 
         Pass either the `message` of a broadcast, or any other command as `entry`. `state` is a hash of the state after it."""
         entry = json.loads(json.dumps(entry, default=repr))  # bytes and dataclasses are not JSON
-        self._report("deliver", index=index, message=message, entry=entry, state=None if state is None else str(state))
+        state = None if state is None else str(state)
+        self._report("deliver", index=index, message=message, entry=entry, state=state, group=group)
 
-    def installed(self, index: int, state: object = None) -> None:
+    def installed(self, index: int, state: object = None, group: str | int | None = None) -> None:
         """Reports that a snapshot has replaced the state, up to and including this index."""
-        self._report("installed", index=index, state=None if state is None else str(state))
+        self._report("installed", index=index, state=None if state is None else str(state), group=group)
 
-    def state(self, index: int, state: object) -> None:
+    def state(self, index: int, state: object, group: str | int | None = None) -> None:
         """Reports a hash of the state after all entries at this index."""
-        self._report("state-hash", index=index, state=str(state))
+        self._report("state-hash", index=index, state=str(state), group=group)
 
     def started(self) -> None:
         """Reports that the replica has restarted, though the adapter has not. It may now apply its log again."""

@@ -115,15 +115,34 @@ pub mod observer {
     /// Reports a message, which `send` puts on the node's one ordered channel. Calls run one at a time, so messages leave in the
     /// order of their reports. A report can't be taken back, so no failure of `send` is a refusal.
     pub fn broadcast<T>(message: u64, send: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+        send_in_turn(json!({ "type": "broadcast", "message": message }), send)
+    }
+
+    /// Like [`broadcast`], for a message that is only ordered within its group: a topic, a partition or a key.
+    pub fn broadcast_in<T>(group: &str, message: u64, send: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+        send_in_turn(json!({ "type": "broadcast", "message": message, "group": group }), send)
+    }
+
+    fn send_in_turn<T>(body: serde_json::Value, send: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
         static SENDING: Mutex<()> = Mutex::new(());
         let _turn = SENDING.lock().unwrap_or_else(PoisonError::into_inner);
-        report(json!({ "type": "broadcast", "message": message }));
+        report(body);
         send().map_err(|(Failure::Refused(_, text) | Failure::Unknown(text))| Failure::Unknown(text))
     }
 
     /// Call this from the thread that receives.
     pub fn deliver(message: u64) {
         report(json!({ "type": "deliver", "message": message }));
+    }
+
+    /// Like [`deliver`], for a message of a group. It is only needed if the sender does not report the group.
+    pub fn deliver_in(group: &str, message: u64) {
+        report(json!({ "type": "deliver", "message": message, "group": group }));
+    }
+
+    /// Reports a new subscription or view. Call this before the first delivery in that session.
+    pub fn session() {
+        report(json!({ "type": "session" }));
     }
 
     /// A message of a replicated log, at the log's own index. It counts as a `deliver`.

@@ -39,6 +39,12 @@ pub fn benchmark(lines: u64, programs: &[PathBuf]) -> io::Result<()> {
         let name = format!("{name}{}", if older.is_some() { " / older" } else { "" });
         row(&name, lines, (program, &file.0), older.map(|older| (&**older, &*file.0)))?;
     }
+    topics(1, lines, &other.0)?;
+    topics(10_000, lines, &own.0)?;
+    row("10,000 groups / one group", lines, (program, &own.0), Some((program, &other.0)))?;
+    topics(0, lines, &own.0)?;
+    row("one group / none named", lines, (program, &other.0), Some((program, &own.0)))?;
+
     type Writer = fn(u64, &Path) -> io::Result<()>;
     let writers: [(&str, Writer); 2] = [("registers", registers), ("transactions", transactions::write_lists)];
     for (name, write) in writers {
@@ -111,6 +117,26 @@ fn registers(lines: u64, path: &Path) -> io::Result<()> {
                 _ => ("read", format!(",\"value\":{}", new + u64::from(client > 2))),
             };
             file.op(&client.to_string(), [kind, f], &format!("{{\"node\":\"n1\",\"key\":{key}{fields}}}"))?;
+        }
+    }
+    file.nemesis("ok", "drained", "null")?;
+    file.finish().map(drop)
+}
+
+/// Five nodes that take turns to broadcast to so many groups. Every node delivers every message.
+fn topics(groups: u64, lines: u64, path: &Path) -> io::Result<()> {
+    let mut file = generate::File::create(path)?;
+    file.nemesis("info", "run", &generate::header("topics", 5, &["fifo-order", "total-order", "agreement"], &[]))?;
+    let nodes = Vec::from_iter((1..=5).map(|node| format!("\"n{node}\"")));
+
+    for (message, sender) in (0..lines / 6).zip(nodes.iter().cycle()) {
+        let value = match (message / 5).checked_rem(groups) {
+            Some(group) => format!(r#"{{"message":{message},"group":"topic-{group}"}}"#),
+            None => message.to_string(),
+        };
+        file.op(sender, ["info", "broadcast"], &value)?;
+        for node in &nodes {
+            file.op(node, ["info", "deliver"], &message.to_string())?;
         }
     }
     file.nemesis("ok", "drained", "null")?;

@@ -8,6 +8,7 @@ use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
 use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::reads::ReadValue;
 use crate::ledger::streams::Reporting;
+use crate::messaging::Redelivery;
 use crate::op::Node;
 use crate::properties::applied_log;
 use crate::property::{Ending, Finding, Remark, listed};
@@ -85,10 +86,10 @@ impl Evidence<'_> {
         if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
             finding = finding.or_doubt(self.end.ledger.logs.reused());
         }
-        if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !is_by_index {
+        if feed.is_of_order() && !is_by_index {
             let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
             finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
-            finding = finding.noting([self.assumed_publishers()]);
+            finding = finding.noting([self.assumed_publishers(), self.redeliveries().filter(|_| is_promised)]);
         }
         finding
     }
@@ -186,7 +187,7 @@ impl Evidence<'_> {
             silent.retain(|node| !self.seems_to_only_send(*node));
         }
         let silent = Vec::from_iter(silent.into_iter().map(|node| end.name(node).to_owned()));
-        if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !silent.is_empty() {
+        if feed.is_of_order() && !silent.is_empty() {
             return Some(format!("the `deliver` pattern matched no known message in the log of {}", listed(silent)));
         }
         logs.unknown_name(if needs_senders { DELIVER } else { feed.report().filter(|_| feed.is_of_elections())? })
@@ -196,6 +197,7 @@ impl Evidence<'_> {
     fn silent_nodes(&self) -> Vec<Node> {
         let mut nodes = self.end.correct();
         nodes.retain(|node| self.end.ledger.logs.declares_at(DELIVER, *node) && !self.has_deliveries(*node));
+        nodes.retain(|node| !self.end.ledger.idle_subscribers.contains(node));
         nodes
     }
 
@@ -219,6 +221,16 @@ impl Evidence<'_> {
         }
         let verb = if names.len() == 1 { "sends" } else { "send" };
         Some(format!("assumed: {} only {verb}", listed(names)))
+    }
+
+    /// A note on the repeated deliveries of a described system.
+    fn redeliveries(&self) -> Option<String> {
+        let count = self.end.ledger.redeliveries;
+        match self.end.ledger.guarantees.as_ref()?.messaging.redelivery {
+            _ if count == 0 => None,
+            Redelivery::AnyOrder => Some(format!("redeliveries, whose order is not checked: {count}")),
+            Redelivery::InOrder => Some(format!("redeliveries, whose order is checked after each restart: {count}")),
+        }
     }
 
     fn unreported(&self, f: &str) -> String {
@@ -261,6 +273,9 @@ impl Evidence<'_> {
     fn doubt(&self, checker: &Checker) -> Option<String> {
         let (Limits { doubt, unsettled, is_crowded, has_overflowed, .. }, ledger) = (self.limits, self.end.ledger);
         let (feed, is_liveness) = (checker.feed, checker.kind == PropertyKind::Liveness);
+        if let Some(why) = ledger.guarantees.as_ref().and_then(|of| of.messaging.subscriptions.conflict(checker.name)) {
+            return Some(why);
+        }
         let needs_all_lines = match checker.name {
             "majority-serves" if ledger.faults.has_dropped => true,
             "reads-invent-nothing" => *is_crowded,
@@ -345,7 +360,7 @@ impl Evidence<'_> {
         if let Some(why) = summary.undecided.get(checker.name) {
             return Some(why.clone());
         }
-        if logs.lost.possible_repeats > 0 && matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) {
+        if logs.lost.possible_repeats > 0 && feed.is_of_order() {
             return Some(format!(
                 "deliveries after a restart are out of order ({}), unless they repeat lines that the kill cut off (if the \
                  system never delivers a message again, require no-duplication too)",

@@ -21,7 +21,7 @@ use crate::op::{Event, Names, Node, Op, Process};
 use crate::outage::Outage;
 use crate::proof::{PointSearch, Proof};
 use crate::properties::recovers;
-use crate::property::{Ending, Property};
+use crate::property::{Ending, Finding, Property};
 use crate::reason::Reason;
 use crate::steps::{DownNodes, TypedVerdict};
 use crate::table::{CHECKERS, Checker, PropertyKind};
@@ -141,11 +141,12 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let mut reasons = reasons(&judge, processes);
     let (checkers, own) = (std::mem::take(&mut judge.checkers), judge.own.take());
     let own_shape = own.as_ref().and_then(Own::shape);
+    let mut of_groups = judge.judge_groups(processes, names);
     let first_findings = judge.judge_first_ending(processes, names);
     let violated_before_return = first_findings.violated();
     let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
         let (end, header) = (evidence.end, evidence.header);
-        let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| weighed(checker, state, evidence));
+        let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| of_groups.weighed(checker, state, evidence));
         let of_own =
             |own: Own| judged(&own.checker.property.clone(), PropertyKind::Safety, own.finish(end), header, end);
         let mut judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
@@ -198,10 +199,19 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
 }
 
 pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
-    let mut finding = state.finish(evidence.end);
-    if let Some(comparison) = &evidence.end.ledger.comparison {
-        finding = comparison.finding(checker.name, finding, evidence.end);
+    weigh_finding(checker, finding_of(checker, state, evidence.end), evidence)
+}
+
+/// What a checker has found, together with what the indexes of deliveries show.
+pub(super) fn finding_of(checker: &Checker, state: Box<dyn Property>, end: &Ending<'_>) -> Finding {
+    let finding = state.finish(end);
+    match &end.ledger.comparison {
+        Some(comparison) => comparison.finding(checker.name, finding, end),
+        None => finding,
     }
+}
+
+pub(super) fn weigh_finding(checker: &Checker, finding: Finding, evidence: &Evidence<'_>) -> Judged {
     let finding = evidence.weigh(checker, finding);
     let mut judged = judged(checker.name, checker.kind, finding, evidence.header, evidence.end);
     if evidence.is_of_other_workload(checker) {

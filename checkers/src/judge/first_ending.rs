@@ -7,7 +7,6 @@
 use serde_json::Value;
 
 use super::Judge;
-use super::findings::weighed;
 use super::nemesis::node_in;
 use super::outcome::Judged;
 use crate::ledger::logs::{BROADCAST, DELIVER, Logs};
@@ -69,6 +68,9 @@ impl Judge {
         let options = Options { fifo_gaps: Some(self.fifo_gaps), ..Options::default() };
         let mut earlier = Judge::with_checkers(CHECKERS, self.header.clone(), self.promises.clone(), &options);
         earlier.limits.is_required = self.limits.is_required;
+        if self.expects_groups() {
+            earlier.expect_groups();
+        }
         earlier.count(first_line, names);
         earlier.first_line(value, names);
         self.first_ending = FirstEnding::Expected(Box::new(earlier));
@@ -104,13 +106,14 @@ impl Judge {
         earlier.drained(Close::Drained, &value, names);
         earlier.ledger.transactions.close();
 
+        let mut of_groups = earlier.judge_groups(processes, names);
         let states = std::mem::take(&mut earlier.checkers);
         let mut findings = Vec::new();
         earlier.with_evidence(processes, names, |evidence| {
             for (checker, state) in
                 CHECKERS.iter().zip(states).filter(|(checker, _)| REPAIRABLE.contains(&checker.name))
             {
-                let finding = weighed(checker, state, evidence);
+                let finding = of_groups.weighed(checker, state, evidence);
                 if stands(&finding, checker, logs) {
                     findings.push(finding);
                 }

@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 
 use super::Judge;
+use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::{Message, Node};
@@ -210,12 +211,12 @@ impl Judge {
         }
     }
 
-    /// The file has ended: releases everything.
-    pub(super) fn release_all(&mut self) {
+    /// The file has ended: releases everything. The judge of a group gets the ledger of the whole history.
+    pub(super) fn release_all(&mut self, whole: Option<&Ledger>) {
         self.compare_applied();
         self.ledger.close();
         if self.ledger.logs.has_deliveries {
-            self.close_logs();
+            self.close_logs(whole);
         }
         while let Some(first) = self.held.nodes().first().copied() {
             let mut moved = false;

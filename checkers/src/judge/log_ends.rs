@@ -7,12 +7,14 @@ use serde_json::Value;
 
 use super::Judge;
 use super::hold_back::WaitingLine;
+use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::lost_lines::LostLines;
 use crate::ledger::logs::send_times::{MARGIN_NS, SendTimes};
 use crate::ledger::logs::{BROADCAST, DELIVER};
 use crate::op::{Message, Node};
+use crate::table::find;
 
 /// A place at which the log of a sender may have lost broadcasts.
 struct LostEnd {
@@ -47,7 +49,7 @@ impl Judge {
     }
 
     /// Completes the events of the logs with the deliveries that still wait, and finds the excuses.
-    pub(super) fn close_logs(&mut self) {
+    pub(super) fn close_logs(&mut self, whole: Option<&Ledger>) {
         let mut unlogged = Vec::new();
         for (node, message, at) in self.held.deliveries() {
             match self.ledger.messages.find(message) {
@@ -57,22 +59,55 @@ impl Judge {
             }
         }
         if self.ledger.logs.summary.anonymous {
-            self.name_unlogged(unlogged);
+            self.name_unlogged(unlogged, whole);
         }
 
         self.ledger.logs.close();
+        if let Some(whole) = whole {
+            return self.close_logs_of_group(whole);
+        }
         self.ledger.logs.due = self.ledger.due_messages();
+        self.find_receivers_behind();
+
+        let mut promises = self.promises.clone();
+        if self.expects_groups() {
+            self.ledger.logs.times = self.ledger.logs.send_times(self.ledger.messages.len());
+            // No order holds between the messages of different groups.
+            promises.retain(|name, _| !find(name).is_some_and(|checker| checker.feed.is_of_order()));
+        }
+        self.ledger.logs.lost = LostLines::find(&self.ledger, &promises);
+    }
+
+    /// Finds the excuses within one group. Its own lines may be too few to show when its messages were sent, so all lines decide that.
+    fn close_logs_of_group(&mut self, whole: &Ledger) {
+        let ids = Vec::from_iter(self.ledger.messages.iter().map(|(_, message)| whole.messages.lookup(message.number)));
+        self.ledger.logs.inherit_times(&whole.logs, &ids);
+
+        self.find_receivers_behind();
+        if whole.guarantees.as_ref().is_none_or(|guarantees| guarantees.messaging.subscribes.is_empty()) {
+            self.ledger.logs.behind.absorb(&mut whole.logs.behind.clone());
+        }
+
+        self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises);
+        if whole.comparison.is_none() && ids.len() < whole.messages.len() {
+            self.ledger.logs.lost.narrow_to(&whole.logs.lost, &ids);
+        }
+    }
+
+    fn find_receivers_behind(&mut self) {
         let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
         self.ledger.logs.behind =
             if must_agree { self.ledger.receivers_behind() } else { self.ledger.workers_behind() };
-        self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises);
     }
 
     /// Names the delivered messages whose broadcasts may be among lost lines, so that their deliveries can still be compared.
     /// The others remain inventions.
-    fn name_unlogged(&mut self, mut deliveries: Vec<(Node, Message, Moment)>) {
+    fn name_unlogged(&mut self, mut deliveries: Vec<(Node, Message, Moment)>, whole: Option<&Ledger>) {
         deliveries.sort_by_key(|(.., at)| at.index);
-        let times = self.ledger.logs.send_times(self.ledger.messages.len());
+        let times = match whole {
+            Some(whole) => whole.logs.times.clone(),
+            None => self.ledger.logs.send_times(self.ledger.messages.len()),
+        };
         let ends = self.lost_ends();
 
         let mut invented = BTreeSet::new();

@@ -55,18 +55,7 @@ impl Judge {
             }
             ("heal", Kind::Ok | Kind::Info) => self.heal(&other.value, names),
             ("interrupted", _) => self.interruption(&other.value),
-            ("restart", kind) if other.value.get("of").is_some() => {
-                match (node_in(&other.value["node"], names), kind) {
-                    (Some(node), Kind::Invoke) => self.begin_restart(node),
-                    (Some(node), Kind::Ok) => {
-                        self.ledger.service.unready.remove(&node);
-                        self.recover(node, RecoveryStep::Ready);
-                    }
-                    // With `fail`, the harness could not start it.
-                    (Some(node), Kind::Fail) => drop(self.ledger.service.unready.remove(&node)),
-                    _ => {}
-                }
-            }
+            ("restart", kind) if other.value.get("of").is_some() => self.restart_op(kind, &other.value, names),
             ("impaired", Kind::Info) => return self.impairment(&other.value, names),
             (FILES_INTACT, Kind::Info) => {
                 let Some(node) = node_in(&other.value["node"], names) else { return };
@@ -134,12 +123,27 @@ impl Judge {
         self.ledger.reported.assertions |= value["declared_assertions"].as_u64() > Some(0);
         self.ledger.executions.unread_assertions = value["unread_assertions"].as_u64().unwrap_or(0);
         self.close = Some(close);
-        self.release_all();
+        self.release_all(None);
     }
 
     fn logs_read(&mut self, value: &Value) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
             (self.ledger.logs.summary, self.ledger.logs.has_summary) = (summary, true);
+        }
+    }
+
+    /// Takes the beginning or the end of a restart that a fault makes.
+    fn restart_op(&mut self, kind: Kind, value: &Value, names: &Names) {
+        let Some(node) = node_in(&value["node"], names) else { return };
+        match kind {
+            Kind::Invoke => self.begin_restart(node),
+            Kind::Ok => {
+                self.ledger.service.unready.remove(&node);
+                self.recover(node, RecoveryStep::Ready);
+            }
+            // The harness could not start it.
+            Kind::Fail => drop(self.ledger.service.unready.remove(&node)),
+            Kind::Info => {}
         }
     }
 

@@ -6,7 +6,9 @@ use super::Judge;
 use crate::applied;
 use crate::copies;
 use crate::faults::RecoveryStep;
+use crate::ledger::faults::Moment;
 use crate::ledger::members::Members;
+use crate::ledger::nodes::{Comeback, ExitCause};
 use crate::ledger::replicated_log::Entry;
 use crate::logs;
 use crate::op::{Names, Node, Other};
@@ -33,6 +35,7 @@ impl Judge {
             logs::CUT | logs::AMBIGUOUS | logs::NEW_SEQUENCE if self.ledger.logs.are_declared() => {
                 return self.log_mark(node, other);
             }
+            "installed" if self.expects_groups() => None,
             "installed" if self.ledger.members.serves(node) && !self.limits.has_overflowed => {
                 let hash = text("hash").and_then(|digits| u64::from_str_radix(digits, 16).ok());
                 if let Some(through) = other.value.get("through").and_then(Value::as_u64) {
@@ -62,6 +65,40 @@ impl Judge {
             let group = other.value.get("group").filter(|_| is_of_election);
             let group = group.map(|group| group.as_str().map_or_else(|| group.to_string(), str::to_owned));
             self.pass_report(&NodeReport { node, at: self.last, what, group });
+        }
+    }
+
+    pub(super) fn report(&mut self, node: Node, what: ReportContent) {
+        self.report_at(node, self.last, what);
+    }
+
+    pub(super) fn report_at(&mut self, node: Node, at: Moment, what: ReportContent) {
+        self.pass_report(&NodeReport { node, at, what, group: None });
+    }
+
+    fn pass_report(&mut self, report: &NodeReport) {
+        for checker in &mut self.checkers {
+            checker.reported(&self.ledger, report);
+        }
+        self.ledger.reported.take(&report.what);
+        if let ReportContent::Exited(ExitCause::Itself, ..)
+        | ReportContent::Logged(..)
+        | ReportContent::Misbehaved(..) = report.what
+        {
+            self.ledger.nodes.get_mut(report.node).comeback = Comeback::NotRestarted;
+        }
+        if self.ledger.logs.are_declared()
+            && let ReportContent::Leads(_)
+            | ReportContent::Claims { .. }
+            | ReportContent::StepsDown(_)
+            | ReportContent::Follows(..) = report.what
+        {
+            self.ledger.logs.gaps.note_role(report.node, report.at.index);
+        }
+        // A leader may name itself as the one that it follows.
+        let follows_itself = matches!(report.what, ReportContent::Follows(_, leader) if leader == self.ledger.members.first(report.node));
+        if report.group.is_none() && !follows_itself {
+            self.ledger.replicas.take(report.node, &report.what);
         }
     }
 

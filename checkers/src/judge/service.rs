@@ -17,6 +17,9 @@ impl Judge {
         self.ledger.guarantees = Guarantees::read(value).ok().flatten();
         if let Some(guarantees) = &self.ledger.guarantees {
             self.ledger.logs.declare(&guarantees.logs, names);
+            if !guarantees.messaging.is_default() {
+                self.expect_groups();
+            }
         }
     }
 

@@ -40,6 +40,10 @@ pub struct Logs {
     pub due: Option<Bits>,
     /// The receivers that lack too many of the other messages for those to be on their way.
     pub behind: Bits,
+    /// When the messages were sent, if the judges of groups share that.
+    pub times: Option<SendTimes>,
+    /// In the judge of a group: whether any message of the whole history is due.
+    has_due_elsewhere: bool,
     pub gaps: Gaps,
     pub neighbours: Neighbours,
     pub summary: Summary,
@@ -126,7 +130,29 @@ impl Logs {
 
     /// When each of so many messages was sent. Log files have no times.
     pub fn send_times(&self, messages: usize) -> Option<SendTimes> {
-        (!self.summary.of_files).then(|| SendTimes::new(self, messages))
+        (!self.summary.of_files).then(|| self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages)))
+    }
+
+    /// Takes what the whole history shows about the times of a group's messages. `ids` has the id of each one there.
+    pub fn inherit_times(&mut self, whole: &Logs, ids: &[Option<Id>]) {
+        self.times = whole.times.as_ref().map(|times| times.of_messages(ids));
+        self.named_at_heal = whole.named_at_heal;
+
+        let Some(due) = &whole.due else { return };
+        self.has_due_elsewhere = !due.is_empty();
+        let own = self.due.insert(Bits::default());
+        for (at, id) in ids.iter().enumerate() {
+            if id.is_some_and(|id| due.contains(id.at())) {
+                own.insert(at);
+            }
+        }
+    }
+
+    /// Stops expecting `deliver` lines from a node.
+    pub fn unsubscribe(&mut self, node: Node) {
+        if let Some(nodes) = self.declared.get_mut(DELIVER) {
+            nodes.retain(|other| *other != node);
+        }
     }
 
     pub fn is_due(&self, id: Id) -> bool {
@@ -195,7 +221,11 @@ impl Logs {
 
     /// Why the lines with this key have no order.
     pub fn unordered(&self, key: &str) -> Option<String> {
-        let keys = if key == "leader" { "leader`, `follows` and `steps-down" } else { key };
+        let keys = match key {
+            "leader" => "leader`, `follows` and `steps-down",
+            DELIVER if self.declares("session") => "deliver` and `session",
+            _ => key,
+        };
         let why =
             || format!("a node's `{keys}` lines are in several streams, and only lines of one stream are ordered");
         self.summary.unordered.contains(key).then(why)
@@ -246,7 +276,7 @@ impl Logs {
     /// Why a line that feeds this report was not used.
     pub fn skipped(&self, report: &str) -> Option<String> {
         let keys: &[&str] = match report {
-            DELIVER => &[DELIVER, BROADCAST, "installed", "state", "start"],
+            DELIVER => &[DELIVER, BROADCAST, "installed", "state", "start", "session"],
             "leader" => &["leader", "follows", "steps-down", "term", "start"],
             _ => &["vote", "term"],
         };

@@ -107,6 +107,11 @@ impl Messages {
         Some(Id(place))
     }
 
+    /// Like [`find`](Self::find), without its cache.
+    pub fn lookup(&self, number: Message) -> Option<Id> {
+        self.runs.find(number).map(Id)
+    }
+
     /// The message with this number. If it is new, this node becomes its sender.
     pub fn named(&mut self, number: Message, sender: Node) -> Id {
         self.find(number).unwrap_or_else(|| {

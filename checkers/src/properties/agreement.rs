@@ -63,6 +63,8 @@ enum Cause {
     Fell,
     /// FIFO order holds it back behind this message.
     HeldBack(Message),
+    /// The node has skipped this earlier message too.
+    Skipped(Message),
     /// Agreement is violated by the same message.
     Agreement,
 }
@@ -164,7 +166,11 @@ impl Agreement {
         }
         let place = end.ledger.place(id)?;
         let (after, first) = self.lacking.get(&(node, place.sender, place.first))?;
-        (*after < place.after).then_some(Cause::HeldBack(*first))
+
+        // A node that has delivered the sender's last message holds nothing back.
+        let stream = end.ledger.stream(place.sender);
+        let goes_on = stream.len().checked_sub(1).is_some_and(|last| end.ledger.nodes.get(node).ever(stream.at(last)));
+        (*after < place.after).then_some(if goes_on { Cause::Skipped(*first) } else { Cause::HeldBack(*first) })
     }
 
     /// The cause, if this message already violates agreement, and therefore uniform agreement too.
@@ -242,6 +248,7 @@ impl Missing {
         let consequence_of = self.cause.map(|cause| match cause {
             Cause::Fell => format!("{name} exited by itself"),
             Cause::HeldBack(first) => format!("{name} lacks m{first}, so FIFO order holds back all later messages"),
+            Cause::Skipped(first) => format!("{name} already lacks m{first} of the same sender"),
             Cause::Agreement => format!("{message} already violates agreement"),
         });
         Proof {

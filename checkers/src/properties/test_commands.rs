@@ -171,7 +171,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         message: failure.message().map(|line| on_one_line(line)),
         status: Some(shortened(&failure.status)),
         is_before_faults: !failure.is_disturbed,
-        is_unreachable: false,
+        ..Details::default()
     };
     points.push(Point::known(*ended, place, format!("{test} {}", failure.how()), output).with_details(details));
     let (what, shape) = match part {

@@ -13,6 +13,7 @@ use crate::excerpt::{abridged, excerpt};
 use crate::header::Header;
 use crate::ledger::objects::{self, Needs};
 use crate::ledger::registers::Access;
+use crate::messaging;
 use crate::op::{ERROR_CODE, Event, Kind, MAX_MESSAGE, NULL, Op, Other, Process, error_code};
 use crate::text::quoted;
 
@@ -214,8 +215,17 @@ fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String
 }
 
 fn indication(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
+    let mut has_group = false;
+    if messaging::takes_group(&f) {
+        // Any report may be called `session`, so only a valid group gives it a meaning.
+        context.group =
+            messaging::group_of(&value).or_else(|why| if f == messaging::SESSION { Ok(None) } else { Err(why) })?;
+        has_group = context.group.is_some();
+    }
+
     let mut message = |id, of| context.ids.number(id, of, &mut context.names);
     match f.as_str() {
+        "broadcast" if has_group => Ok(Event::Broadcast(message(value.get("message"), "a node's broadcast")?)),
         "broadcast" => Ok(Event::Broadcast(message(Some(&value), "a node's broadcast")?)),
         _ if applied::has_index(&f, &value) => {
             applied::validate(&f, &value)?;
@@ -223,6 +233,9 @@ fn indication(f: String, mut value: Value, context: &mut Context) -> Result<Even
                 value["message"] = context.ids.number(value.get("message"), "a delivery", &mut context.names)?.into();
             }
             Ok(other(f, value))
+        }
+        "deliver" if has_group && value.get("pos").is_none() => {
+            Ok(Event::Deliver { message: message(value.get("message"), "a delivery")?, pos: None })
         }
         "deliver" if value.is_object() => {
             let message = message(value.get("message"), "a delivery")?;

@@ -46,6 +46,11 @@ impl Feed {
         matches!(self, Self::Deliveries | Self::Broadcasts | Self::DeliveryOrder | Self::SenderOrder)
     }
 
+    /// Whether these are the events of an order of messages.
+    pub fn is_of_order(self) -> bool {
+        matches!(self, Self::DeliveryOrder | Self::SenderOrder)
+    }
+
     pub fn is_of_elections(self) -> bool {
         matches!(self, Self::Leaders | Self::Terms | Self::Votes)
     }

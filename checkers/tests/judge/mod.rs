@@ -17,6 +17,7 @@ mod limits;
 mod locks;
 mod logs;
 mod members;
+mod messaging;
 mod mutations;
 mod outcome;
 mod own;

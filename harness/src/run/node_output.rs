@@ -5,8 +5,9 @@
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use temblor_checkers::applied;
+use temblor_checkers::messaging;
 use temblor_checkers::op::MAX_MESSAGE;
 
 use super::envelope::{Body, OBSERVE};
@@ -99,6 +100,24 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
     if let Some(value) = with_index(raw, body)? {
         return Ok(Indication::Other(body.kind.to_string(), value));
     }
+
+    let plain = without_group(raw, body)?;
+    if !messaging::takes_group(&body.kind) || !raw.get().contains("\"group\"") {
+        return Ok(plain);
+    }
+    let Some(group) = messaging::group_of(&value(&body.kind, raw)?)? else { return Ok(plain) };
+    let value = match plain {
+        Indication::Broadcast(message) | Indication::Deliver(message, None) => {
+            json!({ "message": message, "group": group })
+        }
+        Indication::Deliver(message, Some(pos)) => json!({ "message": message, "pos": pos, "group": group }),
+        other => return Ok(other),
+    };
+    Ok(Indication::Other(body.kind.to_string(), value))
+}
+
+/// Parses an indication without an index, apart from the group of its message.
+fn without_group(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> {
     match body.kind.as_ref() {
         "broadcast" => Ok(Indication::Broadcast(number("broadcast", "message", body.message)?)),
         "deliver" => {
@@ -150,6 +169,9 @@ pub(super) fn applied_value(kind: &str, report: &Value) -> Result<Value, String>
             field = format!("{}...{}", excerpt(text.as_bytes()), info::hash(text.as_bytes())).into();
         }
         value.insert(key.to_owned(), field);
+    }
+    if let Some(group) = messaging::group_of(report)? {
+        value.insert("group".to_owned(), group.into());
     }
     Ok(value.into())
 }

@@ -18,12 +18,16 @@ def broadcast(message):
         observer.deliver(message)
         raise Refused("no")
 observer.vote(1, "n1"), observer.leader(1), observer.steps_down(), observer.follows(2, "n2")
+observer.session()
+with observer.broadcasting(9, "a"):
+    observer.deliver(9, group="a")
 serve(bool, {"broadcast message": broadcast}, reports=["broadcast", "deliver"])
 "#;
 const GO: &str = r#"package main
 import "time"
 func main() {
     Observer.Vote(1, "n1"); Observer.Leader(1); Observer.StepsDown(); Observer.Follows(2, "n2")
+    Observer.Session(); Observer.BroadcastIn("a", 9, func() error { Observer.DeliverIn("a", 9); return nil })
     Serve(func([]string) error { return nil }, func(_ string, body Body) (Body, error) {
         return nil, Observer.Broadcast(body["message"], func() error {
             time.Sleep(10 * time.Millisecond)
@@ -38,6 +42,7 @@ use adapter::observer::*;
 fn main() {
     offer(&["broadcast", "deliver"]);
     vote(1, "n1"); leader(1); steps_down(); follows(2, "n2");
+    session(); let _ = broadcast_in("a", 9, || Ok(deliver_in("a", 9)));
     adapter::serve(|_| true, |_, body| {
         let message = body["message"].as_u64().unwrap();
         broadcast(message, || {
@@ -77,6 +82,9 @@ pub fn are_in_order(language: &str, build: &[&str], adapter: &str) {
         json!({ "type": "leader", "term": 1 }),
         json!({ "type": "steps-down" }),
         json!({ "type": "follows", "term": 2, "leader": "n2" }),
+        json!({ "type": "session" }),
+        json!({ "type": "broadcast", "message": 9, "group": "a" }),
+        json!({ "type": "deliver", "message": 9, "group": "a" }),
     ];
     assert_eq!(Vec::from_iter(bodies.by_ref().take(expected.len())), expected);
 

@@ -5,6 +5,7 @@ mod cuts;
 mod files;
 mod forms;
 mod logs;
+mod messaging;
 mod mosquitto;
 mod oracle;
 mod printer;

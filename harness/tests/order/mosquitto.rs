@@ -42,3 +42,10 @@ fn messages_that_die_with_the_broker_violate_validity() {
     let faults = [("kill", "sub1", 500, 5_000), ("kill", "sub2", 500, 5_000), ("kill", "broker1", 3_500, 4_000)];
     assert_says(&run("default", &faults, 1), "but no correct receiver delivered it");
 }
+
+#[apply(trial!)]
+#[needs(Need::Machines, BROKER, CLIENTS)]
+fn a_live_subscriber_may_miss_messages_only_between_its_sessions() {
+    run("live", &[("kill", "sub1", 1_000, 4_000)], 0);
+    assert_says(&run("live", &[("pause", "sub1", 1_500, 5_800)], 1), "in one session, but never");
+}

@@ -85,7 +85,11 @@ impl Ledger {
         let Some(due) = &logs.due else { return false };
 
         // Logs that are only written in the end don't show which messages had their time.
-        let shows_times = if logs.declares(BROADCAST) { logs.named_at_heal != Some(0) } else { !due.is_empty() };
+        let shows_times = if logs.declares(BROADCAST) {
+            logs.named_at_heal != Some(0)
+        } else {
+            !due.is_empty() || logs.has_due_elsewhere
+        };
         shows_times && !due.contains(id.at())
     }
 

@@ -107,6 +107,18 @@ impl LostLines {
         self.excuses.get(&(node, id)).copied()
     }
 
+    /// Limits the excuses of a group to those that the whole history allows. `ids` has the id of each message there.
+    pub fn narrow_to(&mut self, whole: &LostLines, ids: &[Option<Id>]) {
+        self.excuses.retain(|(node, id), excuse| {
+            let Some(id) = ids[id.at()].filter(|_| !excuse.is_logged_later) else { return true };
+            let Some(allowed) = whole.excuse(*node, id) else { return false };
+
+            excuse.line = excuse.line.max(allowed.line);
+            excuse.is_plausible &= allowed.is_plausible;
+            true
+        });
+    }
+
     pub fn is_empty(&self) -> bool {
         self.excuses.is_empty()
     }

@@ -7,6 +7,8 @@
 //! That fails for a sender which always logs late, such as one that waits for confirmations. Deliveries that arrive before their
 //! broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything.
 
+use std::sync::Arc;
+
 use super::Logs;
 use super::events::{EventKind, LogEvent};
 use crate::ledger::faults::Moment;
@@ -31,18 +33,28 @@ pub enum Certainty {
     Likely,
 }
 
-/// The times of all messages of a run.
+/// The times of all messages of a run, or of one group.
+#[derive(Clone)]
 pub struct SendTimes {
-    /// By message: the time by which it existed, ns.
-    existed_by: Vec<u64>,
-    /// By node: its logged broadcasts, in order.
-    senders: Vec<Vec<Sent>>,
-    /// By node: how many broadcasts its log was seen to lag behind its sends; `None` if no delivery shows that.
-    lags: Vec<Option<usize>>,
-    /// The requests of clients.
-    requests: Vec<(Id, Moment)>,
-    /// The messages that are known from their deliveries alone, in the order in which they showed up.
-    anonymous: Vec<Sent>,
+    messages: Arc<[MessageTimes]>,
+    /// By node. The last one stands for the messages that are known from their deliveries alone, in the order in which they showed up.
+    senders: Arc<[SenderLog]>,
+}
+
+#[derive(Clone, Copy)]
+struct MessageTimes {
+    /// The time by which it existed, ns.
+    existed_by: u64,
+    requested: Option<Moment>,
+    /// The position of its sender, and its own among that sender's broadcasts.
+    logged: Option<(u32, u32)>,
+}
+
+struct SenderLog {
+    /// Its broadcasts, in order.
+    sent: Vec<Sent>,
+    /// How many broadcasts the log was seen to lag behind the sends; `None` if no delivery shows that.
+    lag: Option<usize>,
 }
 
 #[derive(Clone, Copy)]
@@ -62,13 +74,13 @@ impl SendTimes {
         let events = &logs.events;
         let mut delivered = vec![u64::MAX; messages];
         let mut existed_by = vec![u64::MAX; messages];
-        let mut requests = Vec::new();
+        let mut requests = vec![None; messages];
         for event in events.iter().flat_map(|(_, events)| events) {
             if let EventKind::Deliver(id) | EventKind::Broadcast(id) | EventKind::Request(id) = event.kind {
                 existed_by[id.at()] = existed_by[id.at()].min(event.at.time);
             }
             match event.kind {
-                EventKind::Request(id) => requests.push((id, event.at)),
+                EventKind::Request(id) => requests[id.at()] = Some(event.at),
                 // The lines after the final SIGTERM all have the same time.
                 EventKind::Deliver(id) if logs.stopped.is_none_or(|line| event.at.index < line) => {
                     delivered[id.at()] = delivered[id.at()].min(event.at.time);
@@ -77,48 +89,80 @@ impl SendTimes {
             }
         }
 
-        let senders = Vec::from_iter(events.iter().map(|(_, events)| broadcasts(events, &mut existed_by)));
-        let lags = senders.iter().map(|sent| lag(sent, &delivered)).collect();
-        let anonymous = (messages - logs.anonymous..messages)
-            .map(|at| Sent { id: Id(at as u32), logged: BEGINNING, started: BEGINNING, existed_by: existed_by[at] })
-            .collect();
-        Self { existed_by, senders, lags, requests, anonymous }
+        let mut senders = Vec::new();
+        for (_, events) in events.iter() {
+            let sent = broadcasts(events, &mut existed_by);
+            senders.push(SenderLog { lag: lag(&sent, &delivered), sent });
+        }
+        let anonymous = (messages - logs.anonymous..messages).map(|at| Sent {
+            id: Id(at as u32),
+            logged: BEGINNING,
+            started: BEGINNING,
+            existed_by: existed_by[at],
+        });
+        senders.push(SenderLog { sent: anonymous.collect(), lag: None });
+
+        let times = existed_by.into_iter().zip(requests);
+        let mut times =
+            Vec::from_iter(times.map(|(existed_by, requested)| MessageTimes { existed_by, requested, logged: None }));
+        for (sender, log) in (0..).zip(&senders) {
+            for (position, Sent { id, .. }) in (0..).zip(&log.sent) {
+                times[id.at()].logged = Some((sender, position));
+            }
+        }
+        Self { messages: times.into(), senders: senders.into() }
+    }
+
+    /// The times of only these messages, which get new ids in this order.
+    pub fn of_messages(&self, ids: &[Option<Id>]) -> Self {
+        let unknown = MessageTimes { existed_by: 0, requested: None, logged: None };
+        let messages = ids.iter().map(|id| id.map_or(unknown, |id| self.messages[id.at()])).collect();
+        Self { messages, senders: Arc::clone(&self.senders) }
     }
 
     pub fn existed_by(&self, id: Id) -> u64 {
-        self.existed_by[id.at()]
+        self.messages[id.at()].existed_by
     }
 
     /// By message: how many of these moments, which are in order, had passed when it was sent.
     pub fn count_passed(&self, moments: &[Moment], certainty: Certainty) -> Vec<u32> {
-        let mut counts = vec![0; self.existed_by.len()];
-        for &(id, asked) in &self.requests {
-            counts[id.at()] = moments.partition_point(|moment| is_after(asked, *moment)) as u32;
-        }
+        let firsts = Vec::from_iter(self.senders.iter().map(|sender| sender.firsts_after(moments, certainty)));
 
-        for (sent, lag) in self.senders.iter().zip(&self.lags).chain([(&self.anonymous, &None)]) {
-            let mut undecided = sent.len();
-            for (nth, moment) in moments.iter().enumerate().rev() {
-                let first = first_sent_after(sent, *lag, *moment, certainty).min(undecided);
-                for Sent { id, .. } in &sent[first..undecided] {
-                    counts[id.at()] = counts[id.at()].max(nth as u32 + 1);
-                }
-                undecided = first;
-            }
+        let mut counts = Vec::with_capacity(self.messages.len());
+        for message in self.messages.iter() {
+            let by_request =
+                message.requested.map_or(0, |asked| moments.partition_point(|moment| is_after(asked, *moment)));
+            let by_log = message.logged.map_or(0, |(sender, position)| {
+                firsts[sender as usize].partition_point(|first| *first <= position as usize)
+            });
+            counts.push(by_request.max(by_log) as u32);
         }
         counts
     }
 
     /// Whether a node was seen to log its broadcasts late.
     pub fn logs_late(&self, node: Node) -> bool {
-        self.lags[node.at()].is_some_and(|lag| lag > 0)
+        self.senders.get(node.at()).is_some_and(|sender| sender.lag > Some(0))
     }
 
     /// Whether a node provably sent a message after this moment, and logged it before that line.
     pub fn has_sent_between(&self, node: Node, moment: Moment, line: u64) -> bool {
-        let Some(sent) = self.senders.get(node.at()) else { return false };
-        let first = first_sent_after(sent, self.lags[node.at()], moment, Certainty::Proven);
+        let Some(SenderLog { sent, lag }) = self.senders.get(node.at()) else { return false };
+        let first = first_sent_after(sent, *lag, moment, Certainty::Proven);
         sent.get(first).is_some_and(|first| first.logged.index < line)
+    }
+}
+
+impl SenderLog {
+    /// For each of these moments: the position from which on the broadcasts were sent after it, or after a later one.
+    fn firsts_after(&self, moments: &[Moment], certainty: Certainty) -> Vec<usize> {
+        let mut firsts = vec![0; moments.len()];
+        let mut earliest = self.sent.len();
+        for (first, moment) in firsts.iter_mut().zip(moments).rev() {
+            earliest = earliest.min(first_sent_after(&self.sent, self.lag, *moment, certainty));
+            *first = earliest;
+        }
+        firsts
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Arg, ArgMatches, Args, value_parser};
+use temblor_checkers::messaging::{Redelivery, Subscriptions};
 use temblor_checkers::options::Options;
 
 use crate::host::exit::usage;
@@ -33,6 +34,15 @@ pub(crate) struct LogArgs {
     /// Nodes that only send, and so owe no deliveries
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     publishers: Vec<String>,
+    /// The only groups of messages that a node receives, such as 'n2=orders,audit/*' (repeatable)
+    #[arg(long, value_name = "NODE=GROUPS", value_parser = subscriber)]
+    subscribes: Vec<(String, Vec<String>)>,
+    /// With from-now, a node may miss messages between its sessions, but none within one
+    #[arg(long, value_name = "WHEN", value_parser = ["from-start", "from-now"])]
+    subscriptions: Option<String>,
+    /// With in-order, the messages that a restarted node gets again must be in order too
+    #[arg(long, value_name = "ORDER", value_parser = ["any-order", "in-order"])]
+    redelivery: Option<String>,
     /// Nodes that crashed, whose logs may be missing their last lines
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     crashed: Vec<String>,
@@ -54,20 +64,50 @@ pub(crate) struct LogArgs {
 impl LogArgs {
     /// Whether these paths are the logs of one run.
     pub fn are_meant(&self, paths: &[PathBuf]) -> bool {
-        let Self { logs, text, texts_from, publishers, crashed, cut, whole, settled, more: _ } = self;
+        let Self {
+            logs,
+            text,
+            texts_from,
+            publishers,
+            subscribes,
+            subscriptions,
+            redelivery,
+            crashed,
+            cut,
+            whole,
+            settled,
+            more: _,
+        } = self;
         let is_described = !publishers.is_empty() || !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
-        *logs || !text.is_empty() || texts_from.is_some() || is_described || are_of_course(paths)
+        let has_rules = !subscribes.is_empty() || subscriptions.is_some() || redelivery.is_some();
+        *logs || has_rules || !text.is_empty() || texts_from.is_some() || is_described || are_of_course(paths)
     }
 
     /// The arguments after the first path with which another command reads the same logs.
     pub fn words(&self) -> Vec<String> {
-        let Self { logs, text, texts_from, publishers, crashed, cut, whole, settled, more } = self;
+        let Self {
+            logs,
+            text,
+            texts_from,
+            publishers,
+            subscribes,
+            subscriptions,
+            redelivery,
+            crashed,
+            cut,
+            whole,
+            settled,
+            more,
+        } = self;
         let mut words: Vec<String> = more.iter().map(|path| path.display().to_string()).collect();
         for (key, pattern) in text {
             words.extend(["--text".to_owned(), format!("{}={pattern}", key.name())]);
         }
         words.extend(texts_from.iter().map(|system| format!("--texts-from={system}")));
         words.extend(publishers.iter().map(|node| format!("--publishers={node}")));
+        words.extend(subscribes.iter().map(|(node, groups)| format!("--subscribes={node}={}", groups.join(","))));
+        words.extend(subscriptions.iter().map(|when| format!("--subscriptions={when}")));
+        words.extend(redelivery.iter().map(|order| format!("--redelivery={order}")));
         words.extend(crashed.iter().map(|node| format!("--crashed={node}")));
         words.extend(cut.iter().map(|cut| format!("--cut={cut}")));
         words.extend(whole.then(|| "--whole".to_owned()));
@@ -80,6 +120,9 @@ impl LogArgs {
         let mut settings = Settings {
             texts: self.text.clone(),
             publishers: self.publishers.clone(),
+            subscribes: self.subscribes.clone(),
+            subscriptions: serde_json::from_value::<Option<Subscriptions>>(self.subscriptions.clone().into())?,
+            redelivery: serde_json::from_value::<Option<Redelivery>>(self.redelivery.clone().into())?,
             crashed: self.crashed.clone(),
             cuts: self.cut.clone(),
             are_whole: self.whole,
@@ -109,6 +152,15 @@ pub(in crate::cli) fn with_more_paths(verb: clap::Command) -> clap::Command {
 
 pub(in crate::cli) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {
     flags.try_get_many(MORE).into_iter().flatten().flatten().cloned().collect()
+}
+
+fn subscriber(argument: &str) -> Result<(String, Vec<String>), String> {
+    match argument.split_once('=') {
+        Some((node, groups)) if !node.is_empty() && !groups.is_empty() => {
+            Ok((node.to_owned(), groups.split(',').map(|group| group.trim().to_owned()).collect()))
+        }
+        _ => Err("write NODE=GROUP,GROUP; for a node that receives nothing, use --publishers".to_owned()),
+    }
 }
 
 fn text(argument: &str) -> Result<(Key, String), String> {

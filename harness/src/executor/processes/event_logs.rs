@@ -107,7 +107,7 @@ impl ProcessExecutor<'_> {
             self.cut_logs(node, daemon);
             self.collected.started.insert((node, stream));
         }
-        if !fact.key.is_of_messages() {
+        if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown) {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
         let at = Arrival { quote, ..self.arrival() };

@@ -12,6 +12,7 @@ use std::io::Read;
 use std::num::NonZeroU32;
 
 use temblor_checkers::check::check_typed;
+use temblor_checkers::messaging::Group;
 use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
 use temblor_checkers::options::Options;
 use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
@@ -187,6 +188,8 @@ struct Reading {
     /// The processes whose orders matter: those that deliver or broadcast in a step.
     orders: Vec<(String, OrderOf)>,
     tracks: Vec<Track>,
+    /// The group of the witness. The orders leave out the messages of others.
+    group: Option<std::sync::Arc<Group>>,
     seen: Vec<RelevantOp>,
     /// The number of ops kept for each node.
     kept: Vec<usize>,
@@ -220,6 +223,7 @@ impl Reading {
             last_steps: witness.steps.iter().map(|step| (step.process.clone(), step.index)).collect(),
             orders,
             tracks: Vec::new(),
+            group: typed.details().group.clone(),
             seen: Vec::new(),
             kept: Vec::new(),
             faults: Faults::default(),
@@ -379,6 +383,10 @@ impl Reading {
     }
 
     fn track(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
+        if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
+            return;
+        }
+
         let asked = |(name, kind): &(String, OrderOf)| *kind == of && name == names.name(node);
         if let Some(at) = self.orders.iter().position(asked) {
             self.orders.remove(at);

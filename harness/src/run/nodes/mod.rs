@@ -3,6 +3,7 @@
 mod cluster;
 mod crashes;
 mod excuses;
+mod groups;
 mod lifecycle;
 pub(super) mod offers;
 mod outputs;

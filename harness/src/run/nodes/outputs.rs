@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use temblor_checkers::applied::{self, INSTALLED};
+use temblor_checkers::messaging;
 use temblor_workloads::plan::{LEADER, WRITE};
 
 use crate::run::conductor::Conductor;
@@ -17,10 +18,17 @@ impl Conductor<'_> {
         if let NodeOutput::Indication(indication) = &output {
             self.offers.take(indication);
         }
+        if let NodeOutput::Indication(Indication::Other(kind, value)) = &output
+            && messaging::takes_group(kind)
+            && let Ok(Some(group)) = messaging::group_of(value)
+        {
+            return self.report_in_group(node, kind, value, &group);
+        }
+
         match output {
             NodeOutput::Indication(Indication::Broadcast(message)) => {
                 self.recorder.broadcast(name, message);
-                self.obligations.broadcast(node, message);
+                self.await_broadcast(node, message);
             }
             NodeOutput::Indication(Indication::Deliver(message, position)) => {
                 self.recorder.delivery(name, message, position);
@@ -107,7 +115,7 @@ impl Conductor<'_> {
         }
     }
 
-    fn delivered(&mut self, node: usize, message: u64) {
+    pub(super) fn delivered(&mut self, node: usize, message: u64) {
         self.nodes[node].deliveries += 1;
         let count = self.nodes[node].deliveries;
         self.obligations.delivered(node, message);

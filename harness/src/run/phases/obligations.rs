@@ -142,6 +142,13 @@ impl Obligations {
         }
     }
 
+    /// Makes all nodes owe `message`, whatever becomes of its sender.
+    pub(crate) fn owe(&mut self, message: u64) {
+        if !self.closed.contains(message) {
+            self.open.entry(message).or_default().is_owed = true;
+        }
+    }
+
     /// Lets `node` owe none of its broadcasts so far, unless it acknowledges them or some node delivers them.
     pub(crate) fn excuse_unacknowledged(&mut self, node: usize) {
         for open in self.open.values_mut() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use temblor_checkers::applied::{INSTALLED, START, STATE, has_index};
+use temblor_checkers::messaging::group_of;
 use temblor_checkers::op::MAX_MESSAGE;
 
 use crate::run::conductor::Conductor;
@@ -65,8 +66,9 @@ impl Conductor<'_> {
         }
         let Some((_, keys)) = election else {
             let id = value.get("message").unwrap_or(&value);
+            let with_group = group_of(&value)?.map(|group| json!({ "message": id, "group": group }));
             self.check_message(self.name(node), id, f == "broadcast")?;
-            self.recorder.node(self.name(node), &f, id);
+            self.recorder.node(self.name(node), &f, with_group.as_ref().unwrap_or(id));
             return Ok(json!({}));
         };
         let value = if value.is_null() { json!({}) } else { value };

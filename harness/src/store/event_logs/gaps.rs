@@ -156,7 +156,7 @@ impl NodeLog {
 
 impl Event {
     fn gap() -> Self {
-        Self { at: Arrival::default(), stream: 0, what: What::Gap }
+        Self { at: Arrival::default(), stream: 0, group: None, what: What::Gap }
     }
 }
 

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde_json::json;
 use temblor_checkers::applied::START;
 use temblor_checkers::logs::{AMBIGUOUS, NEW_SEQUENCE};
+use temblor_checkers::messaging::{SESSION, Subscriptions};
+use temblor_checkers::options::FifoGaps;
 
 use super::senders::Sender;
 use super::texts::Key;
@@ -34,6 +36,8 @@ pub(super) struct Resolved {
     /// By node.
     pub ops: Vec<VecDeque<(Arrival, Op)>>,
     pub messages: Vec<Name>,
+    /// By message: the word of its group.
+    pub groups: HashMap<u32, u32>,
 }
 
 struct Resolver<'a> {
@@ -46,6 +50,7 @@ struct Resolver<'a> {
     called: HashMap<u32, Option<usize>>,
     positions: HashMap<Name, u32>,
     messages: Vec<Name>,
+    groups: HashMap<u32, u32>,
     /// By node and segment: the broadcasts that it lacks, by their numbers.
     unlogged: BTreeMap<(usize, usize), BTreeMap<u64, u32>>,
     /// Whether some delivery has no broadcast, and missing lines can't explain that.
@@ -58,7 +63,15 @@ struct Resolver<'a> {
 
 impl EventLogs {
     /// `records_leaders` says that a run has recorded the claims to lead before its final SIGTERM.
-    pub(super) fn resolve(&mut self, promised: Promised, has_requests: bool, records_leaders: bool) -> Resolved {
+    pub(super) fn resolve(&mut self, mut promised: Promised, has_requests: bool, records_leaders: bool) -> Resolved {
+        if self.naming.has_groups {
+            // A sender's numbers may arrive in any order, if they are of different groups.
+            promised.fifo = None;
+            self.qualify_reused_names(has_requests);
+        } else if self.subscriptions == Subscriptions::FromNow {
+            promised.fifo = promised.fifo.and(Some(FifoGaps::Allowed));
+        }
+
         let (naming, mut all) = (self.naming, Vec::new());
         for node in &mut self.nodes {
             let mut segments = std::mem::take(&mut node.segments);
@@ -91,6 +104,7 @@ impl EventLogs {
             has_invention: false,
             anonymous,
             resent: BTreeSet::new(),
+            groups: HashMap::default(),
         };
         all.iter_mut().enumerate().for_each(|(node, segments)| resolver.name_broadcasts(node, segments));
         let drafts =
@@ -102,7 +116,7 @@ impl EventLogs {
         let summary = &mut resolver.logs.summary;
         summary.anonymous &= !resolver.has_invention;
         summary.has_invention = resolver.has_invention;
-        Resolved { ops, messages: resolver.messages }
+        Resolved { ops, messages: resolver.messages, groups: resolver.groups }
     }
 
     /// A message's id in the history: `n2:7`, or `n2/3:7` once its sender's numbers have begun for the third time.
@@ -146,14 +160,29 @@ impl Resolver<'_> {
                 let (position, is_new) = self.position(name);
                 // Within one start of a program, or with numbers that go on, that is a retransmission.
                 if position < first && !self.logs.naming.has_numbers && self.logs.summary.reused.is_none() {
-                    self.logs.summary.reused = Some(self.logs.id_of(name));
+                    let id = self.logs.id_of(name);
+                    if self.logs.naming.has_groups {
+                        self.logs.skip(
+                            Key::Broadcast,
+                            format!("{id:?} was broadcast twice (give each message a unique <id>)"),
+                        );
+                    }
+                    self.logs.summary.reused = Some(id);
                 }
                 if position < first && segment.ending != Ending::Killed {
                     self.resent.insert(position);
                 }
+                self.assign_group(position, event.group);
                 *key = position.into();
                 is_new
             });
+        }
+    }
+
+    /// Gives a message the group that its first line names.
+    fn assign_group(&mut self, position: u32, group: Option<u32>) {
+        if let Some(group) = group {
+            self.groups.entry(position).or_insert(group);
         }
     }
 
@@ -184,10 +213,15 @@ impl Resolver<'_> {
                 self.logs.leave_undecided(&["fifo-order", "causal-order"], &fact);
             }
 
-            for Event { at, what, .. } in std::mem::take(&mut segment.events) {
+            for Event { at, what, group, .. } in std::mem::take(&mut segment.events) {
                 let op = match what {
                     What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
                     What::Start => Some(Op::other(START, json!({}))),
+                    What::Session => {
+                        let value =
+                            group.map_or(json!({}), |word| json!({ "group": self.logs.words.texts[word as usize] }));
+                        Some(Op::other(SESSION, value))
+                    }
                     What::Gap => Some(Op::Gap { is_anywhere: self.logs.nodes[node].is_sparse }),
                     What::Applied(applied) => {
                         let name = applied.id.and_then(|id| self.meant(applied.sender, id.into(), at, &mut refuted));
@@ -202,6 +236,9 @@ impl Resolver<'_> {
                         }
                     },
                 };
+                if let Some(position) = op.as_ref().and_then(Op::delivered) {
+                    self.assign_group(position, group);
+                }
                 ops.extend(op.map(|op| (at, op)));
             }
             drafts.push(ops);

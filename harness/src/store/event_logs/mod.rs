@@ -8,6 +8,7 @@ pub(crate) mod files;
 mod gaps;
 #[cfg(test)]
 mod ground_truth;
+mod groups;
 mod json;
 pub(crate) mod matches;
 mod messages;
@@ -24,6 +25,7 @@ mod writer;
 use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_checkers::logs::{CUT, Summary};
+use temblor_checkers::messaging::Subscriptions;
 use temblor_checkers::options::FifoGaps;
 
 use texts::{Fact, Key, Naming};
@@ -38,6 +40,7 @@ const EVENTS_MAX: usize = if cfg!(test) { 20_000 } else { 30_000_000 };
 pub(crate) struct EventLogs {
     nodes: Vec<NodeLog>,
     naming: Naming,
+    pub subscriptions: Subscriptions,
     /// The ids of messages and the names of nodes, as logs have them.
     words: Interner,
     /// The node that each such name means.
@@ -99,6 +102,8 @@ pub(crate) struct Arrival {
 struct Event {
     at: Arrival,
     stream: u8,
+    /// The word of its group of messages.
+    group: Option<u32>,
     what: What,
 }
 
@@ -115,6 +120,7 @@ enum What {
     Applied(Box<Applied>),
     Election(Box<Fact>),
     Start,
+    Session,
     /// Lines are missing here, although the program went on.
     Gap,
 }
@@ -128,6 +134,7 @@ struct Applied {
     id: Option<u32>,
     entry: Option<u32>,
     hash: Option<u32>,
+    group: Option<u32>,
 }
 
 /// A node's op. Messages are positions in a list of names.
@@ -161,8 +168,8 @@ impl Arrival {
 impl EventLogs {
     /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged everything.
     pub fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
-        let (nodes, words, aliases, summary) = Default::default();
-        let mut logs = Self { nodes, naming, words, aliases, count: 0, heal: None, summary };
+        let (nodes, words, aliases, summary, subscriptions) = Default::default();
+        let mut logs = Self { nodes, naming, subscriptions, words, aliases, count: 0, heal: None, summary };
         logs.summary.settled = is_settled;
         names.iter().for_each(|name| logs.add_node(name));
         logs
@@ -231,6 +238,7 @@ impl EventLogs {
         }
         let mut word = |text: &Option<String>| text.as_ref().map(|text| self.words.intern(text));
         let id = word(&fact.id);
+        let group = word(&fact.group);
         let key = id.map(u64::from).or(fact.number).unwrap_or_default();
         let what = match (fact.key, fact.index) {
             (key, Some(index)) => What::Applied(Box::new(Applied {
@@ -240,15 +248,17 @@ impl EventLogs {
                 sender: word(&fact.node),
                 entry: word(&fact.entry),
                 hash: word(&fact.hash),
+                group,
             })),
             (Key::Identity | Key::Term, _) => return,
             (Key::Start, _) => What::Start,
+            (Key::Session, _) => What::Session,
             (Key::Broadcast, _) => What::Broadcast { key },
             (Key::Deliver, _) => What::Deliver { sender: word(&fact.node), key },
             _ => What::Election(Box::new(fact)),
         };
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
-        segment.events.push(Event { at, stream, what });
+        segment.events.push(Event { at, stream, group, what });
     }
 
     /// The node that a log calls so, perhaps with a port, leading zeros or punctuation.

@@ -13,7 +13,7 @@ impl Event {
     fn order(&self) -> Key {
         match &self.what {
             What::Broadcast { .. } => Key::Broadcast,
-            What::Deliver { .. } => Key::Deliver,
+            What::Deliver { .. } | What::Session => Key::Deliver,
             What::Applied(applied) => applied.key,
             What::Start | What::Gap => Key::Start,
             What::Election(fact) if fact.key == Key::Vote => Key::Vote,

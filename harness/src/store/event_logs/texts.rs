@@ -4,6 +4,8 @@
 const TEXT_MAX: usize = 1_000;
 /// What is wrong with a `deliver` pattern that doesn't identify its message.
 const NEEDS_NAME: &str = "needs either <id>, or <sender> and <number>, or <pos>";
+const NEEDS_GROUP: &str = "this pattern needs <group>, as another pattern for messages has it";
+const GROUP: &str = "<group>";
 /// The placeholder for any text.
 pub(super) const ANY: &str = "<*>";
 /// The placeholder for the node that wrote the line.
@@ -22,6 +24,8 @@ pub(crate) enum Key {
     Identity,
     /// The term of later lines that name none.
     Term,
+    /// A node subscribes anew, or enters a new view.
+    Session,
     Installed,
     #[default]
     Deliver,
@@ -67,6 +71,7 @@ pub(crate) struct Naming {
     pub has_numbers: bool,
     pub has_senders: bool,
     pub has_indexes: bool,
+    pub has_groups: bool,
     /// Whether logs show these events at all.
     pub has_broadcasts: bool,
     pub has_deliveries: bool,
@@ -74,7 +79,7 @@ pub(crate) struct Naming {
 
 impl Key {
     /// The keys of a description.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Broadcast,
         Self::Deliver,
         Self::Leader,
@@ -86,6 +91,7 @@ impl Key {
         Self::State,
         Self::Start,
         Self::Term,
+        Self::Session,
     ];
     /// The keys that only log files need.
     pub const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
@@ -98,6 +104,7 @@ impl Key {
             Self::Start => "start",
             Self::Identity => "identity",
             Self::Term => "term",
+            Self::Session => "session",
             Self::Installed => "installed",
             Self::Deliver => "deliver",
             Self::Broadcast => "broadcast",
@@ -117,10 +124,11 @@ impl Key {
         match self {
             Self::Run => &[],
             Self::Node | Self::Start => &[SELF],
+            Self::Session => &["<group>", SELF],
             Self::Identity => &["<node>", SELF],
-            Self::Broadcast => &["<id>", "<sender>", "<number>", SELF],
-            Self::Deliver => &["<id>", "<sender>", "<number>", "<pos>", "<entry>", "<hash>", SELF],
-            Self::Installed | Self::State => &["<pos>", "<hash>", SELF],
+            Self::Broadcast => &["<id>", "<sender>", "<number>", "<group>", SELF],
+            Self::Deliver => &["<id>", "<sender>", "<number>", "<pos>", "<entry>", "<hash>", "<group>", SELF],
+            Self::Installed | Self::State => &["<pos>", "<hash>", "<group>", SELF],
             Self::Vote | Self::Follows => &["<term>", "<node>", "<group>", SELF],
             Self::Term | Self::StepsDown | Self::Leader => &["<term>", "<group>", SELF],
         }
@@ -193,6 +201,7 @@ impl Naming {
         let names_message = |text: &&str| text.contains("<id>") || text.contains("<number>");
         let first = of_key(Key::Deliver).find(names_message).unwrap_or_default();
         let naming = Self {
+            has_groups: texts.iter().any(|(key, text)| key.is_of_messages() && text.contains(GROUP)),
             has_numbers: first.contains("<number>"),
             has_senders: first.contains("<sender>"),
             has_indexes: of_key(Key::Deliver).any(|text| text.contains("<pos>")),
@@ -218,6 +227,31 @@ impl Naming {
             };
             return Err((at, why.to_owned()));
         }
+
+        naming.check_groups(&texts)?;
         Ok(naming)
+    }
+
+    /// Checks that the patterns leave no message and no index without its group, if they have groups.
+    fn check_groups(self, texts: &[(Key, String)]) -> Result<(), (usize, String)> {
+        let is_in_deliveries = texts.iter().any(|(key, text)| *key == Key::Deliver && text.contains(GROUP));
+        for (at, (key, text)) in texts.iter().enumerate() {
+            let why = match (key, text.contains(GROUP)) {
+                (Key::Broadcast | Key::Installed | Key::State, false) if self.has_groups => NEEDS_GROUP,
+                (Key::Deliver, false) if is_in_deliveries || self.has_groups && self.has_indexes => NEEDS_GROUP,
+                (Key::Deliver, true) if self.has_numbers && !self.has_broadcasts => {
+                    "a `deliver` pattern with <number> and <group> also needs a `broadcast` pattern; for offsets, use <pos>"
+                }
+                (Key::Session, true) if self.has_broadcasts && !self.has_groups => {
+                    "this pattern needs <group> in the `broadcast` patterns too; for the number of a view, write <*>"
+                }
+                (Key::Installed | Key::State, true) if self.has_deliveries && !self.has_groups => {
+                    "this pattern needs <group> in the `deliver` patterns too"
+                }
+                _ => continue,
+            };
+            return Err((at, why.to_owned()));
+        }
+        Ok(())
     }
 }

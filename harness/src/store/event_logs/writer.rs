@@ -13,7 +13,7 @@ use temblor_checkers::logs::{GAP, STOP, SUMMARY};
 
 use super::messages::Resolved;
 use super::texts::Key;
-use super::{Applied, Arrival, EventLogs, Op, Promised};
+use super::{Applied, Arrival, EventLogs, HashMap, Op, Promised};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
 
@@ -34,6 +34,8 @@ pub(super) struct Writer<'a> {
     ops: Vec<VecDeque<(Arrival, Op)>>,
     /// By message: when its broadcast is due, until that is written.
     due: Vec<Option<u32>>,
+    /// By message: the word of its group, until its first op has named that.
+    groups: HashMap<u32, u32>,
 }
 
 /// An op that a run has recorded.
@@ -98,7 +100,7 @@ impl<'a> Writer<'a> {
     pub fn new(
         out: &'a mut dyn Write,
         logs: &'a EventLogs,
-        Resolved { ops, messages }: Resolved,
+        Resolved { ops, messages, groups }: Resolved,
         has_numbers: bool,
     ) -> Self {
         let mut due = vec![None; messages.len()];
@@ -124,6 +126,7 @@ impl<'a> Writer<'a> {
             ids: ids.collect(),
             ops,
             due,
+            groups,
         }
     }
 
@@ -158,6 +161,10 @@ impl<'a> Writer<'a> {
     fn write_next(&mut self, node: usize, latest_ns: u64) -> io::Result<()> {
         let (at, op) = self.ops[node].pop_front().expect("it is this node's turn");
         self.begin(at.ns.min(latest_ns), at.quote);
+        let with_group = match op {
+            Op::Broadcast(message) | Op::Deliver(message) if !self.groups.is_empty() => self.with_group(message),
+            _ => None,
+        };
         let (f, value) = match op {
             Op::Broadcast(message) => {
                 self.due[message as usize] = None;
@@ -169,10 +176,17 @@ impl<'a> Writer<'a> {
             Op::Applied(message, applied) => return self.write_applied(node, message, &applied),
             Op::Other(other) => (other.0, &other.1.to_string()),
         };
+        let value = with_group.as_ref().unwrap_or(value);
         for part in [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":"#, value] {
             self.line.extend_from_slice(part.as_bytes());
         }
         self.end("}")
+    }
+
+    /// The value for the first op of a message that has a group.
+    fn with_group(&mut self, message: u32) -> Option<String> {
+        let group = json!(self.words[self.groups.remove(&message)? as usize]);
+        Some(format!(r#"{{"message":{},"group":{group}}}"#, self.ids[message as usize]))
     }
 
     fn write_applied(&mut self, node: usize, message: Option<u32>, applied: &Applied) -> io::Result<()> {
@@ -183,7 +197,9 @@ impl<'a> Writer<'a> {
             self.line.extend_from_slice(part.as_bytes());
         }
         write_number(&mut self.line, applied.index);
-        for (key, word) in [(r#","entry":"#, applied.entry), (r#","state":"#, applied.hash)] {
+        for (key, word) in
+            [(r#","entry":"#, applied.entry), (r#","state":"#, applied.hash), (r#","group":"#, applied.group)]
+        {
             if let Some(word) = word {
                 self.line.extend_from_slice(key.as_bytes());
                 serde_json::to_writer(&mut self.line, &self.words[word as usize])?;

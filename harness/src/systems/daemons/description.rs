@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 use temblor_checkers::judge::Judge;
+use temblor_checkers::messaging::{Redelivery, Subscriptions};
 use temblor_checkers::options::{FifoGaps, Options};
 use temblor_node::model::{Crashes, Faulty};
 use temblor_workloads::draw::nearest;
@@ -178,6 +179,15 @@ pub struct Description {
     pub promises: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     /// Whether its promises of FIFO and causal order let a node miss messages.
     pub(crate) gaps: Option<FifoGaps>,
+    /// From when on a receiver gets messages.
+    #[serde(default)]
+    pub(super) subscriptions: Subscriptions,
+    /// Whether redeliveries have to be in order.
+    #[serde(default)]
+    pub(super) redelivery: Redelivery,
+    /// The groups of messages that a node or a role receives, if not all.
+    #[serde(default)]
+    pub(super) subscribes: BTreeMap<Spanned<String>, Vec<String>>,
     /// Whether its programs have finished, and have logged everything, when a run ends.
     #[serde(default)]
     pub(super) settled: bool,

@@ -76,6 +76,7 @@ impl Description {
 
     /// Checks that promises have the keys that they need, and that the `forbidden` and `allowed` texts are valid.
     pub(super) fn check_guarantees(&self) -> Result<(), Mistake> {
+        self.check_messaging()?;
         let find_promise = |property: &str| self.promises.values().flatten().find(|name| name.get_ref() == property);
         if self.majority.is_none()
             && let Some(promise) = find_promise(MAJORITY)
@@ -106,6 +107,7 @@ impl Real {
         let nodes = |key| Vec::from_iter(plan.nodes.iter().filter(|node| self.has_text_on(node, key)).cloned());
         guarantees.logs = Key::ALL.map(|key| (key.name().to_owned(), nodes(key))).into();
         guarantees.logs.retain(|_, nodes| !nodes.is_empty());
+        guarantees.messaging = self.description.messaging(&plan.nodes);
         guarantees.other_workloads = self.description.of_other_workloads(&plan.workload);
         guarantees.faulty_return = plan.surroundings.faulty_return && !plan.faulty.is_empty();
         guarantees

@@ -25,6 +25,7 @@ mod localhost;
 mod log_watch;
 mod machine;
 mod memory_errors;
+mod messaging;
 mod mistakes;
 mod nodes;
 mod placeholders;

@@ -9,6 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use regex_lite::escape;
 use serde::Deserialize;
+use temblor_checkers::messaging::Messaging;
 use toml::Spanned;
 
 use super::description::{File, top};
@@ -74,6 +75,8 @@ pub struct Process {
     pub(super) start: Vec<String>,
     #[serde(default)]
     pub(super) term: Vec<String>,
+    #[serde(default)]
+    pub(super) session: Vec<String>,
     /// Texts in which the daemon states the name that logs use for this node.
     #[serde(default)]
     pub(super) identity: Vec<String>,
@@ -118,6 +121,7 @@ impl Process {
             &self.state,
             &self.start,
             &self.term,
+            &self.session,
         ];
         Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
     }
@@ -187,6 +191,10 @@ impl Description {
 }
 
 impl Roles for Description {
+    fn messaging_of(&self, nodes: &[String]) -> Messaging {
+        self.messaging(nodes)
+    }
+
     fn excludes(&self, node: &str, key: Key, pattern: &str) -> bool {
         // A file that is not named after a node may be the log of any role.
         let number = node.trim_start_matches(node.trim_end_matches(|c: char| c.is_ascii_digit())).parse();
@@ -207,6 +215,7 @@ impl Real {
         }
         let naming = Naming::of(&description.texts()).expect("the description was checked");
         let mut logs = EventLogs::new(names, naming, description.settled);
+        logs.subscriptions = description.subscriptions;
         // Each role counts from 1, so a number in a log is ambiguous. The last alias wins: with the keys reversed, a
         // number means a node that broadcasts, or else one that has any texts.
         for key in Key::ALL.into_iter().rev() {

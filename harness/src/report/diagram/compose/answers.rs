@@ -54,6 +54,9 @@ impl Scene<'_> {
             for (node, name) in
                 self.evidence.nodes.iter().enumerate().filter(|(node, _)| !self.roster.is_backend(*node))
             {
+                if self.evidence.steps.details().group.as_ref().is_some_and(|group| group.outsiders.contains(name)) {
+                    continue;
+                }
                 let list = match (self.has(node, *message), self.is_down(node)) {
                     (true, false) => &mut holders.has,
                     (true, true) => &mut holders.had,

@@ -22,6 +22,7 @@ use temblor_checkers::foreign::Utf8;
 use temblor_checkers::guarantees::Guarantees;
 use temblor_checkers::header::{FORMAT, Header};
 use temblor_checkers::logs::SUMMARY;
+use temblor_checkers::messaging::{Messaging, Redelivery, Subscriptions};
 use temblor_checkers::options::Options;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_checkers::verdict::{Outcome, Verdict};
@@ -70,6 +71,10 @@ pub(crate) struct Settings {
     pub roles: Option<Box<dyn Roles>>,
     /// The nodes that owe no deliveries.
     pub publishers: Vec<String>,
+    pub subscriptions: Option<Subscriptions>,
+    pub redelivery: Option<Redelivery>,
+    /// The nodes that owe only some groups, each with those.
+    pub subscribes: Vec<(String, Vec<String>)>,
     pub crashed: Vec<String>,
     pub cuts: Vec<Cut>,
     /// Whether logs are whole even if they are empty or seem to begin late.
@@ -95,6 +100,7 @@ struct Conversion<'a> {
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
     publishers: BTreeSet<usize>,
+    messaging: Messaging,
     crashed: BTreeSet<usize>,
     cuts: Reasons,
     is_truncated: bool,
@@ -181,6 +187,17 @@ fn history_of(
     let find = |flag: &str, name: &str| node_called(flag, name, &reading.nodes, inputs);
     let crashed = settings.crashed.iter().map(|name| find("--crashed", name)).collect::<Result<_>>()?;
     let publishers = settings.publishers.iter().map(|name| find("--publishers", name)).collect::<Result<_>>()?;
+
+    let mut messaging = settings.messaging(&Vec::from_iter(reading.nodes.iter().map(|node| node.name.clone())));
+    for (name, groups) in &settings.subscribes {
+        let node = &reading.nodes[find("--subscribes", name)?];
+        messaging.subscribes.entry(node.name.clone()).or_default().extend_from_slice(groups);
+    }
+    let promises = settings.options.require.as_ref().unwrap_or(&settings.promises);
+    if let Some(why) = promises.iter().find_map(|name| messaging.subscriptions.conflict(name)) {
+        return Err(usage(why));
+    }
+
     let mut cuts = Reasons::new();
     for (position, cut) in settings.cuts.iter().enumerate() {
         if inputs.logs.iter().flat_map(|log| log.paths.windows(2)).any(|files| cut.is_between(&files[0], &files[1])) {
@@ -198,7 +215,7 @@ fn history_of(
         }
     }
     let mut conversion =
-        Conversion { settings, texts, reading: &reading, members, publishers, crashed, cuts, is_truncated };
+        Conversion { settings, texts, reading: &reading, members, publishers, messaging, crashed, cuts, is_truncated };
     conversion.infer_cuts(runs.first().filter(|_| !has_beginning));
     let mut sentences = conversion.sentences(inputs);
     let count = runs.len();
@@ -362,7 +379,9 @@ impl Conversion<'_> {
         let taking_part = self.members.iter().filter(|node| {
             present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
         });
+        events.subscriptions = self.messaging.subscriptions;
         let mut guarantees = Guarantees::default();
+        guarantees.messaging = self.messaging.clone();
         for (key, _) in self.texts {
             let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
@@ -425,6 +444,15 @@ impl Conversion<'_> {
                 // A correct log may hold a command twice, and drop what a deposed leader proposed.
                 promised.retain(|name| !["no-duplication", "validity"].contains(name));
                 promised.push("gap-free-order");
+            }
+            if self.messaging.redelivery == Redelivery::InOrder {
+                promised.retain(|name| *name != "no-duplication");
+                promised.push("fifo-order");
+            }
+            if self.messaging.subscriptions == Subscriptions::FromNow {
+                // No node may have been subscribed when a message was sent.
+                promised.retain(|name| *name != "validity" && Subscriptions::FromNow.conflict(name).is_none());
+                promised.push("fifo-order");
             }
         }
         promised

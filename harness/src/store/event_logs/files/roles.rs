@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::Result;
+use temblor_checkers::messaging::Messaging;
 
 use super::{Conversion, Key, Settings};
 use crate::host::exit::usage;
@@ -17,9 +18,20 @@ const UNLOGGED_SENDER: &str = "the sender";
 pub(crate) trait Roles: fmt::Debug {
     /// Whether a pattern belongs only to other roles than that of the node with this name.
     fn excludes(&self, node: &str, key: Key, pattern: &str) -> bool;
+
+    /// Which messages the nodes with these names owe.
+    fn messaging_of(&self, nodes: &[String]) -> Messaging;
 }
 
 impl Settings {
+    /// Which messages the nodes with these names owe. Flags override the description.
+    pub(super) fn messaging(&self, nodes: &[String]) -> Messaging {
+        let mut messaging = self.roles.as_ref().map(|roles| roles.messaging_of(nodes)).unwrap_or_default();
+        messaging.subscriptions = self.subscriptions.unwrap_or(messaging.subscriptions);
+        messaging.redelivery = self.redelivery.unwrap_or(messaging.redelivery);
+        messaging
+    }
+
     /// Whether the log of a node is searched for a pattern.
     pub(super) fn applies(&self, node: &str, (key, pattern): (Key, &str)) -> bool {
         self.roles.as_ref().is_none_or(|roles| !roles.excludes(node, key, pattern))

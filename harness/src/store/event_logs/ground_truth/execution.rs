@@ -52,6 +52,8 @@ struct Node {
     life: usize,
     /// Its first deliveries, in all lives.
     delivered: Vec<usize>,
+    /// The messages that were sent before one of its sessions began.
+    missed: Vec<usize>,
     /// The messages that this life is going to get again.
     repeats: VecDeque<usize>,
     /// A message that is logged but not sent, or the reverse. Other nodes go on meanwhile, as in a pause.
@@ -133,6 +135,9 @@ impl Generator<'_> {
         let state = &mut self.nodes[node];
         state.is_up = true;
         state.life += 1;
+        if self.setup.has_sessions() {
+            state.missed.clone_from(&self.network);
+        }
 
         let earlier = state.delivered.iter().copied();
         state.repeats = match self.setup.restart {
@@ -194,7 +199,8 @@ impl Generator<'_> {
 
     fn begin_broadcast(&mut self, node: usize) {
         let message = self.execution.messages.len();
-        let causes = self.causes_at(node);
+        let mut causes = self.causes_at(node);
+        causes.retain(|cause| self.setup.group(*cause) == self.setup.group(message));
         let life = self.nodes[node].life;
         self.execution.messages.push(Message { sender: node, life, causes, is_acknowledged: false });
         self.nodes[node].half_sent = Some(message);
@@ -248,12 +254,18 @@ impl Generator<'_> {
             return true;
         }
 
-        let delivered = &self.nodes[node].delivered;
-        let mut ready = self.network.iter().copied().filter(|message| {
+        let delivered = [&self.nodes[node].delivered[..], &self.nodes[node].missed].concat();
+        let ready = self.network.iter().copied().filter(|message| {
             let causes = &self.execution.messages[*message].causes;
             !delivered.contains(message) && causes.iter().all(|cause| delivered.contains(cause))
         });
-        let next = if self.setup.has_total_order() { ready.next() } else { self.dice.try_pick(ready) };
+        let next = match (self.setup.has_total_order(), self.setup.groups) {
+            (false, _) => self.dice.try_pick(ready),
+            (true, 1) => ready.clone().next(),
+            (true, groups) => self
+                .dice
+                .try_pick((0..groups).filter_map(|group| ready.clone().find(|message| message % groups == group))),
+        };
         let Some(message) = next else { return false };
 
         self.nodes[node].delivered.push(message);

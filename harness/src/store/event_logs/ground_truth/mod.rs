@@ -32,6 +32,9 @@ const CASES: u32 = 2_000;
 /// The largest share of inconclusive cases. Without a bound, a judge that never decides would pass.
 const INCONCLUSIVE_MAX: f64 = 0.1;
 
+/// Draws a system with so many messages.
+type Draw = fn(&mut Dice, usize, Names) -> Setup;
+
 /// An observation with its verdict.
 struct Case {
     setup: Setup,
@@ -103,11 +106,20 @@ fn seeds() -> impl Iterator<Item = Dice> {
 
 #[test]
 fn no_correct_execution_is_a_violation() {
+    check_correct(Setup::draw);
+}
+
+#[test]
+fn no_correct_execution_of_a_broker_is_a_violation() {
+    check_correct(Setup::draw_broker);
+}
+
+fn check_correct(draw: Draw) {
     let mut results = Results::default();
     for mut dice in seeds() {
         let messages = dice.pick(&[SMALL, 12, 40]);
         let names = dice.pick(&[Names::Ids, Names::Ids, Names::Numbers, Names::NumbersPerLife]);
-        let setup = Setup::draw(&mut dice, messages, names);
+        let setup = draw(&mut dice, messages, names);
         let case = Case::new(&Execution::draw(&setup, &mut dice), setup, &mut dice);
 
         results.count(&case);
@@ -120,9 +132,18 @@ fn no_correct_execution_is_a_violation() {
 
 #[test]
 fn damage_passes_only_if_a_correct_execution_looks_the_same() {
+    check_damaged(Setup::draw);
+}
+
+#[test]
+fn damage_to_a_broker_passes_only_if_a_correct_execution_looks_the_same() {
+    check_damaged(Setup::draw_broker);
+}
+
+fn check_damaged(draw: Draw) {
     let mut results = Results::default();
     for mut dice in seeds() {
-        let setup = Setup::draw(&mut dice, SMALL, Names::Ids);
+        let setup = draw(&mut dice, SMALL, Names::Ids);
         let mut execution = Execution::draw(&setup, &mut dice);
         let damage = Damage::plant(&mut execution, &setup, &mut dice);
         let case = Case::new(&execution, setup, &mut dice);
@@ -145,7 +166,8 @@ fn damage_passes_only_if_a_correct_execution_looks_the_same() {
 #[test]
 fn the_oracle_accepts_every_correct_execution() {
     for mut dice in seeds() {
-        let setup = Setup::draw(&mut dice, SMALL, Names::Ids);
+        let draw = dice.pick::<Draw>(&[Setup::draw, Setup::draw_broker]);
+        let setup = draw(&mut dice, SMALL, Names::Ids);
         let seen = Observation::new(&Execution::draw(&setup, &mut dice), &setup, &mut dice);
 
         assert!(oracle::can_be_correct(&seen, &setup, LostLines::Any), "{setup:?}\n{seen}");

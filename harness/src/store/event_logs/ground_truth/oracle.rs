@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use temblor_checkers::messaging::Redelivery;
+
 use super::execution::Action;
 use super::observation::{Observation, Sighting};
 use super::setup::{Setup, View};
@@ -96,7 +98,9 @@ impl Oracle<'_> {
                     Action::Deliver(cause) if is_causal && (is_same_life || self.setup.view == View::Adapter) => cause,
                     _ => continue,
                 };
-                self.precedes.insert((cause, message));
+                if self.setup.group(cause) == self.setup.group(message) {
+                    self.precedes.insert((cause, message));
+                }
             }
         }
     }
@@ -170,11 +174,69 @@ impl Oracle<'_> {
             return false;
         }
 
-        self.precedes.iter().all(|(cause, effect)| match (position(&order, *cause), position(&order, *effect)) {
-            (_, None) => true,
-            (None, Some(_)) => self.setup.allows_gaps,
-            (Some(cause), Some(effect)) => cause < effect,
+        let has_gap = self.precedes.iter().any(|(cause, effect)| order.contains(effect) && !order.contains(cause));
+        let lacks_message = if self.setup.has_sessions() { self.has_hole(log) } else { has_gap };
+        let has_swap = self.orders(log).iter().any(|order| {
+            self.precedes
+                .iter()
+                .any(|(cause, effect)| position(order, *effect).is_some_and(|at| order[at..].contains(cause)))
+        });
+        !has_swap && (self.setup.allows_gaps || !lacks_message) && self.share_order(log, log)
+    }
+
+    /// The sequences of a node that have to keep the promised orders.
+    fn orders(&self, log: &Log) -> Vec<Vec<usize>> {
+        let mut orders = vec![first_deliveries(log)];
+        if self.setup.redelivery == Redelivery::InOrder {
+            orders.extend(lives(log).map(first_deliveries));
+        }
+        orders
+    }
+
+    /// Whether a session lacks a message after its first delivery: before its last one or, if it stays open, at all.
+    fn has_hole(&self, log: &Log) -> bool {
+        let missing = Vec::from_iter(self.broadcasts.iter().filter(|(message, _)| !delivers(log, **message)));
+        lives(log).enumerate().any(|(nth, life)| {
+            missing.iter().any(|&(&message, broadcast)| {
+                let is_due =
+                    (broadcast.is_acknowledged || broadcast.has_survived) && self.seen.is_correct(broadcast.sender);
+                let has_later = deliveries(life).any(|later| self.precedes.contains(&(message, later)));
+                let is_open = nth + 1 == lives(log).count();
+                life.iter().any(|step| self.shows_session(step, message)) && (has_later || is_open && is_due)
+            })
         })
+    }
+
+    /// Whether this step delivers a message that the same sender had sent to the same group before that one.
+    fn shows_session(&self, step: &Sighting, message: usize) -> bool {
+        let Action::Deliver(earlier) = step.action else { return false };
+        let Broadcast { sender, has_survived, .. } = self.broadcasts[&message];
+        let is_related = self.setup.group(earlier) == self.setup.group(message)
+            && self.broadcasts.get(&earlier).is_some_and(|other| other.sender == sender);
+        let starts_later =
+            self.seen.at_node(sender).any(|other| other.action == Action::Start && other.second > step.second);
+
+        self.precedes.contains(&(earlier, message))
+            || is_related && has_survived && starts_later && self.setup.view != View::Files
+    }
+
+    /// The messages of one group in a sequence.
+    fn restricted(&self, order: &[usize], group: usize) -> Vec<usize> {
+        order.iter().copied().filter(|message| self.setup.group(*message) == group).collect()
+    }
+
+    /// Whether two logs have their common messages in the same order, if that is promised.
+    fn share_order(&self, log: &Log, other: &Log) -> bool {
+        let setup = self.setup;
+        let are_correct = self.owes_deliveries(log) && self.owes_deliveries(other);
+        if !setup.has_total_order() || setup.promises("total-order") && !are_correct {
+            return true;
+        }
+
+        let others = self.orders(other);
+        self.orders(log).iter().flat_map(|ours| (0..setup.groups).map(|group| self.restricted(ours, group))).all(
+            |ours| others.iter().all(|theirs| ours.iter().filter_map(|message| position(theirs, *message)).is_sorted()),
+        )
     }
 
     /// Whether the chosen logs of the first nodes extend to a correct execution.
@@ -210,13 +272,15 @@ impl Oracle<'_> {
         if obliges && self.owes_deliveries(log) && !theirs.iter().all(|message| ours.contains(message)) {
             return false;
         }
-        if setup.promises("gap-free-order") && !ours.starts_with(&theirs) && !theirs.starts_with(&ours) {
-            return false;
-        }
 
-        let are_correct = self.owes_deliveries(log) && self.owes_deliveries(other);
-        let share_order = setup.promises("uniform-total-order") || setup.promises("total-order") && are_correct;
-        !share_order || ours.iter().filter_map(|message| position(&theirs, *message)).is_sorted()
+        let has_fork = setup.promises("gap-free-order")
+            && (0..setup.groups).any(|group| {
+                self.restricted(&ours, group)
+                    .into_iter()
+                    .zip(self.restricted(&theirs, group))
+                    .any(|(one, other)| one != other)
+            });
+        !has_fork && self.share_order(log, other)
     }
 
     /// Validity, and what uniform agreement says about acknowledged messages.
@@ -276,7 +340,13 @@ impl Oracle<'_> {
             View::Adapter | View::Files => true,
         };
 
-        let needed = if self.setup.promises("causal-order") { line } else { previous + 1 };
+        let cause = earlier.iter().rposition(|step| match step.action {
+            Action::Deliver(cause) => {
+                self.setup.promises("causal-order") && self.setup.group(cause) == self.setup.group(message)
+            }
+            _ => false,
+        });
+        let needed = previous.max(cause.unwrap_or(0)) + 1;
         is_in_time && done[sender] >= needed
     }
 }
@@ -290,6 +360,10 @@ fn add_lost_lines(logs: &mut Vec<Log>, kill: Sighting, messages: &BTreeSet<usize
         }
         next += 1;
     }
+}
+
+fn lives(log: &[Sighting]) -> impl Iterator<Item = &[Sighting]> {
+    log.split(|sighting| sighting.action == Action::Kill)
 }
 
 fn deliveries(log: &[Sighting]) -> impl Iterator<Item = usize> {

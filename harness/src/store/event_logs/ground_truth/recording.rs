@@ -54,6 +54,8 @@ fn history_of_files(seen: &Observation, setup: &Setup, folder: &Path) -> File {
         crashed: names(setup, |node| !seen.is_correct(node)),
         publishers: names(setup, |node| !setup.receives(node)),
         is_settled: true,
+        subscriptions: Some(setup.subscriptions),
+        redelivery: Some(setup.redelivery),
         options: options(setup),
         ..Settings::default()
     };
@@ -67,7 +69,8 @@ fn history_of_run(seen: &Observation, setup: &Setup, folder: &Path) -> File {
     let header = serde_json::from_value::<Header>(header).unwrap().judged_by(&options(setup));
 
     // Buffered lines don't show which messages were sent before the heal, so their user has to say that all were.
-    let logs = EventLogs::new(&nodes, Naming::of(&patterns(setup)).unwrap(), setup.view == View::Buffered);
+    let mut logs = EventLogs::new(&nodes, Naming::of(&patterns(setup)).unwrap(), setup.view == View::Buffered);
+    logs.subscriptions = setup.subscriptions;
     let reader = LineReader::new(&patterns(setup), str::to_owned);
     let mut run = Run { seen, setup, history: Vec::new(), now_ns: 0, logs, reader };
     run.op("nemesis", "info", "run", guarantees(setup).header_with_checksum(&header));
@@ -103,6 +106,14 @@ impl Run<'_> {
             }
             Action::Request(message) => self.request("invoke", node, message),
             Action::Acknowledge(message) => self.request("ok", node, message),
+            Action::Broadcast(message) if reports && self.setup.groups > 1 => {
+                self.op(
+                    name(node),
+                    "info",
+                    "broadcast",
+                    json!({ "message": message, "group": self.setup.group(message) }),
+                );
+            }
             Action::Broadcast(message) if reports => self.op(name(node), "info", "broadcast", json!(message)),
             Action::Deliver(message) if reports => self.op(name(node), "info", "deliver", json!(message)),
             Action::Follow { term, leader } if reports => {
@@ -152,6 +163,8 @@ impl Run<'_> {
 
 fn guarantees(setup: &Setup) -> Guarantees {
     let mut guarantees = Guarantees::default();
+    guarantees.messaging.subscriptions = setup.subscriptions;
+    guarantees.messaging.redelivery = setup.redelivery;
     if setup.view == View::Adapter {
         return guarantees;
     }
@@ -178,6 +191,12 @@ fn options(setup: &Setup) -> Options {
 fn patterns(setup: &Setup) -> [(Key, &'static str); 2] {
     match setup.names {
         _ if setup.is_election() => [(Key::Leader, "won <term>"), (Key::Follows, "following <node> in <term>")],
+        Names::Ids if setup.groups > 1 => {
+            [(Key::Broadcast, "sent <id> in <group>"), (Key::Deliver, "got <id> from <*> in <group>")]
+        }
+        _ if setup.groups > 1 => {
+            [(Key::Broadcast, "sent <number> in <group>"), (Key::Deliver, "got <number> from <sender>")]
+        }
         Names::Ids => [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")],
         _ => [(Key::Broadcast, "sent <number>"), (Key::Deliver, "got <number> from <sender>")],
     }
@@ -186,9 +205,10 @@ fn patterns(setup: &Setup) -> [(Key, &'static str); 2] {
 fn line(action: Action, seen: &Observation, setup: &Setup) -> String {
     match action {
         Action::Start => "up".to_owned(),
-        Action::Broadcast(message) => format!("sent {}", label(message, seen, setup)),
+        Action::Broadcast(message) => format!("sent {} in {}", label(message, seen, setup), setup.group(message)),
         Action::Deliver(message) => {
-            format!("got {} from {}", label(message, seen, setup), name(seen.messages[message].sender))
+            let sender = name(seen.messages[message].sender);
+            format!("got {} from {sender} in {}", label(message, seen, setup), setup.group(message))
         }
         Action::Lead { term } => format!("won {term}"),
         Action::Follow { term, leader } => format!("following {} in {term}", name(leader)),

@@ -1,5 +1,6 @@
 //! The traits of a system, and how temblor watches it.
 
+use temblor_checkers::messaging::{Redelivery, Subscriptions};
 use temblor_workloads::chance::mix;
 
 /// Everything about a case that is fixed before it runs.
@@ -18,6 +19,10 @@ pub(super) struct Setup {
     /// How many messages are broadcast, or how many terms begin.
     pub messages: usize,
     pub kills: usize,
+    /// Message m belongs to group m % `groups`. A single group is not named.
+    pub groups: usize,
+    pub subscriptions: Subscriptions,
+    pub redelivery: Redelivery,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +116,35 @@ impl Setup {
             has_requests: view == View::Adapter,
             messages,
             kills: 1 + dice.below(3),
+            groups: 1,
+            subscriptions: Subscriptions::FromStart,
+            redelivery: Redelivery::AnyOrder,
         }
+    }
+
+    /// Draws a system that has groups, sessions or ordered redelivery, as a broker does.
+    pub fn draw_broker(dice: &mut Dice, messages: usize, names: Names) -> Self {
+        // Numbers that each life reuses can't serve as ids within groups.
+        let groups = if names == Names::NumbersPerLife { 1 } else { 1 + dice.below(3) };
+        let mut setup = Self { groups, ..Self::draw(dice, messages, names) };
+
+        if dice.one_in(3) {
+            setup.subscriptions = Subscriptions::FromNow;
+            setup.restart = Restart::Remembers;
+            setup.promises.retain(|name| name.ends_with("total-order"));
+            setup.promises.extend(["fifo-order", "no-creation", "no-duplication"]);
+        } else if setup.restart != Restart::RepeatsLate && dice.one_in(2) {
+            setup.redelivery = Redelivery::InOrder;
+        }
+        setup
+    }
+
+    pub fn group(&self, message: usize) -> usize {
+        message % self.groups
+    }
+
+    pub fn has_sessions(&self) -> bool {
+        self.subscriptions == Subscriptions::FromNow
     }
 
     pub fn promises(&self, property: &str) -> bool {

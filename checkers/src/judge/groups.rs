@@ -1,0 +1,180 @@
+//! Judges the properties of messages group by group, as for the topics of a broker.
+//!
+//! The [`Recording`] keeps the ops about messages. In the end, a judge of its own gets the history restricted to each group
+//! ([`projection`]), so the checkers know nothing about groups. A property's result is the worst of them. [`sessions`] and
+//! [`redeliveries`] add their rules there, so a history with those is recorded too, even if it has only one group.
+
+mod projection;
+mod recording;
+mod redeliveries;
+mod sessions;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use self::projection::Projection;
+pub(super) use self::recording::Recording;
+use super::Judge;
+use super::evidence::Evidence;
+use super::findings::{weigh_finding, weighed};
+use super::outcome::Judged;
+use crate::messaging::{Group, Messaging};
+use crate::op::{Names, Node, Op};
+use crate::proof::Proof;
+use crate::property::{Finding, Property, Remark};
+use crate::steps::Details;
+use crate::table::Checker;
+use crate::text::{quoted, shortened};
+
+/// The findings of all groups together, by property. Empty for a history without groups.
+#[derive(Default)]
+pub(super) struct GroupFindings(BTreeMap<&'static str, Merged>);
+
+/// The findings of one property so far.
+struct Merged {
+    finding: Finding,
+    /// How many groups have a remark. The finding has only one of them.
+    remarks: u64,
+}
+
+impl Judge {
+    /// Makes the judge keep the ops about messages. Call this before any of them.
+    pub(crate) fn expect_groups(&mut self) {
+        self.recording.get_or_insert_default();
+    }
+
+    #[inline]
+    pub(crate) fn expects_groups(&self) -> bool {
+        self.recording.is_some()
+    }
+
+    /// Takes the group that the next op names.
+    pub(crate) fn take_group(&mut self, op: &Op, group: &str) {
+        if let Some(recording) = &mut self.recording {
+            recording.assign(op, group);
+        }
+        if let Some(earlier) = self.first_ending.judge() {
+            earlier.take_group(op, group);
+        }
+    }
+
+    /// Judges each group, once the history has ended.
+    pub(super) fn judge_groups(&mut self, processes: &[Node], names: &Names) -> GroupFindings {
+        let mut findings = GroupFindings::default();
+        let Some(recording) = self.recording.take().filter(|_| !self.limits.has_overflowed) else { return findings };
+        let messaging = self.ledger.guarantees.as_ref().map(|of| of.messaging.clone()).unwrap_or_default();
+
+        for (name, patterns) in &messaging.subscribes {
+            if !patterns.iter().any(|pattern| recording.has_group(pattern)) {
+                self.ledger.idle_subscribers.extend(names.find(name));
+            }
+        }
+
+        let mut possible_repeats = 0;
+        for (name, ops) in recording.groups() {
+            let projection =
+                Projection { whole: self, recording: &recording, messaging: &messaging, name, ops, processes, names };
+            let result = projection.judge();
+            possible_repeats += result.possible_repeats;
+
+            let group = Arc::new(result.group);
+            for (property, mut finding) in result.findings {
+                if let Some(name) = name {
+                    finding = in_group(finding, name, &group);
+                }
+                findings.add(property, finding);
+            }
+        }
+        self.ledger.logs.lost.possible_repeats = possible_repeats;
+        findings.with_mistakes(&recording, &messaging)
+    }
+}
+
+impl GroupFindings {
+    /// Judges a property by its groups, or else by `state`, which has seen the whole history.
+    pub fn weighed(&mut self, checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
+        let Some(Merged { finding, remarks }) = self.0.remove(checker.name) else {
+            return weighed(checker, state, evidence);
+        };
+        let more = (remarks > 1).then(|| format!("other groups with such remarks: {}", remarks - 1));
+        weigh_finding(checker, finding.noting([more]), evidence)
+    }
+
+    /// Adds the signs that the user has named the groups wrongly.
+    fn with_mistakes(self, recording: &Recording, messaging: &Messaging) -> Self {
+        let conflict = recording.conflict.map(|index| {
+            format!("line {} broadcasts a message to a second group (give each message a unique id)", index + 1)
+        });
+        let unused = messaging.subscribes.iter().find_map(|(node, patterns)| {
+            let pattern = patterns.iter().find(|pattern| !recording.has_group(pattern))?;
+            Some(format!("{} subscribes to {}, but no message has that group", shortened(node), quoted(pattern)))
+        });
+
+        let each = self.0.into_iter().map(|(property, Merged { finding, remarks })| {
+            let finding = finding.or_doubt(conflict.clone()).or_unknown(conflict.clone()).noting([unused.clone()]);
+            (property, Merged { finding, remarks })
+        });
+        Self(each.collect())
+    }
+
+    fn add(&mut self, property: &'static str, finding: Finding) {
+        let remarks = u64::from(finding.remark.is_some());
+        let merged = match self.0.remove(property) {
+            Some(known) => Merged { finding: worst(known.finding, finding), remarks: known.remarks + remarks },
+            None => Merged { finding, remarks },
+        };
+        self.0.insert(property, merged);
+    }
+}
+
+/// Combines two findings. A doubt about the violations in one does not extend to those in the other.
+fn worst(mut first: Finding, mut second: Finding) -> Finding {
+    if severity(&second) > severity(&first) {
+        std::mem::swap(&mut first, &mut second);
+    }
+    if second.doubt.is_none() {
+        first.tally.merge(second.tally);
+    }
+
+    // An excused loss changes the classification, so that remark must stay.
+    if !matches!(first.remark, Some(Remark::ExcusedLoss(_))) {
+        first.remark = second.remark.or(first.remark);
+    }
+    first.exercised += second.exercised;
+    first.or_unknown(second.unknown)
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    NoViolation,
+    Doubtful,
+    Proven,
+}
+
+fn severity(finding: &Finding) -> Severity {
+    match (finding.tally.count(|_| true), &finding.doubt) {
+        (0, _) => Severity::NoViolation,
+        (_, Some(_)) => Severity::Doubtful,
+        (_, None) => Severity::Proven,
+    }
+}
+
+/// Names the group in all that a finding says.
+fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
+    let name_in = |text: &mut String| *text = format!("in group {}, {text}", quoted(name));
+    if let Some(unknown) = &mut finding.unknown {
+        name_in(&mut unknown.why);
+    }
+    if let Some(Remark::Excused(text) | Remark::ExcusedLoss(text)) = &mut finding.remark {
+        name_in(text);
+    }
+
+    finding.tally = finding.tally.map(|mut proof: Proof| {
+        name_in(&mut proof.sentence);
+        if let Some(last) = proof.points.pop() {
+            proof.points.push(last.with_details(Details { group: Some(Arc::clone(group)), ..Details::default() }));
+        }
+        proof
+    });
+    finding
+}

@@ -1,0 +1,196 @@
+//! Judges the history restricted to one group.
+
+use std::collections::BTreeMap;
+
+use super::recording::{Recording, message_of};
+use super::sessions::Sessions;
+use super::{Severity, redeliveries, severity, worst};
+use crate::guarantees::Guarantees;
+use crate::judge::Judge;
+use crate::judge::findings::finding_of;
+use crate::ledger::logs::BROADCAST;
+use crate::messaging::{Group, Messaging, Redelivery, Subscriptions};
+use crate::op::{Names, Node, Op};
+use crate::options::{FifoGaps, Options};
+use crate::property::Finding;
+use crate::table::{CHECKERS, Checker, Feed, PropertyKind};
+use crate::tally::Tally;
+
+/// Findings by their properties.
+pub(super) type Findings = BTreeMap<&'static str, Finding>;
+
+/// One group of a history that has ended.
+pub(super) struct Projection<'a> {
+    /// The judge that has seen all ops.
+    pub whole: &'a Judge,
+    pub recording: &'a Recording,
+    pub messaging: &'a Messaging,
+    /// `None` for the messages without a group.
+    pub name: Option<&'a str>,
+    pub ops: Vec<&'a Op>,
+    pub processes: &'a [Node],
+    pub names: &'a Names,
+}
+
+pub(super) struct GroupResult {
+    pub findings: Findings,
+    pub group: Group,
+    /// How many deliveries are out of order, unless they repeat lost lines.
+    pub possible_repeats: u64,
+}
+
+impl Projection<'_> {
+    pub fn judge(&self) -> GroupResult {
+        // A session may begin anywhere, so the checkers have to allow gaps. The holes within sessions are added below.
+        let has_sessions = self.messaging.subscriptions == Subscriptions::FromNow;
+        let mut judge = self.start(if has_sessions { FifoGaps::Allowed } else { self.whole.fifo_gaps });
+        let sessions = self.replay(&mut judge);
+        let mut findings = self.finish(&mut judge, self.names);
+
+        if has_sessions
+            && self.whole.fifo_gaps == FifoGaps::Forbidden
+            && let Some(swaps) = findings.remove("fifo-order")
+        {
+            let is_settled = self.whole.limits.unsettled.is_none();
+            let found = judge.with_evidence(self.processes, self.names, |evidence| {
+                let found = worst(swaps, sessions.holes(evidence.end));
+                if is_settled { worst(found, sessions.missing_ends(evidence.end)) } else { found }
+            });
+            findings.insert("fifo-order", found);
+        }
+
+        if self.messaging.redelivery == Redelivery::InOrder {
+            for (property, of_lives) in redeliveries::judge(self, &sessions) {
+                // That finding includes the violations among the first deliveries, which must not count twice.
+                let known = findings.remove(property).expect("both judges have the same checkers");
+                let is_violated = severity(&known) == Severity::Proven;
+                findings.insert(property, if is_violated { known } else { worst(known, of_lives) });
+            }
+        }
+
+        self.drop_what_is_not_owed(&mut findings, &judge);
+        GroupResult {
+            findings,
+            group: self.describe(&judge),
+            possible_repeats: judge.ledger.logs.lost.possible_repeats,
+        }
+    }
+
+    /// The properties that are judged by group.
+    fn checkers(&self) -> impl Iterator<Item = &'static Checker> {
+        let has_indexes = self.whole.ledger.comparison.is_some();
+        CHECKERS.iter().filter(move |checker| match checker.name {
+            "state-machine-safety" | "no-creation" => has_indexes,
+            _ => checker.feed.is_of_messages(),
+        })
+    }
+
+    /// A judge for this group, before its first op.
+    pub fn start(&self, gaps: FifoGaps) -> Judge {
+        let whole = &self.whole.ledger;
+        let options = Options { fifo_gaps: Some(gaps), ..Options::default() };
+        let mut judge =
+            Judge::with_checkers(self.checkers(), self.whole.header.clone(), self.whole.promises.clone(), &options);
+        judge.follows = false;
+        judge.ledger.judges_reads = false;
+
+        let mut ids = self.ops.iter().filter_map(|op| whole.messages.lookup(message_of(op)?));
+        judge.has_met_fault = ids.any(|id| whole.disturbed.contains(id.at()));
+
+        if let Some(guarantees) = &whole.guarantees {
+            // The checkers of messages only ask whether there are any.
+            judge.ledger.guarantees = Some(Guarantees::default());
+            judge.ledger.logs.declare(&guarantees.logs, &self.recording.names);
+        }
+        judge
+    }
+
+    /// Passes the ops to a judge. Returns the sessions, if a rule needs them.
+    pub fn replay(&self, judge: &mut Judge) -> Sessions {
+        let needs_sessions =
+            self.messaging.subscriptions == Subscriptions::FromNow || self.messaging.redelivery == Redelivery::InOrder;
+        let mut sessions = Sessions::default();
+        for op in &self.ops {
+            judge.op(op, &self.recording.names);
+            if needs_sessions {
+                sessions.observe(op, &judge.ledger.members);
+            }
+        }
+        sessions
+    }
+
+    /// Ends the history of a judge as the whole one has ended, and asks its checkers.
+    pub fn finish(&self, judge: &mut Judge, names: &Names) -> Findings {
+        let whole = &self.whole.ledger;
+        judge.last = self.whole.last;
+        judge.close.clone_from(&self.whole.close);
+        judge.ledger.service.overloaded = whole.service.overloaded;
+        judge.ledger.logs.summary.clone_from(&whole.logs.summary);
+
+        // This judge has not seen the faults, so it can't tell which nodes are correct.
+        for &node in self.processes {
+            let known = whole.nodes.get(node);
+            let state = judge.ledger.nodes.get_mut(node);
+            state.down = known.down;
+            state.crashes = known.crashes;
+            state.falls = known.falls;
+            state.left_in_order = known.left_in_order;
+            state.unhealed = whole.is_broken(node);
+            state.only_sends = !whole.is_receiver(node) || !self.is_subscribed(node);
+        }
+        self.unsubscribe_logs(judge);
+        judge.release_all(Some(whole));
+
+        let states = std::mem::take(&mut judge.checkers);
+        judge.with_evidence(self.processes, names, |evidence| {
+            let each = self.checkers().zip(states);
+            each.map(|(checker, state)| (checker.name, finding_of(checker, state, evidence.end))).collect()
+        })
+    }
+
+    /// Expects no lines from the nodes that neither subscribe to this group, nor deliver it all the same.
+    fn unsubscribe_logs(&self, judge: &mut Judge) {
+        for &node in self.processes.iter().filter(|node| !self.is_subscribed(**node)) {
+            let is_waiting = judge.held.deliveries().any(|(other, ..)| other == node);
+            if !is_waiting && !judge.ledger.nodes.get(node).has_delivered() {
+                judge.ledger.logs.unsubscribe(node);
+            }
+        }
+    }
+
+    fn is_subscribed(&self, node: Node) -> bool {
+        self.name.is_none_or(|group| self.messaging.is_subscribed(self.names.name(node), group))
+    }
+
+    /// Replaces the findings that would hold nodes to more than they owe in this group by remarks.
+    fn drop_what_is_not_owed(&self, findings: &mut Findings, judge: &Judge) {
+        let ledger = &judge.ledger;
+        let has_subscriptions = !self.messaging.subscribes.is_empty();
+        let has_receiver = self.processes.iter().any(|node| ledger.members.serves(*node) && ledger.is_receiver(*node));
+
+        // If `broadcast` lines name the groups, the messages without such a line may belong to any of them.
+        let is_mixed = self.name.is_none() && self.recording.has_names() && ledger.logs.declares(BROADCAST);
+
+        for checker in self.checkers() {
+            let is_liveness = checker.kind == PropertyKind::Liveness;
+            let is_by_subscription = has_subscriptions && is_liveness && checker.feed == Feed::Deliveries;
+            let remark = if is_mixed && (checker.feed.is_of_order() || is_by_subscription) {
+                format!("messages not compared, since no line shows their group: {}", ledger.messages.len())
+            } else if has_subscriptions && !has_receiver && is_liveness {
+                "no node subscribes".to_owned()
+            } else {
+                continue;
+            };
+            findings.insert(checker.name, Finding::of_safety(Tally::new(), 0).noting([Some(remark)]));
+        }
+    }
+
+    /// What a diagram has to know about this group.
+    fn describe(&self, judge: &Judge) -> Group {
+        let mut messages = Vec::from_iter(judge.ledger.messages.iter().map(|(_, message)| message.number));
+        messages.sort_unstable();
+
+        let outsiders = self.processes.iter().filter(|node| !judge.ledger.is_receiver(**node));
+        Group { messages, outsiders: outsiders.map(|node| self.names.name(*node).to_owned()).collect() }
+    }
+}

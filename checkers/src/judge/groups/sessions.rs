@@ -1,0 +1,330 @@
+//! FIFO order for subscriptions that begin anywhere: a session has no holes.
+//!
+//! If a node delivers a and c in one session, and their sender broadcast b between them, the node has delivered b. A session that
+//! is still open at the end also owes that sender's later messages. Otherwise a node that goes deaf would pass.
+
+use std::collections::BTreeMap;
+
+use super::recording::message_of;
+use crate::applied;
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::absence::{Absence, Absences};
+use crate::ledger::logs::{DELIVER, Logs};
+use crate::ledger::members::Members;
+use crate::ledger::messages::Id;
+use crate::ledger::{Ledger, StreamPosition};
+use crate::logs;
+use crate::messaging::SESSION;
+use crate::op::{Event, Message, Node, Op, Process};
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding};
+use crate::tally::{Rank, Tally};
+
+/// If so many messages of a group reach nobody, then late subscriptions are an unlikely explanation.
+const UNHEARD_MIN: usize = 10;
+/// How many deliveries before a hole are searched for one that proves it.
+const CANDIDATES: usize = 1_000;
+
+/// The deliveries of each node in one group, session by session.
+#[derive(Default)]
+pub(super) struct Sessions(pub BTreeMap<Node, Vec<Session>>);
+
+#[derive(Default)]
+pub(super) struct Session {
+    /// The line at which it began.
+    pub line: u64,
+    /// Whether it began within an incarnation.
+    pub continues_life: bool,
+    /// Whether an earlier incarnation may have delivered something.
+    pub follows_restart: bool,
+    pub deliveries: Vec<(Message, Moment)>,
+}
+
+/// A delivery of a message that has a place in its sender's order.
+#[derive(Clone, Copy)]
+struct Placed {
+    id: Id,
+    place: StreamPosition,
+    at: Moment,
+}
+
+/// A message that a session lacks.
+struct Hole {
+    node: Node,
+    id: Id,
+    /// The deliveries of an earlier message and, unless the session ends with the hole, of a later one.
+    earlier: Placed,
+    later: Option<Placed>,
+}
+
+/// What the holes of a group prove.
+struct Holes {
+    tally: Tally<Hole>,
+    absences: Absences,
+    /// How many may precede their sessions, because the earlier message can have been overtaken after its sender crashed.
+    uncertain: u64,
+}
+
+impl Sessions {
+    pub fn observe(&mut self, op: &Op, members: &Members) {
+        let Process::Node(node) = op.process else { return };
+        let sessions = self.0.entry(members.current(node)).or_insert_with(|| vec![Session::default()]);
+
+        match &op.event {
+            Event::Broadcast(_) => {}
+            Event::Other(other) if other.f == SESSION => {
+                sessions.push(Session { line: op.index, continues_life: true, ..Session::default() });
+            }
+            event if separates_lives(event) => {
+                let is_cut = matches!(event, Event::Other(other) if other.f == logs::CUT);
+                let follows_restart = is_cut || sessions.len() > 1 || !sessions[0].deliveries.is_empty();
+                sessions.push(Session { line: op.index, follows_restart, ..Session::default() });
+            }
+            _ => {
+                let current = sessions.last_mut().expect("each node begins with one");
+                current.deliveries.extend(message_of(op).map(|message| (message, Moment::of(op))));
+            }
+        }
+    }
+
+    /// The messages that are missing between two deliveries of a session.
+    pub fn holes(&self, end: &Ending<'_>) -> Finding {
+        let mut holes = Holes::new();
+        for (&node, sessions) in &self.0 {
+            // An unknown snapshot may have any message.
+            if end.ledger.unreported == Some(node) {
+                continue;
+            }
+            for delivered in sessions.iter().flat_map(|session| session.by_sender(end.ledger)) {
+                for hole in holes_among(&delivered, node, end.ledger) {
+                    holes.add(hole, end);
+                }
+            }
+        }
+
+        // No session owes anything before its first delivery, so a group that is lost altogether has no hole.
+        let count = end.ledger.messages.len();
+        let is_unheard = count > 0 && end.deliveries == 0 && !end.correct_receivers().is_empty();
+        let unheard = is_unheard.then(|| format!("no node delivered any of the messages ({count})"));
+        let finding = holes.into_finding(end);
+        if count < UNHEARD_MIN { finding.noting([unheard]) } else { finding.or_unknown(unheard) }
+    }
+
+    /// The messages that are missing after the last deliveries of the sessions that are still open.
+    pub fn missing_ends(&self, end: &Ending<'_>) -> Finding {
+        let ledger = end.ledger;
+        let mut holes = Holes::new();
+        for node in end.correct_receivers() {
+            let Some(open) = self.0.get(&node).and_then(|sessions| open_session(sessions, &ledger.logs)) else {
+                continue;
+            };
+
+            for delivered in open.by_sender(ledger) {
+                let sender = delivered[0].place.sender;
+                for hole in missing_after(&delivered, node, ledger) {
+                    if !ledger.faulty(sender) && !ledger.is_open(hole.id) {
+                        holes.add(hole, end);
+                    }
+                }
+            }
+        }
+
+        holes.into_finding(end).or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
+    }
+}
+
+/// Whether the program that delivers has ended or started with this event.
+fn separates_lives(event: &Event) -> bool {
+    match event {
+        Event::Start { .. } => true,
+        Event::Other(other) if other.f == logs::CUT => {
+            let is_of_other_daemon =
+                other.value["intact"].as_array().is_some_and(|keys| keys.iter().any(|key| key == DELIVER));
+            other.value["final"] != true && !is_of_other_daemon
+        }
+        Event::Other(other) => other.f == "exit" || other.f == applied::START,
+        _ => false,
+    }
+}
+
+/// The session that was open after the drain. The final SIGTERM may have caused later ones.
+fn open_session<'a>(sessions: &'a [Session], logs: &Logs) -> Option<&'a Session> {
+    match logs.stopped {
+        Some(stopped) if !logs.summary.may_be_buffered => sessions.iter().rfind(|session| session.line < stopped),
+        _ => sessions.last(),
+    }
+}
+
+impl Session {
+    /// Its deliveries from each sender, in that sender's order.
+    fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<Placed>> {
+        let mut senders: BTreeMap<Node, Vec<Placed>> = BTreeMap::new();
+        for &(message, at) in &self.deliveries {
+            let Some(id) = ledger.messages.lookup(message) else { continue };
+            let Some(place) = ledger.place(id) else { continue };
+            senders.entry(place.sender).or_default().push(Placed { id, place, at });
+        }
+
+        for delivered in senders.values_mut() {
+            delivered.sort_by_key(|one| one.place.after);
+        }
+        senders.into_values().collect()
+    }
+}
+
+/// The messages of one sender that a node lacks between these deliveries.
+fn holes_among(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole> {
+    let stream = ledger.stream(delivered[0].place.sender);
+    let ranks = delivered[0].place.after..delivered[delivered.len() - 1].place.after;
+
+    let mut holes = Vec::new();
+    for rank in ranks.filter(|rank| !ledger.nodes.get(node).ever(stream.at(*rank))) {
+        let id = stream.at(rank);
+        let (before, after) = delivered.split_at(delivered.partition_point(|one| one.place.after <= rank));
+        let later = after[0];
+        if let Some(earlier) = last_sent_before(id, before, ledger)
+            && precedes(rank, later.place, ledger)
+        {
+            holes.push(Hole { node, id, earlier, later: Some(later) });
+        }
+    }
+    holes
+}
+
+/// The messages of one sender that a node lacks after these deliveries.
+fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole> {
+    let last = delivered[delivered.len() - 1].place;
+    let stream = ledger.stream(last.sender);
+
+    let missing = (last.after..stream.len()).map(|rank| stream.at(rank)).filter(|id| !ledger.nodes.get(node).ever(*id));
+    missing
+        .filter_map(|id| Some(Hole { node, id, earlier: last_sent_before(id, delivered, ledger)?, later: None }))
+        .collect()
+}
+
+/// The last of these deliveries whose message was sent before this one, preferably one that it can't have overtaken.
+fn last_sent_before(id: Id, delivered: &[Placed], ledger: &Ledger) -> Option<Placed> {
+    let place = ledger.place(id)?;
+    let mut earlier =
+        delivered.iter().copied().filter(|one| ledger.rank(one.id).is_some_and(|rank| rank < place.after));
+    earlier.clone().rev().take(CANDIDATES).find(|one| arrived_first(*one, id, ledger)).or_else(|| earlier.next_back())
+}
+
+/// Whether a delivery shows that its session had begun when a later message of its sender reached the broker.
+fn arrived_first(delivery: Placed, later: Id, ledger: &Ledger) -> bool {
+    let (Some(rank), Some(place)) = (ledger.rank(delivery.id), ledger.place(later)) else { return false };
+
+    // A sender's last messages before a crash may be overtaken, but not by one that it sent after their delivery.
+    let is_of_last_life = !ledger.stream(place.sender).has_crashed_after(place.after);
+    precedes(rank, place, ledger) || is_of_last_life && delivery.at.index < ledger.nodes.get(place.sender).started
+}
+
+/// Whether FIFO order puts the message at this rank before the one at this place.
+fn precedes(rank: u32, place: StreamPosition, ledger: &Ledger) -> bool {
+    let stream = ledger.stream(place.sender);
+    (place.first..place.after).contains(&rank) && stream.skip_open(rank, stream.epoch(place.after)) == rank
+}
+
+impl Holes {
+    fn new() -> Self {
+        Self { tally: Tally::new(), absences: Absences::default(), uncertain: 0 }
+    }
+
+    /// Counts a hole as a violation, unless the node's log may just lack the line.
+    fn add(&mut self, hole: Hole, end: &Ending<'_>) {
+        match hole.absence(end.ledger) {
+            Absence::Proven if !arrived_first(hole.earlier, hole.id, end.ledger) => self.uncertain += 1,
+            Absence::Proven => {
+                let rank = if hole.previous(end.ledger).is_some() { Rank::Consequence } else { Rank::First };
+                let line = hole.later.map_or(end.last.index, |later| later.at.index);
+                self.tally.add(Some(hole.earlier.place.sender), rank, line, || hole);
+            }
+            other => self.absences.add(other),
+        }
+    }
+
+    fn into_finding(self, end: &Ending<'_>) -> Finding {
+        let uncertain = (self.uncertain > 0).then(|| {
+            format!(
+                "a session lacks messages of a restarted sender ({}), but they may have overtaken those from before the restart",
+                self.uncertain
+            )
+        });
+        Finding::of_safety(self.tally.map(|hole| hole.into_proof(end)), 0)
+            .with_absences(&self.absences)
+            .or_unknown(uncertain)
+    }
+}
+
+impl Hole {
+    fn absence(&self, ledger: &Ledger) -> Absence {
+        let logs = &ledger.logs;
+        let until = self.later.map_or(u64::MAX, |later| later.at.index);
+        if logs.gaps.stretch(self.node, self.earlier.at.index) != logs.gaps.stretch(self.node, until) {
+            return Absence::InGap;
+        }
+        if self.later.is_none() {
+            return ledger.absence(self.node, self.id);
+        }
+
+        match logs.lost.excuse(self.node, self.id).filter(|excuse| excuse.line < until) {
+            Some(excuse) if excuse.is_plausible => Absence::LostLine,
+            Some(_) => Absence::Implausible,
+            None if ledger.may_be_left_out(self.node, self.id) => Absence::Ambiguous,
+            None => Absence::Proven,
+        }
+    }
+
+    /// The sender's previous message, if the hole includes that too.
+    fn previous(&self, ledger: &Ledger) -> Option<Id> {
+        let rank = ledger.rank(self.id)?.checked_sub(1)?;
+        let previous = ledger.stream(self.earlier.place.sender).at(rank);
+        (!ledger.nodes.get(self.node).ever(previous)).then_some(previous)
+    }
+
+    fn into_proof(self, end: &Ending<'_>) -> Proof {
+        let number = |id: Id| end.ledger.messages.get(id).number;
+        let sender = self.earlier.place.sender;
+        let name = end.name(self.node);
+        let from = end.name(sender);
+        let earlier = end.message(self.earlier.id);
+        let missing = end.message(self.id);
+
+        let mut messages = vec![number(self.id)];
+        let mut points = vec![
+            Point::delivery(
+                self.earlier.at,
+                name,
+                number(self.earlier.id),
+                format!("this session gets the messages of {from}"),
+            ),
+            Point::find(OpRef::Broadcast(number(self.id)), format!("after {earlier}, so the session must get it too")),
+        ];
+        let (sentence, shape) = if let Some(Placed { id, at, .. }) = self.later {
+            messages.insert(0, number(id));
+            points.push(Point::find(OpRef::Broadcast(number(id)), format!("after {missing}")));
+            points.push(Point::delivery(at, name, number(id), format!("in the same session, without {missing}")));
+            let later = end.message(id);
+            (
+                format!(
+                    "{name} delivered {earlier} and {later} in one session, but never {missing}, which {from} broadcast between them"
+                ),
+                "gap",
+            )
+        } else {
+            points.push(
+                end.last_point(format!("the session of {name} is still open")).about(end.listed_nodes([self.node])),
+            );
+            (
+                format!(
+                    "{name} delivered {earlier} in its last session, but never {missing}, which {from} broadcast later"
+                ),
+                "missing",
+            )
+        };
+        messages.push(number(self.earlier.id));
+
+        let consequence_of = self.previous(end.ledger).map(|id| format!("{name} skipped {}", end.message(id)));
+        Proof { sentence, points, nodes: vec![self.node, sender], messages, shape, consequence_of }
+    }
+}

@@ -1,0 +1,72 @@
+//! Logs in which each group has its own ids or numbers, such as message 1 of topic a and message 1 of topic b.
+
+use super::texts::Key;
+use super::{Event, EventLogs, HashMap, What};
+
+impl EventLogs {
+    /// If one id or number occurs in two groups, names every message by its group too: `a/1`. Numbers then count as ids.
+    pub(super) fn qualify_reused_names(&mut self, has_requests: bool) {
+        if !self.has_name_in_two_groups() {
+            return;
+        }
+
+        let lacks_group = self.all_events().any(|(_, event)| event.key().is_some() && event.group.is_none());
+        if lacks_group || has_requests {
+            let advice =
+                if lacks_group { "add <group> to the `deliver` pattern" } else { "log the number from each request" };
+            return self.skip(Key::Broadcast, format!("two groups have a message with the same name ({advice})"));
+        }
+
+        let segments = self.nodes.iter_mut().flat_map(|node| &mut node.segments);
+        for event in segments.flat_map(|segment| &mut segment.events) {
+            let (Some(key), Some(group)) = (event.key(), event.group) else { continue };
+            let name = if self.naming.has_numbers { &key.to_string() } else { &self.words.texts[key as usize] };
+            let qualified = format!("{}/{name}", self.words.texts[group as usize]);
+
+            let word = self.words.intern(&qualified);
+            match &mut event.what {
+                What::Broadcast { key } | What::Deliver { key, .. } => *key = word.into(),
+                What::Applied(applied) => applied.id = Some(word),
+                _ => unreachable!("no other event names a message"),
+            }
+        }
+        self.naming.has_numbers = false;
+    }
+
+    fn has_name_in_two_groups(&self) -> bool {
+        let mut groups = HashMap::default();
+        self.all_events().any(|(node, event)| {
+            let (Some(key), Some(group)) = (event.key(), event.group) else { return false };
+            let scope = match &event.what {
+                What::Deliver { sender, .. } => Scope::Deliveries { node, sender: *sender },
+                What::Applied(applied) => Scope::Deliveries { node, sender: applied.sender },
+                _ => Scope::Broadcasts { node: self.naming.has_senders.then_some(node) },
+            };
+            *groups.entry((scope, key)).or_insert(group) != group
+        })
+    }
+
+    fn all_events(&self) -> impl Iterator<Item = (usize, &Event)> {
+        self.nodes.iter().enumerate().flat_map(|(node, log)| {
+            log.segments.iter().flat_map(|segment| &segment.events).map(move |event| (node, event))
+        })
+    }
+}
+
+/// The lines among which an id or a number means one message.
+#[derive(PartialEq, Eq, Hash)]
+enum Scope {
+    Broadcasts { node: Option<usize> },
+    Deliveries { node: usize, sender: Option<u32> },
+}
+
+impl Event {
+    /// The number of its message, or the word of its id.
+    fn key(&self) -> Option<u64> {
+        match &self.what {
+            What::Broadcast { key } | What::Deliver { key, .. } => Some(*key),
+            What::Applied(applied) => applied.id.map(u64::from),
+            _ => None,
+        }
+    }
+}
