@@ -78,6 +78,7 @@ class Member:
         observer.deliver(int(string_at(data, length)))
 
     def on_change(self, _handle: int, _group: int, _members: int, count: int, *_changes: int) -> None:
+        observer.session()
         self.members = count
 
     def is_ready(self, nodes: list[str]) -> bool:

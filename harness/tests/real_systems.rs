@@ -19,6 +19,7 @@ const RUNS: &[(&str, &str)] = &[
     // The second node gets its database by a state transfer.
     ("mariadb", "-w bank --nodes 2"),
     ("mongodb", "--nodes 1"),
+    ("mosquitto", ""),
     // The adapter has to learn its workload to make a work queue.
     ("nats", "-w queue"),
     ("nats-core", ""),
@@ -39,6 +40,7 @@ pub fn needs(system: &str) -> Vec<Need> {
         "etcd" => &[Program("etcd")],
         "mariadb" => &[Program("mariadbd"), Program("rsync"), Driver("pymysql")],
         "mongodb" => &[Need::MongoDb],
+        "mosquitto" => &[Program("/usr/sbin/mosquitto"), Driver("paho")],
         "nats" | "nats-core" => &[Program("nats-server")],
         "patroni" => &[
             Program("patroni"),
@@ -96,6 +98,11 @@ pub fn trials() -> Vec<Trial> {
     let more = more.map(|(name, case)| Trial::needing(&needs("toy"), name, case));
     let of_groups = [
         Trial::needing(&needs("corosync"), "corosync keeps its order under faults, without agreement", keeps_order),
+        Trial::needing(
+            &needs("mosquitto"),
+            "mosquitto keeps the order of a topic unless its queue overflows",
+            overflows,
+        ),
         Trial::needing(&needs("nats-core"), "in core NATS a reply overtakes its cause", lacks_causal_order),
     ];
     RUNS.iter().map(run).chain(of_etcd).chain(of_groups).chain(more).chain(adapters).collect()
@@ -141,7 +148,20 @@ fn keeps_order() {
     temblor.write_plan("corosync --time-limit 9s", &json!({ "faults": faults }));
     let ended = ends(&temblor, "run corosync --plan plan.json", 0);
     assert_says(&ended, "ok total-order held");
-    assert_says(&ended, "agreement not promised, did not hold");
+    assert_says(&ended, "ok fifo-order held");
+    assert!(!ended.out_has("reliable"), "{}", ended.said());
+}
+
+fn overflows() {
+    let kill = json!({ "id": 1, "when": { "at_us": 300_000 }, "for_us": 1_000_000, "fault": { "kill": { "node": "client2" } } });
+    for (flags, code, words) in
+        [("", 0, "ok fifo-order held"), ("--variant short-queue --settle 3s", 1, "in group \"temblor/")]
+    {
+        let temblor = Temblor::new();
+        temblor.write_plan(&format!("mosquitto {flags} --time-limit 4s"), &json!({ "faults": [kill] }));
+        let variant = flags.trim_end_matches(" --settle 3s");
+        assert_says(&ends(&temblor, &format!("run mosquitto {variant} --plan plan.json"), code), words);
+    }
 }
 
 fn lacks_causal_order() {

@@ -40,6 +40,8 @@ const FILES: &[(&str, &str)] = files!(
     "mongodb.py",
     "mongodb.toml",
     "mongodb_admin.py",
+    "mosquitto.py",
+    "mosquitto.toml",
     "nats.py",
     "nats.toml",
     "nats-core.toml",

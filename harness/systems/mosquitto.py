@@ -1,0 +1,63 @@
+#!/usr/bin/env python3
+"""mosquitto.py BROKER NAME: an MQTT client with a persistent session, which publishes and subscribes to a few topics.
+
+It runs on the system's Python, for which Debian installs paho.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from typing import Any
+
+from adapter import TIMEOUT, Refused, observer, serve
+from paho.mqtt import client as mqtt  # type: ignore[import-not-found]
+
+TOPICS = 3
+AT_LEAST_ONCE = 1
+KEEPALIVE_S = 5
+
+
+class Client:
+    def __init__(self, broker: str, name: str) -> None:
+        self.is_subscribed = threading.Event()
+        # paho 2 needs to know the version of the callbacks.
+        version = [mqtt.CallbackAPIVersion.VERSION2] if hasattr(mqtt, "CallbackAPIVersion") else []
+        self.client = mqtt.Client(*version, client_id=name, clean_session=False)
+        self.client.on_connect = lambda *_: self.client.subscribe("temblor/#", AT_LEAST_ONCE)
+        self.client.on_subscribe = lambda *_: self.is_subscribed.set()
+        self.client.on_disconnect = lambda *_: self.is_subscribed.clear()
+        self.client.on_message = self.on_message
+
+        # Without a limit, paho has no queue of its own that a new message could overtake.
+        self.client.max_inflight_messages_set(0)
+        self.client.reconnect_delay_set(0.1, 0.5)
+        self.client.connect_async(broker, keepalive=KEEPALIVE_S)
+        self.client.loop_start()
+
+    def on_message(self, _client: object, _data: object, message: Any) -> None:
+        """paho acknowledges a message only after this has returned, so a kill can't lose it."""
+        observer.deliver(int(message.payload))
+
+    def is_ready(self, _nodes: list[str]) -> bool:
+        return self.is_subscribed.is_set()
+
+    def broadcast(self, message: int) -> None:
+        # While paho reconnects, it would send a new message before the ones that it has to repeat.
+        if not self.is_subscribed.is_set():
+            raise Refused("not connected")
+
+        topic = f"temblor/{message % TOPICS}"
+        with observer.broadcasting(message, topic):
+            sent = self.client.publish(topic, str(message), AT_LEAST_ONCE)
+
+        if sent.rc != mqtt.MQTT_ERR_SUCCESS:
+            raise ConnectionError("paho sends it once it has reconnected")
+        sent.wait_for_publish(TIMEOUT)
+        if not sent.is_published():
+            raise TimeoutError("the broker has not acknowledged it")
+
+
+if __name__ == "__main__":
+    client = Client(sys.argv[1], sys.argv[2])
+    serve(client.is_ready, {"broadcast message": client.broadcast}, reports=["broadcast", "deliver"])
