@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import math
 import sys
 import threading
 import time
@@ -50,9 +51,9 @@ class Member:
         self.handle = c_uint64()
         self.members = 0
 
-    def call(self, function: str, *arguments: object) -> None:
+    def call(self, function: str, *arguments: object, patience: float = TIMEOUT) -> None:
         """While a ring forms, Corosync accepts nothing and says so. Trying again then can't duplicate a message."""
-        deadline = time.monotonic() + TIMEOUT
+        deadline = time.monotonic() + patience
         while (code := self.cpg[function](*arguments)) == CS_ERR_TRY_AGAIN and time.monotonic() < deadline:
             time.sleep(0.01)
         if code != CS_OK:
@@ -89,7 +90,9 @@ class Member:
             raise Refused("not in the group")
         data = str(message).encode()
         with observer.broadcasting(message):
-            self.call("cpg_mcast_joined", self.handle, CPG_TYPE_AGREED, byref(Iovec(data, len(data))), 1)
+            # To give up on a reported message would leave a hole that is not Corosync's.
+            buffers = byref(Iovec(data, len(data)))
+            self.call("cpg_mcast_joined", self.handle, CPG_TYPE_AGREED, buffers, 1, patience=math.inf)
 
 
 if __name__ == "__main__":
