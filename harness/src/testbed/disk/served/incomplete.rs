@@ -56,7 +56,10 @@ impl IncompleteFiles {
 
         match io.call {
             Some(Call::Truncate) if failed.offsets.first() >= Some(&io.bytes.end) => failed.offsets.clear(),
-            Some(call @ (Call::Write | Call::Allocate)) if failed.offsets.range(io.bytes.clone()).next().is_some() => {
+            // The kernel may split a write at the failed offset, so the part that ends there counts too.
+            Some(call @ (Call::Write | Call::Allocate))
+                if failed.offsets.range(io.bytes.start..=io.bytes.end).next().is_some() =>
+            {
                 failed.torn_size.take_if(|size| call == Call::Write && io.bytes.start < *size);
                 if failed.torn_size.is_none() {
                     failed.offsets.retain(|offset| !io.bytes.contains(offset));
