@@ -102,7 +102,7 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
     }
 
     let plain = without_group(raw, body)?;
-    if !messaging::takes_group(&body.kind) || !raw.get().contains("\"group\"") {
+    if !matches!(plain, Indication::Broadcast(_) | Indication::Deliver(..)) || !raw.get().contains("\"group\"") {
         return Ok(plain);
     }
     let Some(group) = messaging::group_of(&value(&body.kind, raw)?)? else { return Ok(plain) };
