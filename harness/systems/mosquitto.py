@@ -11,7 +11,7 @@ import threading
 from typing import Any
 
 from adapter import TIMEOUT, Refused, observer, serve
-from paho.mqtt import client as mqtt  # type: ignore[import-not-found]
+from paho.mqtt import client as mqtt  # type: ignore[import-untyped]
 
 TOPICS = 3
 AT_LEAST_ONCE = 1

@@ -74,7 +74,11 @@ const OF_COMMANDS: [&str; 39] = [
 ];
 
 /// Those that the tests of order and leaders have.
-const OF_LOGS: [&str; 13] = [
+const OF_LOGS: [&str; 17] = [
+    "subscriptions",
+    "subscribes",
+    "redelivery",
+    "session",
     "installed",
     "state",
     "start",

@@ -76,6 +76,20 @@ fn redeliveries_are_counted_and_their_order_is_checked_on_request() {
 }
 
 #[apply(trial!)]
+fn a_description_can_ask_for_redelivery_in_order() {
+    let temblor = Temblor::new();
+    temblor.write("n1.log", "up\nsent 1\nsent 2\ngot 1\ngot 2\n");
+    temblor.write("n2.log", "up\ngot 1\ngot 2\nup\ngot 2\ngot 1\n");
+
+    let daemon =
+        "{ name = 'p', command = ['true'], broadcast = ['sent <id>'], deliver = ['got <id>'], start = ['up'] }";
+    for (order, code) in [("any-order", 0), ("in-order", 1)] {
+        describe(&temblor, &format!("redelivery = '{order}'\npromises.logs = ['fifo-order']\nprocess = [{daemon}]"));
+        temblor.run("check n1.log n2.log --texts-from my.toml").expect(code);
+    }
+}
+
+#[apply(trial!)]
 fn one_id_in_two_topics_means_two_messages() {
     let logs = ["sent 1 A, sent 1 B", "got 1 A, got 1 B", "got 1 A"];
     for (pattern, code, text) in

@@ -171,5 +171,5 @@ fn overlapping_faults_of_every_kind_give_the_pinned_histories() {
 
     assert_eq!(without_effect, BTreeSet::new(), "add these faults to `kinds`");
     let digest = String::from_iter(digest.finalize().iter().map(|byte| format!("{byte:02x}")));
-    expect_test::expect!["e33113085a56464898a9712afeb054a4d6d9762c303295d1023abedaa486bdd7"].assert_eq(&digest);
+    expect_test::expect!["4e6a79150209e6a23d4e5cf0aa797af43ebf6153077a4ebfaad2e2dcb690e159"].assert_eq(&digest);
 }
