@@ -78,6 +78,27 @@ pub(in crate::cli) fn is_election(new: &clap::ArgMatches) -> bool {
     new.subcommand_matches("node").is_some_and(|flags| added_values::typed(flags, "workload") == Some(ELECTION))
 }
 
+/// The kinds of protocols that have a template of their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cli) enum Protocol {
+    ReplicatedLog,
+    Broadcast,
+    Broker,
+    Election,
+}
+
+/// The flag and the help of each protocol.
+const PROTOCOLS: [(&str, Protocol, &str); 4] = [
+    (
+        "replicated-log",
+        Protocol::ReplicatedLog,
+        "Test a Raft or Paxos log: from the log lines of COMMAND, or else as a library in an adapter",
+    ),
+    ("broadcast", Protocol::Broadcast, "Test the order and delivery of messages between peers, from their log lines"),
+    ("broker", Protocol::Broker, "Test a message broker, with publishers, subscribers and two topics"),
+    ("election", Protocol::Election, "Test a leader election, from its log lines"),
+];
+
 fn with_system_flags(system: clap::Command) -> clap::Command {
     let help = "Run COMMAND as the workload and the final check, instead of using an adapter";
     let test = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
@@ -95,11 +116,12 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     let s3 = clap::Arg::new("s3").long("s3").value_name("SERVER").value_parser(["minio", "seaweedfs"]).help(about);
     let s3 = s3.num_args(0..=1).default_missing_value("minio");
     let s3 = s3.conflicts_with_all(["library", "lang", "command", "from", "env", "like", "init", "load", "check"]);
-    let about = "Test a Raft or Paxos log: from the log lines of COMMAND, or else as a library in an adapter";
-    let log = clap::Arg::new("replicated_log").long("replicated-log").action(clap::ArgAction::SetTrue).help(about);
-    let log = log.conflicts_with_all(["library", "lang", "from", "env", "like", "s3", "test", "init", "load", "check"]);
+    let protocols = PROTOCOLS.map(|(name, _, help)| {
+        let flag = clap::Arg::new(name).long(name).action(clap::ArgAction::SetTrue).group("protocol").help(help);
+        flag.conflicts_with_all(["library", "lang", "from", "env", "like", "s3", "test", "init", "load", "check"])
+    });
     let optional = |arg: clap::Arg| {
-        arg.required(false).required_unless_present_any(["library", "from", "like", "s3", "replicated_log"])
+        arg.required(false).required_unless_present_any(["library", "from", "like", "s3", "replicated-log"])
     };
     let shell = |name: &'static str, needs: &'static str, help: &'static str| {
         let arg = clap::Arg::new(name).long(name).value_name("COMMAND").requires(needs).requires("library").help(help);
@@ -112,7 +134,8 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
         .arg(shell("init", "load", "With --load, the command that creates the store"))
         .arg(shell("load", "check", "With --library, repeat COMMAND in the data directory as the workload"))
         .arg(shell("check", "load", "With --load, the command that must succeed after each crash"))
-        .args([log, like, s3, from, env.requires("from").help(help)])
+        .args(protocols)
+        .args([like, s3, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
 
@@ -121,7 +144,7 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
 pub(in crate::cli) struct SystemFlags {
     pub test: Option<String>,
     pub is_library: bool,
-    pub is_replicated_log: bool,
+    pub protocol: Option<Protocol>,
     /// The commands that take the place of its adapter, by their flags.
     pub commands: Vec<(&'static str, String)>,
     pub like: Option<String>,
@@ -135,7 +158,7 @@ impl SystemFlags {
         Self {
             test: flags.try_get_one("test").ok().flatten().cloned(),
             is_library: is_set(flags, "library"),
-            is_replicated_log: is_set(flags, "replicated_log"),
+            protocol: PROTOCOLS.iter().find(|(name, ..)| is_set(flags, name)).map(|(_, protocol, _)| *protocol),
             commands: ["init", "load", "check"]
                 .into_iter()
                 .filter_map(|name| Some((name, flags.try_get_one::<String>(name).ok()??.clone())))

@@ -1,7 +1,7 @@
 //! `temblor new`: creates a node, or the description of a system, to start from.
 
 pub(crate) mod compose;
-mod replicated_log;
+mod protocols;
 mod s3;
 mod system;
 
@@ -113,13 +113,15 @@ pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
             Deed::LinKv => node(args, &lin_kv(args.lang), next_of_store),
         },
         NewWhat::System(args) if !flags.system.commands.is_empty() => system::of_commands(args, &flags.system.commands),
-        NewWhat::System(args) if flags.system.is_replicated_log => replicated_log::system(args),
         NewWhat::System(args) if flags.system.is_library => system::library(args),
         NewWhat::System(args) => match (&flags.system.like, &flags.system.from, &flags.system.s3) {
             (Some(bundled), ..) => system::like(args, bundled),
             (_, Some(from), _) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
             (.., Some(server)) => s3::system(args, server, flags.system.test.as_deref()),
-            _ => system::system(args, flags.system.test.as_deref()),
+            _ => match flags.system.protocol {
+                Some(protocol) => protocols::system(args, protocol),
+                None => system::system(args, flags.system.test.as_deref()),
+            },
         },
     }
 }

@@ -1,4 +1,4 @@
-//! `temblor new system --replicated-log`: a daemon that logs what it applies, or a library in an adapter.
+//! `temblor new system` for a replicated log, a broadcast, a broker or an election. Daemons are checked from their log lines.
 
 use std::path::{Path, PathBuf};
 
@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::system::{argument, filled, list, placed, port};
 use super::write_all;
 use crate::cli::NewSystemArgs;
+use crate::cli::args::new::Protocol;
 use crate::cli::commands::{answer, schema};
 use crate::host::exit::Exit;
 use crate::host::paths::seen_from;
@@ -16,6 +17,12 @@ const SHARED: &[(&str, &str, bool)] = &[
     ("description.schema.json", schema::DESCRIPTION, false),
 ];
 const DAEMON: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/daemon.toml"), false)];
+const ELECTION: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/election.toml"), false)];
+const BROADCAST: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/broadcast.toml"), false)];
+const BROKER: &[(&str, &str, bool)] = &[
+    ("%NAME%.toml", include_str!("../../templates/log/broker.toml"), false),
+    ("publish.sh", include_str!("../../templates/log/publish.sh"), true),
+];
 const LIBRARY: &[(&str, &str, bool)] = &[
     ("%NAME%.toml", include_str!("../../templates/log/library.toml"), false),
     ("%NAME%-adapter.py", include_str!("../../templates/log/replica.py"), true),
@@ -23,24 +30,40 @@ const LIBRARY: &[(&str, &str, bool)] = &[
 ];
 
 /// Creates the files, and prints what to do with them.
-pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs) -> Result<Exit> {
+pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs, protocol: Protocol) -> Result<Exit> {
     let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
     let (command, programs) = placed(command, &folder)?;
+    let default_port = if protocol == Protocol::Broker { 1883 } else { 7000 };
     let values = [
         ("%NAME%", name.clone()),
         ("%REGRESSIONS%", list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()])),
         ("%PROGRAMS%", list(&programs)),
         ("%COMMAND%", list(&command)),
-        ("%PORT%", port(&command).unwrap_or(7000).to_string()),
+        ("%PORT%", port(&command).unwrap_or(default_port).to_string()),
     ];
     let fill = |text: &str| filled(text, &values);
-    let files = if command.is_empty() { LIBRARY } else { DAEMON }.iter().chain(SHARED);
+
+    let own = match protocol {
+        Protocol::ReplicatedLog if command.is_empty() => LIBRARY,
+        Protocol::ReplicatedLog => DAEMON,
+        Protocol::Broadcast => BROADCAST,
+        Protocol::Broker => BROKER,
+        Protocol::Election => ELECTION,
+    };
+    let files = own.iter().chain(SHARED);
     write_all(&folder, files.map(|(file, text, is_program)| (fill(file), fill(text), *is_program)).collect())?;
-    let [description, source, venv] =
-        [LIBRARY[0].0, LIBRARY[1].0, ".venv"].map(|file| argument(&folder.join(fill(file))));
+
+    let [description, source, venv, publisher] =
+        [LIBRARY[0].0, LIBRARY[1].0, ".venv", BROKER[1].0].map(|file| argument(&folder.join(fill(file))));
     let advice = if command.is_empty() {
         format!(
             "{source} is a working example for PySyncObj.\nReplace its calls with those of your library, or try it as it is:\n  python3 -m venv {venv} && {venv}/bin/pip install pysyncobj"
+        )
+    } else if protocol == Protocol::Broker {
+        format!(
+            "These two files are a working example for MQTT. Put in your broker's clients:\n\
+             \x20 {description}   the port, the subscriber, and what the broker promises\n\
+             \x20 {publisher}   how a message is published"
         )
     } else {
         format!("Edit the patterns in {description} to match your program's log lines.")
