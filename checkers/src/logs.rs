@@ -34,6 +34,9 @@ pub struct Summary {
     pub separate_streams: bool,
     /// The keys whose texts matched in several streams of one node.
     pub unordered: BTreeSet<String>,
+    /// By such a key: the node, and its first line outside the stream that has most of them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub stray_lines: BTreeMap<String, (String, String)>,
     /// By key: the first name in such a line that belongs to no node.
     pub unknown_names: BTreeMap<String, String>,
     /// The first id that was broadcast twice.

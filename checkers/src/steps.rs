@@ -26,6 +26,17 @@ pub struct TypedVerdict {
     pub down: DownNodes,
     /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this too.
     pub checker_error: Option<String>,
+    pub(crate) order_form: OrderForm,
+}
+
+/// The form in which FIFO and causal order were judged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum OrderForm {
+    #[default]
+    Strict,
+    GapsAllowed,
+    /// FIFO order allows gaps only between sessions, and causal order allows any.
+    Sessions,
 }
 
 /// Nodes that are down or not ready at the end of a run, and that no fault excuses.
@@ -122,6 +133,26 @@ pub enum Subject {
 }
 
 impl TypedVerdict {
+    /// The definition of a built-in property. Of one that has several forms, it is the form that was judged.
+    pub fn definition(&self, property: &str) -> Option<&'static str> {
+        Some(match (property, self.order_form) {
+            ("fifo-order", OrderForm::Strict) => {
+                "before a message, a node has delivered all earlier messages of its sender (no gaps)"
+            }
+            ("fifo-order", OrderForm::GapsAllowed) => {
+                "after a message, a node delivers no earlier message of its sender (gaps allowed)"
+            }
+            ("fifo-order", OrderForm::Sessions) => {
+                "a node delivers each sender's messages in order, and misses none within a session (subscriptions from now)"
+            }
+            ("causal-order", OrderForm::Strict) => {
+                "before a message, a node has delivered all messages that may have caused it (no gaps)"
+            }
+            ("causal-order", _) => "after a message, a node delivers none that may have caused it (gaps allowed)",
+            _ => crate::table::CHECKERS.iter().find(|checker| checker.name == property)?.definition,
+        })
+    }
+
     /// Why the run is inconclusive or has nothing to judge: one reason for each sentence of its outcome.
     pub fn reasons(&self) -> &[Reason] {
         &self.reasons

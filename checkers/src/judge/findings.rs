@@ -16,6 +16,8 @@ use crate::latencies::statistics;
 use crate::ledger::Ledger;
 use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
+use crate::messaging::Subscriptions;
+use crate::options::FifoGaps;
 
 use crate::op::{Event, Names, Node, Op, Process};
 use crate::outage::Outage;
@@ -23,7 +25,7 @@ use crate::proof::{PointSearch, Proof};
 use crate::properties::recovers;
 use crate::property::{Ending, Finding, Property};
 use crate::reason::Reason;
-use crate::steps::{DownNodes, TypedVerdict};
+use crate::steps::{DownNodes, OrderForm, TypedVerdict};
 use crate::table::{CHECKERS, Checker, PropertyKind};
 use crate::verdict::{Counts, FORMAT, OTHER_WORKLOAD, Standing, Verdict, with_disk};
 
@@ -48,6 +50,7 @@ pub struct Findings {
     outages: Option<Vec<Outage>>,
     down: DownNodes,
     checker_error: Option<String>,
+    order_form: OrderForm,
 }
 
 impl Findings {
@@ -89,6 +92,7 @@ impl Findings {
             has_changing_nodes: true,
             down: self.down,
             checker_error: self.checker_error,
+            order_form: self.order_form,
         }
     }
 }
@@ -107,6 +111,15 @@ fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
 }
 
 impl Judge {
+    fn order_form(&self) -> OrderForm {
+        let subscriptions = self.ledger.guarantees.as_ref().map(|guarantees| guarantees.messaging.subscriptions);
+        match (self.fifo_gaps, subscriptions) {
+            (FifoGaps::Allowed, _) => OrderForm::GapsAllowed,
+            (_, Some(Subscriptions::FromNow)) => OrderForm::Sessions,
+            _ => OrderForm::Strict,
+        }
+    }
+
     /// Calls `decide` with all that is known at the end of the file.
     pub(super) fn with_evidence<T>(
         &self,
@@ -173,6 +186,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     // This changes which nodes are faulty, so it comes after all that depends on them.
     let mut down = down_nodes(&mut judge, &properties, processes, names);
     down.properties.retain(|property| !violated_before_return.contains(property));
+    let order_form = judge.order_form();
     let Judge { header, ledger, counts, held, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
@@ -195,6 +209,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         outages,
         down,
         checker_error,
+        order_form,
     }
 }
 

@@ -226,9 +226,15 @@ impl Logs {
             DELIVER if self.declares("session") => "deliver` and `session",
             _ => key,
         };
-        let why =
-            || format!("a node's `{keys}` lines are in several streams, and only lines of one stream are ordered");
-        self.summary.unordered.contains(key).then(why)
+        if !self.summary.unordered.contains(key) {
+            return None;
+        }
+
+        let why = format!("`{keys}` lines are in several streams, and only lines of one stream are ordered");
+        Some(match self.summary.stray_lines.get(key) {
+            Some((node, line)) => format!("{node}'s {why} (narrow the pattern if it should not match {line})"),
+            None => format!("a node's {why}"),
+        })
     }
 
     /// Why some lines that feed this report were not understood.

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use serde_json::Value;
-use temblor_checkers::table::CHECKERS;
 use temblor_checkers::verdict::Verdict;
 
 use super::diagram::text::{Charset, Colours, Style};
@@ -32,7 +31,7 @@ pub(crate) fn markdown(
     let [plan, replays] = ["plan.json", REPLAYS].map(|name| read(name).unwrap_or_default());
     let record = RunFile::read(folder);
     let name = &violation.0.property;
-    let definition = CHECKERS.iter().find(|checker| checker.name == name).map(|checker| checker.definition);
+    let definition = history.definition(name);
     let promise = format!("{name}: {}", definition.unwrap_or("a property defined by the system's own checker"));
     let style = Style { charset: Charset::Ascii, colours: Colours::Without };
     let mut text = String::from(

@@ -13,6 +13,7 @@ pub(crate) mod roster;
 pub mod serve;
 pub mod summary;
 pub(crate) mod unexercised;
+pub(crate) mod verdict_json;
 pub mod violations;
 
 pub use html::*;

@@ -1,10 +1,11 @@
 //! What a verdict on a history of another tool rests on: the model, what was assumed, and what was skipped.
 
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 use temblor_checkers::verdict::Verdict;
 
 use crate::host::text::{harmless, wrap};
+use crate::report::verdict_json;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 
@@ -49,18 +50,33 @@ pub(crate) fn quoted_lines(history: &History, verdict: &Verdict) -> String {
 pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     let reading =
         history.reading().map(|reading| json!(reading)).or_else(|| Some(json!({ "logs": history.log_reading()? })));
-    let Some(reading) = reading else { return Ok(serde_json::to_string(verdict)?) };
-    let mut verdict = verdict.clone();
-    for witness in verdict.properties.iter_mut().flat_map(|property| &mut property.witnesses) {
-        let steps = witness.steps.iter_mut().map(|step| &mut step.index);
-        for index in steps.chain(witness.bars.iter_mut().flat_map(|bar| &mut bar.lines)) {
-            *index = history.lines(&[*index])?[0].saturating_sub(1);
+    let mut value = verdict_json::with_ids(verdict, |witness, number| {
+        history.steps_of(witness).ok()?.message_ids().get(&number).cloned()
+    })?;
+    let Some(reading) = reading else { return Ok(value.to_string()) };
+
+    for witness in items(&mut value, "properties").flat_map(|property| items(property, "witnesses")) {
+        for step in items(witness, "steps") {
+            replace_by_line(&mut step["index"], history)?;
+        }
+        for index in items(witness, "bars").flat_map(|bar| items(bar, "lines")) {
+            replace_by_line(index, history)?;
         }
     }
-    let mut value = serde_json::to_value(verdict)?;
     value["reading"] = reading;
     if let Some(dissent) = history.dissent() {
         value["reading"]["dissent"] = dissent.into();
     }
     Ok(value.to_string())
+}
+
+fn items<'a>(object: &'a mut Value, key: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+    object.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Replaces the index of an op by its line in the file, counted from 0.
+fn replace_by_line(index: &mut Value, history: &History) -> Result<()> {
+    let lines = history.lines(&[index.as_u64().unwrap_or_default()])?;
+    *index = lines[0].saturating_sub(1).into();
+    Ok(())
 }

@@ -146,6 +146,7 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
     diagram.use_ids(ids);
+    diagram.cluster.guarantee = history.definition(property);
     if !history.has_times() {
         diagram.cluster.times = diagram::Times::OrderOnly;
     }
@@ -179,7 +180,7 @@ fn sources(
 /// The traffic between the steps of a witness, if there is a trace.
 fn traffic(history: &History, witness: &Witness, evidence: &Evidence) -> Result<Option<Traffic>> {
     let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, evidence)) else { return Ok(None) };
-    let traffic = traffic.behind_clients(history.roster()?);
+    let traffic = traffic.behind_clients(history.roster()?, evidence);
     let read = || -> Result<Option<Traffic>> {
         let file = File::open(path)?;
         if is_packed(&file)? {

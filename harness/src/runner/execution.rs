@@ -24,6 +24,7 @@ use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
 use crate::report::html;
 use crate::report::html::run::REPORT;
+use crate::report::verdict_json;
 use crate::run::coverage::behaviours::Observed;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
@@ -206,7 +207,7 @@ pub(crate) fn complete(order: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &
         ..run_file(order)?
     };
     file.write(folder)?;
-    write_verdict(folder, record.verdict())?;
+    write_verdict(folder, &record.judged)?;
     write_page(folder, &History::open(folder.path())?, record.verdict())
 }
 
@@ -218,8 +219,8 @@ pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &R
     Ok(header)
 }
 
-fn write_verdict(folder: &RunFolder, verdict: &Verdict) -> Result<()> {
-    folder.write("verdict.json", (serde_json::to_string_pretty(verdict)? + "\n").as_bytes())
+fn write_verdict(folder: &RunFolder, judged: &TypedVerdict) -> Result<()> {
+    folder.write("verdict.json", (serde_json::to_string_pretty(&verdict_json::of_typed(judged)?)? + "\n").as_bytes())
 }
 
 fn write_page(folder: &RunFolder, history: &History, verdict: &Verdict) -> Result<()> {
@@ -291,7 +292,7 @@ async fn execute_as_is(
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(verdict)) {
         watch.check(verdict)?;
     }
-    let (written, shown) = (write_verdict(&folder, verdict), write_page(&folder, &history, verdict));
+    let (written, shown) = (write_verdict(&folder, &judged), write_page(&folder, &history, verdict));
     // A real system leaves hundreds of megabytes, which explain nothing where nothing is wrong.
     let forgotten = match Exit::from(verdict) {
         Exit::Clean if launch.real.is_some() => folder.forget_data(&plan.nodes),

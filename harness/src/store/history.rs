@@ -171,6 +171,11 @@ impl History {
         Ok(judged().as_ref().and_then(|typed| typed.steps_of(witness)).cloned().unwrap_or_default())
     }
 
+    /// The definition of a built-in property, in the form of its latest verdict.
+    pub(crate) fn definition(&self, property: &str) -> Option<&'static str> {
+        self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.definition(property)
+    }
+
     /// The effects of its faults, by class and name. It is judged first, unless it has been.
     pub(crate) fn effects(&self) -> BTreeMap<(String, String), u64> {
         let known = || Some(self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.effects.clone());

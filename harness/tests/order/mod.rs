@@ -11,6 +11,7 @@ mod oracle;
 mod printer;
 mod promises;
 mod replicated;
+mod templates;
 
 use serde_json::{Value, json};
 

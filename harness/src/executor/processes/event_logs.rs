@@ -57,7 +57,9 @@ impl Collected {
             return self.quotes.save(&nodes, self.recorded.into_iter()).map(|()| None);
         };
         self.unused.into_iter().for_each(|(key, why)| events.skip(key, why));
-        let quotes = events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.recorded)?;
+        self.quotes.flush()?;
+        let quotes =
+            events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.recorded, &self.quotes)?;
         self.quotes.save(&nodes, (0..).zip(quotes.iter().copied()))?;
         Ok(Some(quotes.len()))
     }

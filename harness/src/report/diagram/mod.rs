@@ -110,6 +110,8 @@ pub struct Cluster {
     /// The kind of each row; read it with [`Diagram::row_kind`].
     pub(crate) row_kinds: Vec<row_kind::RowKind>,
     pub(crate) times: Times,
+    /// The definition of the violated property, in the form that was judged.
+    pub(crate) guarantee: Option<&'static str>,
 }
 
 /// What the times of a history mean.

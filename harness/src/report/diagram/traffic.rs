@@ -9,7 +9,7 @@ use std::io::{self, Read};
 use temblor_checkers::steps::Action;
 use temblor_checkers::verdict::{Bar, Witness};
 
-use super::evidence::Evidence;
+use super::evidence::{Evidence, OpMeaning};
 use super::faults::FaultSpan;
 use super::frames::{self, TracedFrame};
 use super::passage::{self, Passage};
@@ -50,6 +50,8 @@ pub struct Traffic {
     at_steps: BTreeSet<u64>,
     /// The nodes whose role gets no requests. No witness names them, but their traffic matters most.
     backends: Vec<usize>,
+    /// The senders whose messages reached a broker, since another node has them. Their links explain no loss.
+    cleared: Vec<usize>,
     naming: Naming,
     /// By sender and receiver.
     links: BTreeMap<(usize, usize), LinkTraffic>,
@@ -116,8 +118,23 @@ impl Traffic {
     }
 
     /// The same, with the traffic of the nodes behind those that serve.
-    pub(crate) fn behind_clients(self, roster: &Roster) -> Self {
-        Self { backends: (0..roster.nodes.len()).filter(|node| roster.is_backend(*node)).collect(), ..self }
+    pub(crate) fn behind_clients(mut self, roster: &Roster, evidence: &Evidence) -> Self {
+        self.backends = (0..roster.nodes.len()).filter(|node| roster.is_backend(*node)).collect();
+        if !self.backends.is_empty() {
+            self.cleared = self.values.iter().filter_map(|message| self.cleared_sender(*message, evidence)).collect();
+        }
+        self
+    }
+
+    /// The sender of a message that the target lacks, if a third node has it.
+    fn cleared_sender(&self, message: u64, evidence: &Evidence) -> Option<usize> {
+        let (sender, _) = passage::broadcast(evidence, message)?;
+        let deliveries = evidence.seen.iter().filter(|seen| seen.what == OpMeaning::Deliver(message));
+        let holders = Vec::from_iter(deliveries.filter_map(|seen| seen.node));
+
+        let target = self.target?;
+        let is_cleared = sender != target && !holders.contains(&target) && holders.iter().any(|node| *node != sender);
+        is_cleared.then_some(sender)
     }
 
     /// Whether the trace has only flows of packets, as that of a real system does.
@@ -211,6 +228,7 @@ impl Traffic {
         let all = self.links.values().flat_map(|link| &link.disturbed).map(|(fate, (_, frame))| (fate, frame));
         let mut all: Vec<_> =
             all.filter(|(_, frame)| frame.fault.is_some_and(|id| !self.bygone.contains(&id))).collect();
+        all.retain(|(_, frame)| !self.cleared.contains(&frame.from) && !self.cleared.contains(&frame.to));
         let weight = |frame: &TracedFrame| {
             // Behind clients, every fault is near the witness. Those in force at one of its steps come first.
             let is_at_step = self.backends.is_empty() || frame.fault.is_some_and(|id| self.at_steps.contains(&id));

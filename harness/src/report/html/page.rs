@@ -10,6 +10,7 @@ use super::latency::LatencySeries;
 use super::trace::Packed;
 use super::{bars, drawing, explorer, panels, safe_text};
 use crate::host::text::{capitalised, counted, harmless};
+use crate::report::diagram::Times;
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::{Diagram, Table};
 use crate::report::log_excerpt::Logged;
@@ -139,7 +140,11 @@ impl Page<'_> {
     /// The violation in a sentence that names nodes and messages.
     fn sentence(&self) -> String {
         match self.violations.first() {
-            Some(first) => format!("{}.", capitalised(&safe_text(first.witness.sentence.trim_end_matches('.')))),
+            Some(first) => {
+                let sentence = format!("{}.", safe_text(first.witness.sentence.trim_end_matches('.')));
+                let begins_with_node = first.diagram.lanes.iter().any(|node| sentence.split(' ').next() == Some(node));
+                if begins_with_node { sentence } else { capitalised(&sentence) }
+            }
             None => super::closing(&summary::closing(self.verdict)),
         }
     }
@@ -224,7 +229,7 @@ impl DrawnViolation<'_> {
                 @if at == 0 {
                     h2 { (property) " does not hold" }
                     @if let Some(checker) = CHECKERS.iter().find(|checker| checker.name == *property) {
-                        p class="faint" { "The guarantee: " (checker.definition) "." }
+                        p class="faint" { "The guarantee: " (self.diagram.cluster.guarantee.unwrap_or(checker.definition)) "." }
                     }
                     (self.drawn(at))
                 } @else {
@@ -254,7 +259,8 @@ impl DrawnViolation<'_> {
                 figcaption {
                     (drawing::legend(diagram))
                     p class="faint" {
-                        "Each column is one event. Events are in time order, but the distances are not to scale. Times are in ms."
+                        "Each column is one event. Events are in time order, but the distances are not to scale."
+                        @if diagram.cluster.times == Times::Measured { " Times are in ms." }
                         @if !diagram.others.is_empty() {
                             " Not drawn: " (safe_text(&crate::host::text::listed(diagram.others.iter().map(String::as_str)))) "."
                         }

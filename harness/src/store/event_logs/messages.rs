@@ -76,7 +76,9 @@ impl EventLogs {
         for node in &mut self.nodes {
             let mut segments = std::mem::take(&mut node.segments);
             for segment in &mut segments {
-                segment.choose_streams(&mut self.summary);
+                for (key, quote) in segment.choose_streams(&mut self.summary) {
+                    self.stray_lines.entry(key).or_insert_with(|| (node.name.clone(), quote));
+                }
                 let is_leader = |event: &Event| matches!(&event.what, What::Election(fact) if fact.key == Key::Leader);
                 segment
                     .events

@@ -49,6 +49,8 @@ pub(crate) struct EventLogs {
     /// The index of the heal, in the history of a run.
     heal: Option<u32>,
     summary: Summary,
+    /// For each key whose lines are in several streams: a node, and the number of a quote that shows it.
+    stray_lines: std::collections::BTreeMap<Key, (String, u32)>,
 }
 
 #[derive(Debug)]
@@ -168,8 +170,9 @@ impl Arrival {
 impl EventLogs {
     /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged everything.
     pub fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
-        let (nodes, words, aliases, summary, subscriptions) = Default::default();
-        let mut logs = Self { nodes, naming, subscriptions, words, aliases, count: 0, heal: None, summary };
+        let (nodes, words, aliases, summary, subscriptions, stray_lines) = Default::default();
+        let mut logs =
+            Self { nodes, naming, subscriptions, words, aliases, count: 0, heal: None, summary, stray_lines };
         logs.summary.settled = is_settled;
         names.iter().for_each(|name| logs.add_node(name));
         logs

@@ -23,23 +23,26 @@ impl Event {
 }
 
 impl Segment {
-    /// Drops the lines that a program wrote to two streams, and notes which events still have no common one.
-    pub(super) fn choose_streams(&mut self, summary: &mut Summary) {
+    /// Drops the lines that a program wrote to two streams, and notes which events still have no common one. For each key of
+    /// those, returns the quote of a line that is missing from the stream with the most.
+    pub(super) fn choose_streams(&mut self, summary: &mut Summary) -> Vec<(Key, u32)> {
+        let mut strays = Vec::new();
         let mut lengths: BTreeMap<u8, usize> = BTreeMap::new();
         self.events.iter().for_each(|event| *lengths.entry(event.stream).or_default() += 1);
         if lengths.len() < 2 {
-            return;
+            return strays;
         }
         for key in [Key::Broadcast, Key::Deliver, Key::Vote, Key::Leader] {
             let events = &self.events;
-            let of = |stream: u8| {
-                events.iter().filter(move |it| it.stream == stream && it.order() == key).map(|it| &it.what)
-            };
+            let of = |stream: u8| events.iter().filter(move |it| it.stream == stream && it.order() == key);
             let longest = lengths.iter().max_by_key(|(stream, length)| (of(**stream).count(), **length));
             let longest = *longest.expect("there are several").0;
-            let are_copies = lengths.keys().all(|stream| of(*stream).zip(of(longest)).all(|(one, other)| one == other));
+            let mut pairs = lengths.keys().flat_map(|stream| of(*stream).zip(of(longest)));
+            let stray = pairs.find(|(one, other)| one.what != other.what).map(|(stray, _)| stray.at.quote);
+
             // Claims to lead are in the history already, so their copies need those of the lines that end them.
-            if !are_copies {
+            if let Some(quote) = stray {
+                strays.push((key, quote));
                 summary.unordered.insert(key.name().to_owned());
             } else if key != Key::Leader {
                 self.events.retain(|event| event.order() != key || event.stream == longest);
@@ -47,6 +50,7 @@ impl Segment {
         }
         let of_messages = self.events.iter().filter(|event| event.order().is_of_messages());
         summary.separate_streams |= BTreeSet::from_iter(of_messages.map(|event| event.stream)).len() > 1;
+        strays
     }
 
     /// Splits it where its numbers begin anew, because something other than temblor restarted the program.

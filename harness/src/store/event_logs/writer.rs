@@ -16,6 +16,7 @@ use super::texts::Key;
 use super::{Applied, Arrival, EventLogs, HashMap, Op, Promised};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
+use crate::store::event_logs::quotes::{Quote, Quotes};
 
 /// In a history whose ids are numbers, other ids are numbered from here on.
 const NUMBERED: u64 = 1 << 52;
@@ -52,7 +53,13 @@ struct Recorded<'a> {
 impl EventLogs {
     /// Adds the events to the history of their run, in one step. `recorded` has the quotes of the ops that it already has.
     /// Returns the quote of each op.
-    pub fn merge_into(mut self, path: &Path, header: &Header, recorded: &BTreeMap<u64, u32>) -> io::Result<Vec<u32>> {
+    pub fn merge_into(
+        mut self,
+        path: &Path,
+        header: &Header,
+        recorded: &BTreeMap<u64, u32>,
+        quotes: &Quotes,
+    ) -> io::Result<Vec<u32>> {
         let lines = || open_regular(path).map(|file| BufReader::new(file).lines());
         let (mut has_requests, mut has_numbers) = (false, false);
         for (index, line) in (0..).zip(lines()?) {
@@ -71,6 +78,13 @@ impl EventLogs {
             }
         }
         let (resolved, mut draft) = (self.resolve(Promised::of(header), has_requests, true), Draft::of(path)?);
+        for (key, (node, quote)) in &self.stray_lines {
+            if let Some(Quote { file, line, text }) = quotes.get(*quote).pop() {
+                let line = format!("{file}:{line}: {text:?}");
+                self.summary.stray_lines.insert(key.name().to_owned(), (node.clone(), line));
+            }
+        }
+
         let mut writer = Writer::new(draft.file(), &self, resolved, has_numbers);
         let mut summary = Some(json!(self.summary));
         for (index, line) in (0..).zip(lines()?) {

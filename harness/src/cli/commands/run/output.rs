@@ -18,6 +18,7 @@ use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::excused_losses;
 use crate::report::html::run::REPORT;
+use crate::report::verdict_json;
 use crate::report::{outages, roster, summary, violations};
 use crate::store::history::History;
 use crate::store::ranking::broken;
@@ -60,7 +61,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
     let verdict = record.verdict();
     notes.iter().for_each(|text| note(text));
     if args.judge.json {
-        answer_json(&serde_json::to_string(verdict)?)?;
+        answer_json(&verdict_json::of_typed(&record.judged)?.to_string())?;
     } else {
         // The verdict matters more than these lines.
         let history = History::open(folder.path()).ok();

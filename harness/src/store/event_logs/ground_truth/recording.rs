@@ -82,7 +82,7 @@ fn history_of_run(seen: &Observation, setup: &Setup, folder: &Path) -> File {
     let path = folder.join("history.jsonl");
     fs::write(&path, run.history.concat()).unwrap();
     if setup.view != View::Adapter {
-        run.logs.merge_into(&path, &header, &BTreeMap::new()).unwrap();
+        run.logs.merge_into(&path, &header, &BTreeMap::new(), &Default::default()).unwrap();
     }
     File::open(path).unwrap()
 }
