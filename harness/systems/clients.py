@@ -408,10 +408,11 @@ class Nats(Shareable):
         message = self._decode(headers, content)
         return int(dict(line.split(": ", 1) for line in headers[1:] if line)["Nats-Sequence"]), message
 
-    def fetch(self, stream: str, consumer: str) -> "tuple[str, object] | None":
-        """The next message of a pull consumer, after the subject that acknowledges it; `None` if it has none now."""
-        headers, content = self._exchange(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", {"batch": 1, "no_wait": True})
-        if headers[0].split()[1:2] == ["404"]:
+    def fetch(self, stream: str, consumer: str, wait_ns: int = 0) -> "tuple[str, object] | None":
+        """The next message of a pull consumer, after the subject that acknowledges it; `None` if none comes within the wait."""
+        pull = {"batch": 1, "expires": wait_ns} if wait_ns else {"batch": 1, "no_wait": True}
+        headers, content = self._exchange(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", pull)
+        if headers[0].split()[1:2] == ["408" if wait_ns else "404"]:
             return None
         message = self._decode(headers, content)
         if not (self.reply_to or "").startswith("$JS.ACK."):

@@ -28,13 +28,25 @@ def call(server: Http, path: str, **body: object) -> Any:
     return reply.get("result", reply)
 
 
+def auth_revision(server: Http) -> list[str]:
+    """Counts the changes of users and roles. Reading those themselves would add entries to the Raft log."""
+    # Some members of an older cluster may lack this metric.
+    if json.loads(server.request("GET", "/version")[1])["etcdcluster"].startswith(("3.0.", "3.1.", "3.2.", "3.3.", "3.4.")):
+        return []
+    metrics = server.request("GET", "/metrics")[1].decode().splitlines()
+    return [line.split()[1] for line in metrics if line.startswith("etcd_debugging_auth_revision ")]
+
+
 def copy(address: str) -> None:
     """None of these calls asks the leader. The size and the hash of the database file may differ, so they are left out."""
     with Http(address, 2379, 5) as server:
         def read() -> Json:
             found = call(server, "kv/range", **EVERY_KEY, serializable=True)
             leases = sorted(lease["ID"] for lease in call(server, "lease/leases").get("leases", []))
-            return {"revision": int(found["header"]["revision"]), "keys": digest(found.get("kvs")), "leases": digest(leases)}
+            return {
+                "revision": int(found["header"]["revision"]), "keys": digest(found.get("kvs")), "leases": digest(leases),
+                "auth_revision": auth_revision(server),
+            }
 
         state, position = at_one_position(lambda: int(call(server, "maintenance/status")["raftAppliedIndex"]), read)
         members = call(server, "cluster/member/list")["members"]

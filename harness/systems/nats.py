@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""NATS JetStream: one stream holds the messages of all keys, and their committed offsets. For `queue`, it is a work queue."""
+"""NATS JetStream: one stream holds the messages of all keys, and their committed offsets. For `queue`, it is a work queue.
+For `broadcast`, each node has a durable consumer of it. nats.py ADDRESS SERVER [many-pending]"""
 
 import os
 import sys
@@ -7,9 +8,11 @@ import time
 
 from adapter import Refused, Shared, partly_done, serve
 from clients import Nats
+from nats_consumer import MANY_PENDING, ONE_PENDING, SUBJECT, Consumer
 
 ADDRESS, STREAM = sys.argv[1], "S"
 IS_QUEUE, CONSUMER = os.environ.get("TEMBLOR_WORKLOAD") == "queue", "workers"
+IS_BROADCAST = os.environ.get("TEMBLOR_WORKLOAD") == "broadcast"
 ACK_WAIT_NS = 2 * 10**9  # after this time, a message that nobody has acknowledged is delivered again
 POLL_MAX = 32  # messages of a key in one answer
 POLL_TIME = 0.5  # seconds after which a poll returns the messages that it has, if any
@@ -93,7 +96,24 @@ def is_ready(_: object) -> int:
     return publish("log.ready", 0)
 
 
-if __name__ == "__main__":
+def serve_broadcast() -> None:
+    """A publish that times out may be stored late or never. Broadcasts are not reported, so only acknowledged ones are owed."""
+    limits = MANY_PENDING if "many-pending" in sys.argv else ONE_PENDING
+    consumer = Consumer(ADDRESS, STREAM, sys.argv[2], limits)
+
+    def subscribe(nodes: object) -> bool:
+        is_ready(nodes)
+        # The request changes nothing if the consumer exists.
+        create(f"CONSUMER.DURABLE.CREATE.{STREAM}.{consumer.name}", {"stream_name": STREAM, "config": consumer.config})
+        consumer.start()
+        return True
+
+    serve(subscribe, {"broadcast message": lambda message: publish(SUBJECT, message)}, reports=["deliver"])
+
+
+if __name__ == "__main__" and IS_BROADCAST:
+    serve_broadcast()
+elif __name__ == "__main__":
     serve(is_ready, {
         "send key msg": lambda key, msg: {"offset": publish(f"log.{key}", msg)},
         "poll offsets": lambda offsets: {"msgs": {key: read(key, offset) for key, offset in offsets.items()}},

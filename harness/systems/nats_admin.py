@@ -8,7 +8,7 @@ from typing import Any
 
 from adapter import Refused, act, wait_for
 from clients import Nats
-from nats import ADDRESS, CONSUMER, IS_QUEUE, REPLICAS_MAX, STREAM, create_stream
+from nats import ADDRESS, CONSUMER, IS_BROADCAST, IS_QUEUE, REPLICAS_MAX, STREAM, create_stream
 
 ADMIN = {"user": "admin", "pass": "admin"}  # of the system account in nats.toml
 NOT_A_MEMBER = 10044
@@ -45,8 +45,13 @@ def stream_group() -> Json:
     return look(f"$JS.API.STREAM.INFO.{STREAM}", {}).get("cluster", {})
 
 
-def consumer_group() -> Json:
-    return look(f"$JS.API.CONSUMER.INFO.{STREAM}.{CONSUMER}", {}).get("cluster", {})
+def consumer_groups() -> list[Json]:
+    names = [CONSUMER] if IS_QUEUE else []
+    if IS_BROADCAST:
+        names = look(f"$JS.API.CONSUMER.NAMES.{STREAM}", {}).get("consumers", [])
+        if not names:
+            return [{}]  # without the list, nothing is known to be current
+    return [look(f"$JS.API.CONSUMER.INFO.{STREAM}.{name}", {}).get("cluster", {}) for name in names]
 
 
 def peers(group: Json) -> dict[str, bool]:
@@ -75,8 +80,7 @@ def meta_step_down() -> str:
 
 def is_settled(members: set[str]) -> bool:
     """Whether the groups have only these servers, and enough of them, and all are current."""
-    groups = [stream_group, consumer_group] if IS_QUEUE else [stream_group]
-    for found in (peers(group()) for group in groups):
+    for found in map(peers, [stream_group(), *consumer_groups()]):
         if len(found) != min(len(members), REPLICAS_MAX) or not found.keys() <= members or not all(found.values()):
             return False
     # A leader applies a removal before a majority has it, so every server has to confirm the new size.

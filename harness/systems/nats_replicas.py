@@ -43,7 +43,7 @@ def members(own: str, cluster: Json) -> set[str]:
 def copy(address: str) -> None:
     """No client can choose the replica that answers, so this compares the counters on each server's monitoring port."""
     with Http(address, 8222, 5) as server:
-        found = json.loads(server.request("GET", "/jsz?accounts=1&streams=1&config=1")[1])
+        found = json.loads(server.request("GET", "/jsz?accounts=1&streams=1&consumers=1&config=1")[1])
         own = json.loads(server.request("GET", "/varz")[1])["server_name"]
     for account in found.get("account_details", []):
         for stream in account.get("stream_detail", []):
@@ -51,6 +51,9 @@ def copy(address: str) -> None:
             if not state["messages"]:
                 state["first_seq"] = state["last_seq"] + 1  # an empty stream may also say 0
             state["config"] = digest({**stream["config"], "metadata": None})  # the metadata names the server's version
+            # Only its leader knows how far a consumer has got.
+            consumers = stream.get("consumer_detail", [])
+            state["consumers"] = {consumer["name"]: digest({**consumer["config"], "metadata": None}) for consumer in consumers}
             print_copy(state, stream["name"], state["last_seq"], members(own, stream.get("cluster", {})))
 
 

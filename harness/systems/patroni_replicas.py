@@ -14,6 +14,8 @@ POSITION = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() E
 # A standby's sequences are ahead of the primary's by design, so only their names are compared.
 RELATIONS = """SELECT relkind::text || ' ' || oid::regclass FROM pg_class
 WHERE relnamespace::regnamespace::text IN ('public', 'background') AND relpersistence = 'p' ORDER BY 1"""
+# Only equality works with every kind of index.
+THROUGH_INDEX = "SELECT id FROM background.items WHERE {0} = ANY (ARRAY (SELECT {0} FROM background.items)) ORDER BY id + 0"
 SCHEMA = """CREATE SCHEMA IF NOT EXISTS background;
 CREATE TABLE IF NOT EXISTS items (id int PRIMARY KEY, amount int, body text);
 CREATE TABLE IF NOT EXISTS events (id serial, item int);
@@ -22,11 +24,16 @@ CREATE MATERIALIZED VIEW IF NOT EXISTS totals AS SELECT item, count(*) FROM even
 
 def copy(address: str) -> None:
     with PostgreSQL(address, "postgres", "postgres") as session:
+        session.query("SET enable_seqscan = off; SET jit = off")
+
         def read() -> dict[str, str]:
             relations = session.query(RELATIONS)
             tables = [relation[2:] for relation in relations if relation[0] in "rm"]
             rows = "SELECT left(md5(coalesce(string_agg(md5(t::text), '' ORDER BY t::text), '')), 12) FROM {} t"
-            return {"schema": digest(relations), **{table: session.query(rows.format(table))[0] for table in tables}}
+            state = {"schema": digest(relations), **{table: session.query(rows.format(table))[0] for table in tables}}
+            if "background.items" in tables:
+                state["indexes"] = digest([session.query(THROUGH_INDEX.format(column)) for column in ("id", "amount")])
+            return state
 
         state, position = at_one_position(lambda: int(session.query(POSITION)[0]), read)
     print_copy(state, "database", position)

@@ -13,6 +13,7 @@ use crate::runner::{Need, Trial};
 
 /// A bundled system, and the flags of a run without faults.
 const RUNS: &[(&str, &str)] = &[
+    ("automerge", "-w chat"),
     ("corosync", ""),
     ("etcd", "-w watch"),
     ("etcd", "-w txn-list-append"),
@@ -22,6 +23,7 @@ const RUNS: &[(&str, &str)] = &[
     ("mosquitto", ""),
     // The adapter has to learn its workload to make a work queue.
     ("nats", "-w queue"),
+    ("nats", "-w broadcast --variant terms"),
     ("nats-core", ""),
     ("patroni", "--nodes 2"),
     ("postgresql", ""),
@@ -36,6 +38,7 @@ const RUNS: &[(&str, &str)] = &[
 pub fn needs(system: &str) -> Vec<Need> {
     use Need::{Driver, Program};
     let own: &[Need] = match system {
+        "automerge" => &[Program("node"), Need::Automerge],
         "corosync" => &[Program("corosync")],
         "etcd" => &[Program("etcd")],
         "mariadb" => &[Program("mariadbd"), Program("rsync"), Driver("pymysql")],
@@ -97,6 +100,7 @@ pub fn trials() -> Vec<Trial> {
     });
     let more = more.map(|(name, case)| Trial::needing(&needs("toy"), name, case));
     let of_groups = [
+        Trial::needing(&needs("automerge"), "automerge holds a change back until its causes are there", holds_back),
         Trial::needing(&needs("corosync"), "corosync keeps its order under faults, without agreement", keeps_order),
         Trial::needing(
             &needs("mosquitto"),
@@ -161,6 +165,21 @@ fn overflows() {
         temblor.write_plan(&format!("mosquitto {flags} --time-limit 4s"), &json!({ "faults": [kill] }));
         let variant = flags.trim_end_matches(" --settle 3s");
         assert_says(&ends(&temblor, &format!("run mosquitto {variant} --plan plan.json"), code), words);
+    }
+}
+
+fn holds_back() {
+    // Without this link, n3 gets the changes of n1 only when n2 passes them on, which is after its own replies.
+    let cut = json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "partition": { "cut": [["n1", "n3"]] } } });
+    for (flags, code, words) in
+        [("", 0, "ok causal-order held"), ("--variant on-receipt", 1, "VIOLATION of causal-order")]
+    {
+        let temblor = Temblor::new();
+        temblor.write_plan(&format!("automerge {flags} --time-limit 4s"), &json!({ "faults": [cut] }));
+        let ended =
+            ends(&temblor, &format!("run automerge {flags} --plan plan.json --require causal-order,no-creation"), code);
+        assert_says(&ended, words);
+        assert!(temblor.read("results/latest/history.jsonl").contains(r#""name":"held-back""#));
     }
 }
 

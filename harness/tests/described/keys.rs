@@ -12,7 +12,7 @@ use toml::{Table, Value};
 use super::{assert_says, describe, registers, trial};
 use crate::runner::Trial;
 
-const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\neach.all = '{name}'\nvariant.v.about = 'b'\n\
+const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\nversion = ['echo', '2']\neach.all = '{name}'\nvariant.v.about = 'b'\n\
     file = [{ path = '{data}/f', text = '{all}' }]\nprepare = [{ all = ['sh'] }]\nprocess = [{ name = 'd', command = ['true'], leader = ['l'] }]\n\
     action = [{ name = 'a', command = ['true'] }]\nadapter = { command = ['true'], asks = ['echo'] }\nmodel = {}\n\
     promises = { echo = ['echoes-exact'], lin-kv = ['linearizable'] }";
@@ -24,9 +24,9 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     replicas.command = ['true']\n\
     membership.remove = ['true']\nsetup = [{ command = ['sh'] }]\nrole.more.process = [{ name = 'm', command = ['true'] }]\n\
     prepare = { all = ['true'], first = ['true'], others = ['true'], environment.A = 'b' }\n\
-    process = { name = 'e', command = ['sh'], environment.A = 'b', leader = [], events.e = ['x'], notable = ['x'], restart = 'always' }\n\
+    process = { name = 'e', command = ['sh'], environment.A = 'b', environment-since.2.A = 'b', leader = [], events.e = ['x'], notable = ['x'], restart = 'always' }\n\
     action = { name = 'b', command = ['sh'], on = 'leader' }\n\
-    adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv', supports = ['delete'] }\n\
+    adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv', supports = ['delete'], events.e = ['x'] }\n\
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,

@@ -31,6 +31,7 @@ pub enum Need {
     Programs32,
     Browser,
     MongoDb,
+    Automerge,
 }
 
 /// The Debian packages whose names differ from their programs'.
@@ -92,6 +93,7 @@ impl Need {
                  && node -e 'process.exit(+(parseInt(process.versions.node) < 20))' \
                  && cd tests/browser/node_modules && ls -d playwright-core axe-core mermaid"
             }
+            Self::Automerge => "[ -d ~/.temblor/automerge/node_modules ] || [ -d /opt/temblor-automerge/node_modules ]",
             Self::MongoDb => {
                 "PATH=~/.temblor/mongodb/bin:/opt/temblor-mongodb/bin:$PATH; command -v mongod && python3 -c 'import pymongo'"
             }
@@ -123,6 +125,7 @@ impl Need {
             Self::Browser => {
                 apt("chromium-headless-shell && npm install --no-package-lock --prefix harness/tests/browser")
             }
+            Self::Automerge => "npm install --prefix ~/.temblor/automerge @automerge/automerge@3".to_owned(),
             Self::MongoDb => "micromamba create -y -p ~/.temblor/mongodb -c conda-forge mongodb=8.3 pymongo".to_owned(),
         }
     }
@@ -145,6 +148,7 @@ impl Display for Need {
             Self::Programs32 => "32-bit x86 programs",
             Self::Browser => "Chromium, Node.js 20 or later, and the test packages",
             Self::MongoDb => "MongoDB",
+            Self::Automerge => "Automerge",
         })
     }
 }

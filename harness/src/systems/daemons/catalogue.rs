@@ -27,6 +27,8 @@ macro_rules! files {
 /// The name and text of every file of the bundled systems.
 const FILES: &[(&str, &str)] = files!(
     "adapter.py",
+    "automerge.cjs",
+    "automerge.toml",
     "clients.py",
     "corosync.py",
     "corosync.toml",
@@ -46,6 +48,7 @@ const FILES: &[(&str, &str)] = files!(
     "nats.toml",
     "nats-core.toml",
     "nats_admin.py",
+    "nats_consumer.py",
     "nats_replicas.py",
     "nats_core.py",
     "patroni.py",

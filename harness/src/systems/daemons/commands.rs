@@ -105,6 +105,9 @@ impl Description {
         if memberships.any(|membership| membership.min_members == 0) {
             return Err(near(text, "min-members", "min-members must be at least 1".to_owned()));
         }
+        if self.version.is_empty() && self.process.iter().any(|daemon| !daemon.environment_since.is_empty()) {
+            return Err(near(text, "environment-since", "environment-since needs a `version` command".to_owned()));
+        }
         self.check_paths_are_absolute(&host_daemons, text)?;
         self.check_first_words(text)?;
         self.check_process_names_are_unique(text)

@@ -294,6 +294,9 @@ pub struct Adapter {
     /// Its optional abilities.
     #[serde(default)]
     pub(crate) supports: Vec<Support>,
+    /// The texts in its log that show each named event.
+    #[serde(default)]
+    pub(super) events: BTreeMap<Spanned<String>, Vec<String>>,
     /// Texts that must never be in its log.
     #[serde(default)]
     pub(super) forbidden: Vec<Spanned<String>>,
@@ -484,6 +487,7 @@ fn no_adapter() -> Adapter {
         environment: BTreeMap::new(),
         venv: None,
         supports: Vec::new(),
+        events: BTreeMap::new(),
         forbidden: Vec::new(),
         allowed: Vec::new(),
         is_given: false,

@@ -18,7 +18,7 @@ use crate::host::text::suggested;
 const OFF: &str = "off";
 pub(super) const ON: &str = "on";
 /// The keys of a variant that say how it is drawn.
-pub(super) const DRAW_KEYS: [&str; 4] = ["drawn", "values", "needs", "not-with"];
+pub(super) const DRAW_KEYS: [&str; 5] = ["drawn", "values", "needs", "not-with", "retired"];
 /// What a drawn variant may change, at the top level or in a role. The other keys decide which faults and verdicts are fair.
 const CHANGEABLE: [&str; 9] = ["about", "nodes", "each", "file", "prepare", "process", "node", "ready", "setup"];
 const CHANGEABLE_IN_ADAPTER: [&str; 2] = ["command", "environment"];
@@ -43,6 +43,8 @@ pub(super) struct DrawnVariant {
     /// Each entry is a variant, perhaps with a value: `single`, `batch-limit=1`.
     needs: Vec<String>,
     not_with: Vec<String>,
+    /// Whether searches no longer draw it. Saved plans can still select it.
+    is_retired: bool,
 }
 
 impl DrawnVariant {
@@ -76,7 +78,16 @@ impl DrawnVariant {
                 "the value {value:?} has a + or a control character; a + can stay in the command, as in \"-XX:+{{NAME}}\""
             ));
         }
-        Ok(Some(Self { values, has_values, needs: texts(table, "needs")?, not_with: texts(table, "not-with")? }))
+
+        let is_retired =
+            table.get("retired").map_or(Some(false), Value::as_bool).ok_or("`retired` must be true or false")?;
+        Ok(Some(Self {
+            is_retired,
+            values,
+            has_values,
+            needs: texts(table, "needs")?,
+            not_with: texts(table, "not-with")?,
+        }))
     }
 }
 
@@ -205,11 +216,12 @@ impl Description {
         self.drawn.keys().map(String::as_str).find(is_size)
     }
 
-    /// The drawn variants that are not pinned. `is_sized`: the user has chosen the number of nodes.
+    /// The drawn variants that are neither pinned nor retired. `is_sized`: the user has chosen the number of nodes.
     fn open_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
         let Selection { base, choices, .. } = &self.selection;
         let is_sized = is_sized || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
-        self.drawn.iter().filter(move |(name, _)| !(choices.contains_key(*name) || is_sized && self.sets_size(name)))
+        let active = self.drawn.iter().filter(|(_, variant)| !variant.is_retired);
+        active.filter(move |(name, _)| !(choices.contains_key(*name) || is_sized && self.sets_size(name)))
     }
 
     /// Its pinned choices with one more, and with what that one needs; `None` if they don't go together.
@@ -280,5 +292,21 @@ impl Description {
     /// Whether this is the name of a drawn variant.
     pub(crate) fn is_drawn(&self, name: &str) -> bool {
         self.drawn.contains_key(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::systems::daemons::Real;
+
+    #[test]
+    fn a_retired_variant_can_be_selected_but_is_never_drawn() {
+        Real::find("zookeeper", Some("short-commit-log+size=5")).unwrap();
+
+        let description = Real::find("zookeeper", None).unwrap().unwrap().description;
+        let mut draws = description.single_values(false);
+        draws.extend((0..100).map(|seed| description.draw_variants(seed, false, |_| false)));
+        let is_drawn = |name: &str| draws.iter().any(|choices| choices.contains_key(name));
+        assert!(is_drawn("sync-from-log") && !is_drawn("short-commit-log"));
     }
 }

@@ -123,6 +123,7 @@ impl Description {
         let processes = || self.processes_of(role).map(|(_, process)| process);
         let mut events: BTreeSet<String> =
             processes().flat_map(|process| process.events.keys()).map(|name| name.get_ref().clone()).collect();
+        events.extend(role.adapter.iter().flat_map(|adapter| adapter.events.keys()).map(|name| name.get_ref().clone()));
         if processes().any(|process| !process.installed.is_empty())
             || role.adapter.iter().any(|adapter| adapter.supports.contains(&Support::Installed))
         {
@@ -190,7 +191,8 @@ impl Description {
     }
 
     fn check_event_names_and_texts(&self) -> Result<(), Mistake> {
-        for (event, texts) in self.process.iter().flat_map(|process| &process.events) {
+        let of_adapters = self.adapters().flat_map(|adapter| &adapter.events);
+        for (event, texts) in self.process.iter().flat_map(|process| &process.events).chain(of_adapters) {
             let name = check_name(event)?;
             if EVENTS.contains(&name) {
                 return Err(Mistake::at(event, format!("{name} is a built-in event; choose another name")));

@@ -3,8 +3,11 @@
 //! temblor learns the leader from logs because a status request would be answered late, and some daemons return an older
 //! term. The executor polls each [`Claims`] and acts on the [`Sign`]s in the new lines.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+use toml::Spanned;
 
 use super::dead_threads::{Trace, heading_starts};
 use super::forbidden::{Forbidden, Hit};
@@ -106,14 +109,15 @@ impl Claims {
     pub(super) fn of_daemon(path: PathBuf, daemon: &Process, words: &Words) -> Self {
         Self {
             reader: LineReader::new(&daemon.texts(), |text| words.fill(text)),
-            events: daemon
-                .events
-                .iter()
-                .map(|(name, texts)| (name.get_ref().clone(), like_leader(texts, words)))
-                .collect(),
             forbidden: Some(Forbidden::new(&daemon.name, &daemon.forbidden, &daemon.allowed, words)),
-            ..Self::new(path, Vec::new())
+            ..Self::new(path, Vec::new()).with_events(&daemon.events, words)
         }
+    }
+
+    /// Also looks for these named events.
+    pub(super) fn with_events(self, events: &BTreeMap<Spanned<String>, Vec<String>>, words: &Words) -> Self {
+        let events = events.iter().map(|(name, texts)| (name.get_ref().clone(), like_leader(texts, words))).collect();
+        Self { events, ..self }
     }
 
     /// Marks the log as a file that the program writes itself, at this path below the data directory.

@@ -172,7 +172,7 @@ impl Real {
         let written = Written {
             name: &process.name,
             command: &command,
-            environment: &process.environment,
+            environment: &self.environment_for_version(process),
             placement: process.placement(),
             life: Life::Daemon,
         };
@@ -340,9 +340,14 @@ impl Real {
         let mut folders: Vec<String> = chosen.map(|folder| folder.display().to_string()).collect();
         folders.dedup();
         folders.extend(env::var("PATH").map(|path| without_shim(&path, SYSTEM_PATH)));
-        folders.extend(self.own_words().fill_all(&self.description.path).iter().flat_map(|entry| expanded(entry)));
+        folders.extend(self.own_path());
         folders.push(SYSTEM_PATH.to_owned());
         BTreeMap::from([("PATH".to_owned(), folders.join(":"))])
+    }
+
+    /// The folders of the description's `path`.
+    pub(super) fn own_path(&self) -> Vec<String> {
+        self.own_words().fill_all(&self.description.path).iter().flat_map(|entry| expanded(entry)).collect()
     }
 
     /// The base environment, within the Python virtual environment of the main role, if it has one.
@@ -408,7 +413,7 @@ impl Real {
         let adapter_watcher = self.role(node).adapter.as_ref().map(|adapter| {
             let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &words);
             // After it reports that a daemon exited, the machine quotes that daemon's log, which is not the adapter's output.
-            Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED)
+            Claims::new(stderr, Vec::new()).with_events(&adapter.events, &words).forbidding(forbidden).until(EXITED)
         });
         let mut watchers = Vec::new();
         for (at, daemon) in self.description.processes_of(self.role(node)) {

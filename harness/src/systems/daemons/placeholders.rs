@@ -170,7 +170,7 @@ impl Description {
         let mut texts: Vec<&String> = Vec::new();
         for (_, daemon) in self.processes_of(role) {
             texts.extend(&daemon.command);
-            texts.extend(daemon.environment.values());
+            texts.extend(daemon.variables());
         }
         for file in self.file.iter().filter(|file| file.role == role.name) {
             texts.extend([&file.text, &file.others]);

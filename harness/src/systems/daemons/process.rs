@@ -53,6 +53,9 @@ pub struct Process {
     /// Environment variables.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
+    /// Further variables, by the first version of the system that gets them.
+    #[serde(default, rename = "environment-since")]
+    pub(super) environment_since: BTreeMap<super::versions::Bound, BTreeMap<String, String>>,
     /// Texts in its log that mean that this node leads.
     #[serde(default)]
     pub leader: Vec<String>,
@@ -124,6 +127,11 @@ impl Process {
             &self.session,
         ];
         Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
+    }
+
+    /// The values of the daemon's environment variables, for any version.
+    pub(super) fn variables(&self) -> impl Iterator<Item = &String> {
+        self.environment.values().chain(self.environment_since.values().flat_map(BTreeMap::values))
     }
 
     /// Whether the order of the daemon's log lines matters. If so, its stdout and its stderr need a log each.

@@ -85,7 +85,7 @@ impl Real {
     fn description_mentions(&self, name: &str) -> bool {
         let description = &self.description;
         let mut texts: Vec<&String> = self.commands().flatten().collect();
-        texts.extend(description.process.iter().flat_map(|process| process.environment.values()));
+        texts.extend(description.process.iter().flat_map(|process| process.variables()));
         texts.extend(description.adapters().flat_map(|adapter| adapter.environment.values()));
         texts.extend(description.file.iter().flat_map(|file| [&file.text, &file.others]));
         let listed = description.programs.iter().map(String::as_str).filter(|program| file_name(program) == name);
@@ -108,7 +108,17 @@ impl Real {
         if let Some(file) = self.in_image.get(name).or(self.chosen.get(name)) {
             return Some(file.clone());
         }
-        search(&self.own_words().fill(name), &self.environment())
+
+        let name = self.own_words().fill(name);
+        search(&name, &self.environment()).or_else(|| self.library_in_path(&name))
+    }
+
+    /// A file in the description's `path` that need not be executable, such as a jar.
+    fn library_in_path(&self, name: &str) -> Option<PathBuf> {
+        if name.contains('/') {
+            return None;
+        }
+        self.own_path().iter().map(|folder| Path::new(folder).join(name)).find(|file| file.is_file())
     }
 
     /// The path of the first entry of `programs`.

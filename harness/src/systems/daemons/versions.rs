@@ -1,15 +1,31 @@
-//! Compares the installed version of a system with the `min-version` and `max-version` of its description.
+//! Compares the installed version of a system with those in its description.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use regex_lite::Regex;
 use serde::{Deserialize, Deserializer};
 
 use super::Real;
+use super::process::Process;
 
 /// The numbers of `min-version` or `max-version`. Only that many numbers are compared, so a maximum of 3 allows 3.13.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Bound(Vec<u64>);
 
 impl Real {
+    /// A daemon's `environment`, with the entries of `environment-since` that the installed version has reached.
+    pub(super) fn environment_for_version(&self, daemon: &Process) -> BTreeMap<String, String> {
+        let mut environment = daemon.environment.clone();
+        for (since, variables) in &daemon.environment_since {
+            let found = numbers(self.identity()["version"].as_str().unwrap_or_default());
+            if compare(&found, since).is_ge() {
+                environment.extend(variables.clone());
+            }
+        }
+        environment
+    }
+
     /// Why the installed version is unsuitable; `None` if it fits or is unknown. The text follows the name of the system.
     pub(crate) fn wrong_version(&self) -> Option<String> {
         let least = &self.description.min_version;
@@ -21,15 +37,19 @@ impl Real {
         if found.is_empty() {
             return None;
         }
-        // Missing numbers count as 0, so version 3 equals the bound 3.0.
-        let compared = |Bound(bound): &Bound| found.iter().chain(std::iter::repeat(&0)).take(bound.len()).cmp(bound);
+
         let needed = match (least, most) {
-            (Some(least), _) if compared(least).is_lt() => format!("{} or later", dotted(&least.0)),
-            (_, Some(most)) if compared(most).is_gt() => format!("{}.x or earlier", dotted(&most.0)),
+            (Some(least), _) if compare(&found, least).is_lt() => format!("{} or later", dotted(&least.0)),
+            (_, Some(most)) if compare(&found, most).is_gt() => format!("{}.x or earlier", dotted(&most.0)),
             _ => return None,
         };
         Some(format!("needs version {needed} with these settings, not {}; use --bin to choose another", dotted(&found)))
     }
+}
+
+/// Missing numbers count as 0, so version 3 equals the bound 3.0.
+fn compare(version: &[u64], Bound(bound): &Bound) -> Ordering {
+    version.iter().chain(std::iter::repeat(&0)).take(bound.len()).cmp(bound)
 }
 
 /// Extracts a version from a text: the first run of numbers joined by dots, or else the first number.
@@ -54,7 +74,21 @@ impl<'de> Deserialize<'de> for Bound {
 
 #[cfg(test)]
 mod tests {
-    use super::numbers;
+    use super::{Real, numbers};
+
+    #[test]
+    fn each_version_of_etcd_gets_names_that_it_accepts() {
+        for (version, has_new_names) in [("3.4.23", false), ("3.6.12", false), ("3.7.0", true), ("3.10.1", true)] {
+            let etcd = Real::find("etcd", Some("compaction-batch=5")).unwrap().unwrap();
+            etcd.identity.set(serde_json::json!({ "version": format!("etcd Version: {version}") })).unwrap();
+
+            let environment = etcd.environment_for_version(&etcd.description.process[0]);
+            assert_eq!(
+                environment.get("ETCD_COMPACTION_BATCH_LIMIT").map(String::as_str),
+                has_new_names.then_some("5")
+            );
+        }
+    }
 
     #[test]
     fn a_version_is_found_among_other_words() {
