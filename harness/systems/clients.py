@@ -8,6 +8,7 @@ have had an effect, as `adapter.py` wants it. Only the errors that are listed he
 import json
 import re
 import struct
+import time
 import uuid
 from base64 import b64decode
 from collections.abc import Iterator
@@ -337,9 +338,12 @@ class Nats(Shareable):
         self.requests += 1
         inbox = f"{self.inbox}.{self.requests}"
         self.send(f"PUB {subject} {inbox} {len(content)}\r\n".encode() + content + b"\r\n")
+        deadline = time.monotonic() + (self.socket.gettimeout() or float("inf"))
         while True:
             kind, *words = self.line().decode().split()
             if kind == "PING":
+                if time.monotonic() > deadline:  # each ping restarts the socket's own time-out
+                    raise TimeoutError("no reply")
                 self.send(b"PONG\r\n")
             elif kind in ("MSG", "HMSG") and words[0].startswith(f"{self.inbox}.") and words[0] != inbox:
                 self.read(int(words[-1]) + 2)  # a second answer to an earlier request, as from a second leader

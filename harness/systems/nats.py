@@ -103,8 +103,10 @@ def serve_broadcast() -> None:
 
     def subscribe(nodes: object) -> bool:
         is_ready(nodes)
-        # The request changes nothing if the consumer exists.
-        create(f"CONSUMER.DURABLE.CREATE.{STREAM}.{consumer.name}", {"stream_name": STREAM, "config": consumer.config})
+        # The stream notes which consumers exist, because creating one again would hide its loss.
+        if not list_committed_offsets([consumer.name])["offsets"]:
+            create(f"CONSUMER.DURABLE.CREATE.{STREAM}.{consumer.name}", {"stream_name": STREAM, "config": consumer.config})
+            commit_offsets({consumer.name: 0})
         consumer.start()
         return True
 

@@ -7,7 +7,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import islice
-from unittest.mock import MagicMock, Mock
+from unittest.mock import MagicMock, Mock, patch
 
 import adapter
 from clients import Http, Nats, PostgreSQL, Redis, ZooKeeper
@@ -48,6 +48,11 @@ class Scripted(Case):
         self.assertEqual(self.nats(b"NATS/1.0\r\nTrace: 503", b'{"seq":4}'), {"seq": 4})
         with self.unknown("408"):
             self.nats(b"NATS/1.0 408 Request Timeout", b"")
+
+    def test_pings_do_not_prolong_the_wait_for_a_nats_reply(self):
+        with Nats(HOST, self.scripted(b"PING\r\n" * 2)) as client, patch("clients.time") as clock, self.unknown("no reply"):
+            clock.monotonic.side_effect = [0, 1, 3]
+            client.request("subject", 1)
 
     def test_half_a_commit_of_offsets_is_unknown(self):
         nats = bundled("nats", publish=Mock(side_effect=[1, adapter.Refused("down")]))
