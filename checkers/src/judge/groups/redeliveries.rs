@@ -71,7 +71,7 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
 /// The later incarnations that have delivered enough to be out of order.
 fn later_lives(sessions: &Sessions) -> Vec<Life> {
     let mut lives = Vec::new();
-    for (&node, sessions) in &sessions.0 {
+    for (&node, sessions) in &sessions.by_node {
         for life in sessions.chunk_by(|_, next| next.continues_life).filter(|life| life[0].follows_restart) {
             let deliveries = Vec::from_iter(life.iter().flat_map(|session| &session.deliveries).copied());
             if deliveries.len() > 1 {

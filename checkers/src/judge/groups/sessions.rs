@@ -27,7 +27,10 @@ const CANDIDATES: usize = 1_000;
 
 /// The deliveries of each node in one group, session by session.
 #[derive(Default)]
-pub(super) struct Sessions(pub BTreeMap<Node, Vec<Session>>);
+pub(super) struct Sessions {
+    pub by_node: BTreeMap<Node, Vec<Session>>,
+    is_healed: bool,
+}
 
 #[derive(Default)]
 pub(super) struct Session {
@@ -38,6 +41,8 @@ pub(super) struct Session {
     /// Whether an earlier incarnation may have delivered something.
     pub follows_restart: bool,
     pub deliveries: Vec<(Message, Moment)>,
+    /// How many messages were broadcast during it, after the heal.
+    calm_broadcasts: usize,
 }
 
 /// A delivery of a message that has a place in its sender's order.
@@ -67,10 +72,18 @@ struct Holes {
 
 impl Sessions {
     pub fn observe(&mut self, op: &Op, members: &Members) {
+        if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
+            self.is_healed |= other.f == "heal";
+        }
         let Process::Node(node) = op.process else { return };
-        let sessions = self.0.entry(members.current(node)).or_insert_with(|| vec![Session::default()]);
+        let sessions = self.by_node.entry(members.current(node)).or_insert_with(|| vec![Session::default()]);
 
         match &op.event {
+            Event::Broadcast(_) if self.is_healed => {
+                for session in self.by_node.values_mut().filter_map(|sessions| sessions.last_mut()) {
+                    session.calm_broadcasts += 1;
+                }
+            }
             Event::Broadcast(_) => {}
             Event::Other(other) if other.f == SESSION => {
                 sessions.push(Session { line: op.index, continues_life: true, ..Session::default() });
@@ -90,7 +103,7 @@ impl Sessions {
     /// The messages that are missing between two deliveries of a session.
     pub fn holes(&self, end: &Ending<'_>) -> Finding {
         let mut holes = Holes::new();
-        for (&node, sessions) in &self.0 {
+        for (&node, sessions) in &self.by_node {
             // An unknown snapshot may have any message.
             if end.ledger.unreported == Some(node) {
                 continue;
@@ -114,10 +127,21 @@ impl Sessions {
     pub fn missing_ends(&self, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
         let mut holes = Holes::new();
+        let mut silence = None;
         for node in end.correct_receivers() {
-            let Some(open) = self.0.get(&node).and_then(|sessions| open_session(sessions, &ledger.logs)) else {
+            let Some(open) = self.by_node.get(&node).and_then(|sessions| open_session(sessions, &ledger.logs)) else {
                 continue;
             };
+
+            // A session owes nothing before its first delivery, so one that is deaf from its start has no hole.
+            if open.deliveries.is_empty() && open.calm_broadcasts >= UNHEARD_MIN && !ledger.logs.summary.may_be_buffered
+            {
+                let name = end.name(node);
+                silence = Some(format!(
+                    "the last session of {name} got none of the {} messages after the heal",
+                    open.calm_broadcasts
+                ));
+            }
 
             for delivered in open.by_sender(ledger) {
                 let sender = delivered[0].place.sender;
@@ -129,7 +153,7 @@ impl Sessions {
             }
         }
 
-        holes.into_finding(end).or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
+        holes.into_finding(end).or_unknown(silence).or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
     }
 }
 

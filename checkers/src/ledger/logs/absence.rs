@@ -171,7 +171,7 @@ impl Absences {
     pub fn unknown(&self) -> Option<String> {
         let undecided = self.count(Absence::Undecided);
         if undecided > 0 {
-            let why = "lines may be unflushed, or messages still on their way; if neither can be, set `settled = true`";
+            let why = "lines may be unflushed, or messages still on their way; if your senders finish before the end, set `settled = true`";
             return Some(format!("the logs lack deliveries ({undecided}), but {why}"));
         }
         gaps::unproven(self.count(Absence::InGap), "deliveries")

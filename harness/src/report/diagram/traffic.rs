@@ -126,14 +126,14 @@ impl Traffic {
         self
     }
 
-    /// The sender of a message that the target lacks, if a third node has it.
+    /// The sender of a message that the target lacks, if another node has got it.
     fn cleared_sender(&self, message: u64, evidence: &Evidence) -> Option<usize> {
         let (sender, _) = passage::broadcast(evidence, message)?;
         let deliveries = evidence.seen.iter().filter(|seen| seen.what == OpMeaning::Deliver(message));
         let holders = Vec::from_iter(deliveries.filter_map(|seen| seen.node));
 
         let target = self.target?;
-        let is_cleared = sender != target && !holders.contains(&target) && holders.iter().any(|node| *node != sender);
+        let is_cleared = sender != target && !holders.contains(&target) && !holders.is_empty();
         is_cleared.then_some(sender)
     }
 
