@@ -12,6 +12,7 @@ from clients import Nats
 SUBJECT = "log.broadcast"
 PULL_WAIT_NS = 5 * 10**8
 RETRY_S = 0.1
+WORK_S = 0.01  # the time that a message takes to process, so that some kills come before its acknowledgement
 # JetStream sends a lost message again only after `ack_wait`. Later ones overtake it, unless only one may be pending.
 ONE_PENDING = {"max_ack_pending": 1, "ack_wait": 10**9}
 MANY_PENDING = {"ack_wait": 10**10}
@@ -43,5 +44,6 @@ class Consumer:
         while True:
             if fetched := client.fetch(self.stream, self.name, PULL_WAIT_NS):
                 ack_subject, message = fetched
+                time.sleep(WORK_S)
                 observer.deliver(int(str(message)))
                 client.acknowledge(ack_subject)

@@ -72,9 +72,12 @@ fn the_template_for_a_broker_tells_a_restart_from_a_loss() {
 #[needs(Need::Machines)]
 fn a_last_session_that_never_gets_anything_is_not_ok() {
     let sender = "touch up; for id in $(seq 999); do echo sent $id; sleep 0.01; echo got $id; sleep 0.01; done";
-    let temblor = described("--broadcast", &format!("[ $1 = 2 ] || {{ {sender}; }}"));
-    let description =
-        temblor.read("my-test/my.toml").replace("# subscriptions", "subscriptions").replace("\"agreement\",", "");
+    let temblor = described("--broadcast", &format!("[ $1 = 2 ] || {{ {sender}; }}; echo got 1; echo installed view"));
+    let description = temblor
+        .read("my-test/my.toml")
+        .replace("# subscriptions", "subscriptions")
+        .replace("# session", "session")
+        .replace("\"agreement\",", "");
     temblor.write("my-test/my.toml", description);
 
     let ended = temblor.run_in_time("run my-test/my.toml --nodes 2 --nemesis none --time-limit 1 --settle 3", 3);
