@@ -3,6 +3,8 @@
 
     ground_truth.py FOLDER NAME PEERS FLAW AT ODDITY    runs a node, whose flaw strikes at log position AT or later
 
+AT may also be `NODE/SECONDS/FAULT@NODE+...`: the flaw strikes that node so long after those nodes have met those faults.
+
 The nodes append their requests to one shared file and apply it in order, which stands in for consensus. A node only does so
 while it hears from a peer. An oddity is unusual but correct behaviour. Each node keeps a summary of its state in `copy`.
 """
@@ -11,6 +13,7 @@ import json
 import os
 import random
 import select
+import signal
 import socket
 import sys
 import time
@@ -31,6 +34,40 @@ def error(code: int, text: str) -> Body:
     return {"type": "error", "code": code, "text": text}
 
 
+def record(fault: str, when: float) -> None:
+    """Notes the time of the first fault of this kind at this node."""
+    path = Path(FOLDER, f"{fault}@{NAME}")
+    if not path.exists():
+        path.write_text(str(int(when * 1000)))
+
+
+def is_due(position: int) -> bool:
+    if AT.isdigit():
+        return position >= int(AT)
+    victim, latency, faults = AT.split("/")
+    paths = [Path(FOLDER, fault) for fault in faults.split("+")]
+    return victim == NAME and all(path.exists() and path.stat().st_mtime + float(latency) <= time.time() for path in paths)
+
+
+class Heartbeats:
+    """Numbers this node's heartbeats, and takes a gap in those of a peer for a partition."""
+
+    def __init__(self) -> None:
+        self.life = random.getrandbits(60)
+        self.count = 0
+        self.latest: dict[int, int] = {}
+
+    def next(self) -> bytes:
+        self.count += 1
+        return json.dumps([self.life, self.count, time.time()]).encode()
+
+    def receive(self, packet: bytes) -> None:
+        life, count, sent = json.loads(packet)
+        if count > self.latest.get(life, count) + 3:
+            record("partition", sent - 2 * BEAT_S)
+        self.latest[life] = count
+
+
 class Replica:
     def __init__(self) -> None:
         self.writer = os.open(Path(FOLDER, "log"), os.O_WRONLY | os.O_APPEND | os.O_CREAT)
@@ -43,7 +80,7 @@ class Replica:
 
     def strikes(self, flaw: str) -> bool:
         """Whether this flaw does its harm now. It does so once in a run."""
-        if flaw != FLAW or self.position < int(AT) or HARM.exists():
+        if flaw != FLAW or not is_due(self.position) or HARM.exists():
             return False
         STRUCK.touch()
         HARM.write_text(f"{NAME} at {self.position}\n")
@@ -139,6 +176,12 @@ class Replica:
 
 def main() -> None:
     os.chdir(os.environ["TEMBLOR_DATA_DIR"])
+    if Path("started").exists():
+        record("kill", time.time())
+    Path("started").touch()
+    signal.signal(signal.SIGCONT, lambda *_: record("pause", time.time()))
+
+    heartbeats = Heartbeats()
     replica = Replica()
     replica.catch_up()
     udp = socket.socket(type=socket.SOCK_DGRAM)
@@ -149,14 +192,15 @@ def main() -> None:
     while True:
         ready = select.select([0, udp.fileno()], [], [], BEAT_S)[0]
         if udp.fileno() in ready:
-            udp.recv(1)
+            heartbeats.receive(udp.recv(100))
             heard = time.monotonic()
         has_quorum = time.monotonic() < heard + 5 * BEAT_S
 
         if time.monotonic() > beat + BEAT_S:
             beat = time.monotonic()
+            packet = heartbeats.next()
             for peer in PEERS.split(","):
-                udp.sendto(b".", (peer, PORT))
+                udp.sendto(packet, (peer, PORT))
             if has_quorum:
                 replica.catch_up()
 

@@ -2,9 +2,11 @@
 //!
 //! The stand-ins `tests/order/bus.py` and `ground_truth.py` run under generated kills, pauses and partitions. Each has one flaw or
 //! none, and records whether the flaw struck. A round runs each flaw once in each view. Logs are also checked as plain files.
+//! With the argument `diagnosis` or `shrink`, it measures whether temblor names the cause instead; see [`diagnosis`].
 //! `TEMBLOR_BASELINE` names another temblor program to measure instead.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
+mod diagnosis;
 mod figures;
 
 use std::collections::BTreeMap;
@@ -54,6 +56,10 @@ struct Verdicts {
 type Table = BTreeMap<(&'static str, bool), Verdicts>;
 
 fn main() {
+    if env::args().any(|argument| argument == "diagnosis" || argument == "shrink") {
+        return diagnosis::main();
+    }
+
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);
     figures::heading(&format!("cargo bench --workspace --bench ground_truth -- {rounds}"));
 
@@ -81,7 +87,11 @@ impl Case {
     fn measure(&self, table: &Mutex<Table>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let is_bus = VIEWS.contains(&self.view);
-        fs::write(folder.path().join("system.toml"), if is_bus { self.describe_bus() } else { self.describe_store() })?;
+        let at = (10 + mix(self.seed, &[1]) % 100).to_string();
+        fs::write(
+            folder.path().join("system.toml"),
+            if is_bus { self.describe_bus(&at) } else { self.describe_store("{here}", &at) },
+        )?;
 
         let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
         let mut codes = vec![(self.view, temblor(&run, folder.path())?)];
@@ -110,7 +120,7 @@ impl Case {
         Ok(())
     }
 
-    fn describe_store(&self) -> String {
+    fn describe_store(&self, folder: &str, at: &str) -> String {
         let Self { seed, view, flaw } = *self;
         let (workload, promises) = match view {
             "registers" => ("lin-kv", "'linearizable'"),
@@ -120,15 +130,14 @@ impl Case {
         let replicas = if view == "replicas" { "replicas.command = ['cat', '{data}/copy']" } else { "" };
 
         let oddity = ODDITIES[mix(seed, &[0]) as usize % ODDITIES.len()];
-        let at = 10 + mix(seed, &[1]) % 100;
         format!(
             "format = 1\nabout = 'a stand-in'\nrate = 30\neach.peers = '{{address}}'\nmodel.settle = '3s'\n\
              model.patience = '500ms'\npromises.{workload} = [{promises}]\n{replicas}\n[adapter]\nasks = ['{workload}']\n\
-             command = ['{STORE}', '{{here}}', '{{name}}', '{{others.peers}}', '{flaw}', '{at}', '{oddity}']\n"
+             command = ['{STORE}', '{folder}', '{{name}}', '{{others.peers}}', '{flaw}', '{at}', '{oddity}']\n"
         )
     }
 
-    fn describe_bus(&self) -> String {
+    fn describe_bus(&self, at: &str) -> String {
         let Self { seed, view, flaw } = *self;
         let mut promises = PROMISES.to_vec();
         let replays = flaw != "repeated" && mix(seed, &[0]).is_multiple_of(3);
@@ -137,7 +146,6 @@ impl Case {
         }
 
         let restart = if replays { "replays" } else { "remembers" };
-        let at = 10 + mix(seed, &[1]) % 100;
         let command = format!(
             "command = ['{STAND_IN}', '{{here}}', '{{name}}', '{{peers}}', 'view={view}', 'restart={restart}', \
              'seconds={SECONDS}', 'flaw={flaw}', 'at={at}']"
@@ -155,10 +163,15 @@ impl Case {
     }
 }
 
+fn command(arguments: &str, folder: &Path) -> Command {
+    let mut command = Command::new(env::var("TEMBLOR_BASELINE").unwrap_or(env!("CARGO_BIN_EXE_temblor").to_owned()));
+    command.args(arguments.split(' ')).current_dir(folder);
+    command
+}
+
 /// Runs temblor in a folder, and returns its exit code and its output.
 fn temblor(arguments: &str, folder: &Path) -> Result<(i32, String)> {
-    let program = env::var("TEMBLOR_BASELINE").unwrap_or(env!("CARGO_BIN_EXE_temblor").to_owned());
-    let output = Command::new(program).args(arguments.split(' ')).current_dir(folder).output()?;
+    let output = command(arguments, folder).output()?;
     match output.status.code() {
         Some(code @ (0 | 1 | 3 | 4)) => Ok((code, String::from_utf8(output.stdout)?)),
         _ => anyhow::bail!("temblor {arguments}: {}", String::from_utf8_lossy(&output.stderr)),
