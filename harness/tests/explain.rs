@@ -15,6 +15,7 @@ use temblor::host::text::columns;
 
 mod calls;
 mod clusters;
+mod diagnosis;
 mod earlier;
 mod terminal;
 
@@ -158,7 +159,7 @@ fn the_steps_of_a_cycle_are_never_named_backwards() {
     let trace = "4000 - n1 n2 hello dropped 1";
     let text = Story { nodes: 2, property: "serializable", history: history.to_owned(), trace }.explained(&[]);
     // The last step is the earliest transaction, which wrote what the others read.
-    assert!(text.contains("During steps 2 to 4,"), "{text}");
+    assert!(text.replace('\n', " ").contains("During steps 2 to 4,"), "{text}");
 }
 
 #[apply(trial!)]

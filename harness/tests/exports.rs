@@ -143,7 +143,9 @@ fn edn_is_read_by_an_edn_reader_and_judged_like_the_history() {
     }
     temblor.write("history.edn", &edn);
     let verdict = temblor.run("check history.edn --json").expect(1).out;
-    assert_eq!(verdict, temblor.run("check results/latest --json").expect(1).out);
+    // The trace beside the history would add to its diagnosis.
+    temblor.write("copy.jsonl", temblor.read("results/latest/history.jsonl"));
+    assert_eq!(verdict, temblor.run("check copy.jsonl --json").expect(1).out);
     let torn = format!("{}{{:index", edn.lines().next().unwrap());
     temblor.write("torn.edn", torn);
     let ended = temblor.run("check torn.edn");

@@ -285,7 +285,7 @@ fn made_smaller() {
     let shrunk = temblor.run("shrink results/latest --budget 8s").out;
     // On a busy machine the budget may end before a smaller plan has failed.
     assert!(shrunk.contains("shrunk: "), "{shrunk}");
-    assert_eq!(shrunk.contains("\nit failed "), !shrunk.contains("not shrunk: "), "{shrunk}");
+    assert!(shrunk.contains("\nit failed ") || shrunk.contains("not shrunk: "), "{shrunk}");
     // No run fits into this budget, so none begins.
     let hurried = temblor.run("shrink results/latest --budget 100ms").expect(1);
     assert!(hurried.out_has("after 0 runs") && !hurried.err.contains("begins"), "{}", hurried.said());

@@ -225,13 +225,21 @@ fn compare_picture(file: &str, title: &str, run: &Path, property: &str) {
     let sheet = include_str!("../src/report/html/style.css");
     let rules = sheet.lines().filter(|line| line.starts_with("svg"));
     let style = Vec::from_iter(sheet.lines().take_while(|line| !line.starts_with('*')).chain(rules)).join("\n");
-    let (wide, high, cause) = (width + 32.0, height + 84.0, diagram.cause().unwrap());
+    let mut cause = String::new();
+    let mut top = 50.0;
+    for sentence in diagram.cause().unwrap().split_inclusive(". ").map(str::trim_end) {
+        cause += &format!("<text x=\"16\" y=\"{top}\" style=\"font-size: 14px; fill: var(--fault)\">{sentence}</text>");
+        top += 20.0;
+    }
+
+    let wide = width + 32.0;
+    let high = height + top + 14.0;
     let svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"witness\" width=\"{wide}\" height=\"{high}\" viewBox=\"0 0 {wide} {high}\">\
          <style>\n{style}\n</style><rect width=\"100%\" height=\"100%\" rx=\"6\" style=\"fill: var(--ground)\"/>\
          <text x=\"16\" y=\"28\" style=\"font-size: 17px; font-weight: 600; fill: var(--wrong)\">{title}: {}.</text>\
-         <text x=\"16\" y=\"50\" style=\"font-size: 14px; fill: var(--fault)\">{cause}</text>\
-         <g transform=\"translate(16 70)\">{drawing}</g></svg>\n",
+         {cause}\
+         <g transform=\"translate(16 {top})\">{drawing}</g></svg>\n",
         witness.sentence
     );
     let mut troubles = Vec::new();

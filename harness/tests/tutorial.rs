@@ -35,7 +35,9 @@ fn follow() {
         };
         said.push_str(&ended.out.split_whitespace().collect::<Vec<_>>().join(" "));
     }
-    for claim in ["VIOLATION of reads-complete", "was killed", "returned in 2 of 2", "returned in 1 of 1", "fixed"] {
+    for claim in
+        ["VIOLATION of reads-complete", "First seen wrong", "returned in 2 of 2", "returned in 1 of 1", "fixed"]
+    {
         assert!(said.contains(claim), "{claim}: {said}");
     }
     let report = temblor.read("bug.md");

@@ -39,7 +39,7 @@ fn quotes(diagram: &Diagram, style: Style) -> String {
 
 /// What made it possible, the diagram, and what belongs to it.
 pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
-    let cause = diagram.cause().map_or(String::new(), |cause| lines(&cause, "", style, Paint::Fault));
+    let cause = String::from_iter(diagram.cause_paragraphs().iter().map(|cause| lines(cause, "", style, Paint::Fault)));
     let cycle = Cycle::of(witness);
     // The bars of a long cycle would not fit the width.
     let bars = if cycle.as_ref().is_some_and(Cycle::is_long) { &[] } else { &witness.bars[..] };

@@ -40,6 +40,15 @@ pub struct Logged {
     pub text: String,
 }
 
+/// The times that matter beside the steps of a witness.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Focus {
+    /// When its drawing begins.
+    pub begin_ns: Option<u64>,
+    /// When its likeliest cause began and ended.
+    pub fault_ns: Option<(u64, u64)>,
+}
+
 /// The wall clock of a node.
 #[derive(Clone, Copy)]
 struct Clock {
@@ -52,16 +61,16 @@ struct Clock {
 /// The lines of these nodes that say most about a witness, oldest first. Empty if the run has no wall-clock time.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let steps = History::open(run).and_then(|history| history.steps_of(witness));
-    around_typed(run, nodes, witness, &steps.unwrap_or_default(), None)
+    around_typed(run, nodes, witness, &steps.unwrap_or_default(), Focus::default())
 }
 
-/// The same, for a witness whose typed steps are at hand. Its drawing may begin earlier, with a fault that is over.
+/// The same, for a witness whose typed steps are at hand.
 pub(crate) fn around_typed(
     run: &Path,
     nodes: &[String],
     witness: &Witness,
     steps: &TypedSteps,
-    begin_ns: Option<u64>,
+    focus: Focus,
 ) -> Vec<Logged> {
     let RunFile { run: Some(facts), system, .. } = RunFile::read(run) else { return Vec::new() };
     let Some(began) = facts.began_unix_ms else { return Vec::new() };
@@ -69,7 +78,7 @@ pub(crate) fn around_typed(
     let folder = run.join("nodes");
     let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
-        let Some(mut selection) = Selection::new(witness, steps, started_ms, begin_ns) else { break };
+        let Some(mut selection) = Selection::new(witness, steps, started_ms, focus) else { break };
         let was_wrong = facts.wrong_clocks.contains(node);
         let clock = Clock { began, was_wrong };
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
@@ -200,7 +209,13 @@ mod tests {
         let step = json!({ "index": 1, "time": 20_000_000_000_u64, "process": "client 1", "what": "", "fact": "" });
         let witness = json!({ "sentence": "", "steps": [step], "messages": [], "shape": "" });
         let (nodes, witness) = (["n1".to_owned()], serde_json::from_value(witness).unwrap());
-        let found = around_typed(run.path(), &nodes, &witness, &TypedSteps::default(), Some(1_000_000_000));
+        let found = around_typed(
+            run.path(),
+            &nodes,
+            &witness,
+            &TypedSteps::default(),
+            Focus { begin_ns: Some(1_000_000_000), fault_ns: None },
+        );
         let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
         assert_eq!(found, ["truncating the log", "loading", "ERROR dial failed"]);
     }

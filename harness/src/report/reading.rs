@@ -50,9 +50,7 @@ pub(crate) fn quoted_lines(history: &History, verdict: &Verdict) -> String {
 pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     let reading =
         history.reading().map(|reading| json!(reading)).or_else(|| Some(json!({ "logs": history.log_reading()? })));
-    let mut value = verdict_json::with_ids(verdict, |witness, number| {
-        history.steps_of(witness).ok()?.message_ids().get(&number).cloned()
-    })?;
+    let mut value = verdict_json::complete(history, verdict)?;
     let Some(reading) = reading else { return Ok(value.to_string()) };
 
     for witness in items(&mut value, "properties").flat_map(|property| items(property, "witnesses")) {
@@ -63,6 +61,12 @@ pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
             replace_by_line(index, history)?;
         }
     }
+    for path in ["/diagnosis/last_good/index", "/diagnosis/first_bad/index"] {
+        if let Some(index) = value.pointer_mut(path) {
+            replace_by_line(index, history)?;
+        }
+    }
+
     value["reading"] = reading;
     if let Some(dissent) = history.dissent() {
         value["reading"]["dissent"] = dissent.into();

@@ -1,6 +1,5 @@
 //! The violations of a run: causes before their consequences, and what each looks like.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
@@ -12,13 +11,14 @@ use temblor_checkers::verdict::{Verdict, Witness};
 
 use crate::host::terminal::Paint;
 use crate::host::text::{clipped, columns, folded, harmless, wrap};
+use crate::report::diagram::diagnosis::{Diagnosis, Observations};
 use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
 use crate::report::diagram::{self, Diagram, Material, calls, messages_of, served};
-use crate::report::log_excerpt::Logged;
+use crate::report::log_excerpt::{Focus, Logged};
 use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
 use crate::store::crashes::crash_behind;
@@ -27,6 +27,8 @@ use crate::store::logs::{is_error, last_lines};
 pub use crate::store::ranking::{Violation, is_broken, violations};
 use crate::store::record::events;
 use crate::store::record::facts::RunFile;
+use crate::store::roster::Roster;
+use crate::store::shrunk::Shrunk;
 
 /// The most lines to show from the log of a node that did not survive.
 const LOG_LINES: usize = 10;
@@ -71,7 +73,14 @@ pub(crate) fn selected_lines(
     // The numbers of messages that have other ids are in no log.
     let has_numbers = steps.message_ids().is_empty();
     let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
-    Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, diagram.begin_ns()))
+    let fault_ns = diagram.cluster.opening.as_ref().and_then(|opening| opening.fault_ns);
+    Ok(log_excerpt::around_typed(
+        run,
+        &history.nodes()?,
+        sought,
+        &steps,
+        Focus { begin_ns: diagram.begin_ns(), fault_ns },
+    ))
 }
 
 /// What faults did to the remote calls in the first witness of a run, without the last full stops.
@@ -139,16 +148,20 @@ fn logged(lines: &[Logged], style: Style) -> String {
 /// # Errors
 /// The history or its trace can't be read.
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
-    let (evidence, ids, frames, traffic) = sources(history, (property, witness))?;
-    let (property, traffic, roster) = (&*property.property, traffic.as_ref(), history.roster()?);
-    let material = Material { property, witness, evidence: &evidence, frames: &frames, traffic, roster };
-    let mut diagram = diagram::compose_with(material, history.shrunk(witness).as_ref());
+    let mut sources = Sources::read(history, (property, witness))?;
+    let diagnosis = sources.diagnose(history, history.shrunk(witness))?;
+    if let Some(traffic) = &mut sources.traffic {
+        traffic.blame(diagnosis.followed().iter().map(|suspect| suspect.id).collect());
+    }
+
+    let mut diagram = diagram::compose_with(sources.material(), &diagnosis);
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
-    diagram.use_ids(ids);
-    diagram.cluster.guarantee = history.definition(property);
+    diagram.use_ids(sources.ids);
+    diagram.cluster.guarantee = history.definition(&property.property);
     if !history.has_times() {
         diagram.cluster.times = diagram::Times::OrderOnly;
+        diagram.cluster.opening = None;
     }
     let step_of = |index: u64| witness.steps.iter().position(|step| step.index == index).unwrap_or(0) + 1;
     diagram.cluster.quotes =
@@ -157,24 +170,54 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     Ok(diagram)
 }
 
-/// The ids of the faults that the diagram of a witness shows.
-pub(crate) fn blamed(history: &History, (property, witness): Violation<'_>) -> Result<BTreeSet<u64>> {
-    let (evidence, _, frames, traffic) = sources(history, (property, witness))?;
-    let (property, traffic, roster) = (&*property.property, traffic.as_ref(), history.roster()?);
-    Ok(diagram::blamed(Material { property, witness, evidence: &evidence, frames: &frames, traffic, roster }))
+/// The suspects of a violation by its run alone, whatever shrinking has found since.
+pub(crate) fn diagnosis(history: &History, violation: Violation<'_>) -> Result<Diagnosis> {
+    Sources::read(history, violation)?.diagnose(history, None)
 }
 
-fn sources(
-    history: &History,
-    (property, witness): Violation<'_>,
-) -> Result<(Evidence, MessageIds, Frames, Option<Traffic>)> {
-    let steps = history.steps_of(witness)?;
-    let (evidence, ids) =
-        evidence::read_with_ids(history.bytes()?, witness, steps).with_context(|| history.failed())?;
-    let frames = frames(history, witness, &evidence)?;
-    let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
-    let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
-    Ok((evidence, ids, frames, traffic))
+/// The diagnosis that the explanation of a violation opens with, as JSON.
+pub(crate) fn diagnosis_json(history: &History, (property, witness): Violation<'_>) -> Result<serde_json::Value> {
+    let sources = Sources::read(history, (property, witness))?;
+    Ok(sources.diagnose(history, history.shrunk(witness))?.to_json(&property.property, &sources.evidence))
+}
+
+/// What the files of a run say about one violation.
+struct Sources<'a> {
+    violation: Violation<'a>,
+    roster: &'a Roster,
+    evidence: Evidence,
+    ids: MessageIds,
+    frames: Frames,
+    traffic: Option<Traffic>,
+}
+
+impl<'a> Sources<'a> {
+    fn read(history: &'a History, violation: Violation<'a>) -> Result<Self> {
+        let (property, witness) = violation;
+        let steps = history.steps_of(witness)?;
+        let (evidence, ids) =
+            evidence::read_with_ids(history.bytes()?, witness, steps).with_context(|| history.failed())?;
+
+        let frames = frames(history, witness, &evidence)?;
+        let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
+        let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
+        Ok(Self { violation, roster: history.roster()?, evidence, ids, frames, traffic })
+    }
+
+    fn material(&self) -> Material<'_> {
+        let Self { violation: (property, witness), roster, evidence, frames, traffic, .. } = self;
+        Material { property: &property.property, witness, evidence, frames, traffic: traffic.as_ref(), roster }
+    }
+
+    fn diagnose(&self, history: &History, shrunk: Option<Shrunk>) -> Result<Diagnosis> {
+        // Without times there is no window to look for.
+        if !history.has_times() {
+            return Ok(Diagnosis::default());
+        }
+
+        let observations = Observations::read(history.bytes()?, self.violation.1).with_context(|| history.failed())?;
+        Ok(Diagnosis::new(self.material(), &observations, shrunk))
+    }
 }
 
 /// The traffic between the steps of a witness, if there is a trace.

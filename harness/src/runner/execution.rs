@@ -207,8 +207,9 @@ pub(crate) fn complete(order: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &
         ..run_file(order)?
     };
     file.write(folder)?;
-    write_verdict(folder, &record.judged)?;
-    write_page(folder, &History::open(folder.path())?, record.verdict())
+    let history = History::open(folder.path())?.with_verdict(&record.judged);
+    write_verdict(folder, &history, record.verdict())?;
+    write_page(folder, &history, record.verdict())
 }
 
 pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &RunSpec<'_>) -> Result<Header> {
@@ -219,8 +220,11 @@ pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &R
     Ok(header)
 }
 
-fn write_verdict(folder: &RunFolder, judged: &TypedVerdict) -> Result<()> {
-    folder.write("verdict.json", (serde_json::to_string_pretty(&verdict_json::of_typed(judged)?)? + "\n").as_bytes())
+fn write_verdict(folder: &RunFolder, history: &History, verdict: &Verdict) -> Result<()> {
+    folder.write(
+        "verdict.json",
+        (serde_json::to_string_pretty(&verdict_json::complete(history, verdict)?)? + "\n").as_bytes(),
+    )
 }
 
 fn write_page(folder: &RunFolder, history: &History, verdict: &Verdict) -> Result<()> {
@@ -292,7 +296,7 @@ async fn execute_as_is(
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(verdict)) {
         watch.check(verdict)?;
     }
-    let (written, shown) = (write_verdict(&folder, &judged), write_page(&folder, &history, verdict));
+    let (written, shown) = (write_verdict(&folder, &history, verdict), write_page(&folder, &history, verdict));
     // A real system leaves hundreds of megabytes, which explain nothing where nothing is wrong.
     let forgotten = match Exit::from(verdict) {
         Exit::Clean if launch.real.is_some() => folder.forget_data(&plan.nodes),

@@ -21,6 +21,7 @@ use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run_with_facts};
 use crate::host::exit::usage;
 use crate::run::coverage::behaviours::Sequences;
+use crate::runner::engine::cause::has_random_shape;
 use crate::runner::engine::cause::{Cause, Likeness};
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::execution::INIT_TIMEOUT_US;
@@ -175,7 +176,14 @@ impl<'a> Trials<'a> {
         });
         let unexpected = causes.find(|now| !expected.iter().any(|entry| describes(entry, now)));
         let firsts = trial.failure().as_ref().map(Cause::of_failure).into_iter().chain(unexpected);
-        let likeness = firsts.map(|now| cause.compare(&now)).max().unwrap_or(Likeness::Different);
+        // In virtual time, shrinking can afford to keep even a random shape, which `[[expected]]` entries may name.
+        let keeps_shape =
+            has_random_shape(&cause.property) && !matches!(self.executor, TrialExecutor::Processes { .. });
+        let likeness = firsts
+            .filter(|now| !keeps_shape || now.shape == cause.shape)
+            .map(|now| cause.compare(&now))
+            .max()
+            .unwrap_or(Likeness::Different);
         match &self.executor {
             TrialExecutor::Processes { .. } => Ok(likeness >= Likeness::Similar),
             // The error of a crash is only in the files of a run.

@@ -152,6 +152,11 @@ impl History {
         Ok(self.judged.lock().unwrap_or_else(PoisonError::into_inner).insert(typed).clone())
     }
 
+    /// Takes a verdict that is known already as its latest one.
+    pub(crate) fn with_verdict(self, judged: &TypedVerdict) -> Self {
+        Self { judged: Mutex::new(Some(judged.clone())), ..self }
+    }
+
     /// Whether the record beside it says that it ran on real processes.
     fn is_of_processes(&self) -> bool {
         self.folder().is_some_and(|run| RunFile::read(run).executor.as_deref() == Some(Executor::Processes.name()))

@@ -17,8 +17,19 @@ pub(crate) const RESULT: &str = "shrink-result.json";
 pub(crate) struct Shrunk {
     /// The id and the name of each. Shrinking keeps the ids.
     pub faults: Vec<(u64, &'static str)>,
-    /// Whether no plan with fewer faults has failed in a search that had all the time it needed.
-    pub is_minimal: bool,
+    /// Whether the plan fails reliably, and passes without any one of its faults.
+    pub is_proven: bool,
+    /// Whether the heal leaves a node out. That is a fault too, although it has no entry.
+    pub leaves_node_out: bool,
+}
+
+/// How far shrinking has got.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// Whether it had all the time that it needed.
+    pub is_finished: bool,
+    /// See [`Shrunk::is_proven`].
+    pub is_proven: bool,
 }
 
 impl Shrunk {
@@ -30,15 +41,25 @@ impl Shrunk {
             return None;
         }
         // A later search may have replaced the plan.
-        let is_minimal = result.is_some_and(|result| result["minimal"] == json!(ids(&plan)));
+        let is_proven = result.is_some_and(|result| result["needs"] == json!(ids(&plan)));
         let faults = plan.faults.iter().map(|fault| (fault.id.into(), name_of(&fault.fault))).collect();
-        Some(Self { faults, is_minimal })
+        Some(Self { faults, is_proven, leaves_node_out: !plan.faulty.is_empty() })
+    }
+
+    /// Whether the plan has the fault with this id and this `f` in a history.
+    pub(crate) fn has(&self, id: u64, f: &str) -> bool {
+        self.faults.iter().any(|fault| {
+            *fault == (id, f.trim_end_matches("-process")) || *fault == (id, "restart") && f == "kill-process"
+        })
     }
 
     /// Writes the result of a search.
-    pub(crate) fn write(folder: &Path, plan: &Plan, property: &str, is_minimal: bool) -> std::io::Result<()> {
+    pub(crate) fn write(folder: &Path, plan: &Plan, property: &str, progress: Progress) -> std::io::Result<()> {
         replace(&folder.join(SHRUNK), plan.to_json().as_bytes())?;
-        let result = json!({ "property": property, "minimal": is_minimal.then(|| ids(plan)) });
+        let mut result = json!({ "property": property, "minimal": progress.is_finished.then(|| ids(plan)) });
+        if progress.is_proven {
+            result["needs"] = ids(plan).into();
+        }
         replace(&folder.join(RESULT), format!("{result}\n").as_bytes())
     }
 }

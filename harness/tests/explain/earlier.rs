@@ -47,24 +47,26 @@ fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
         (10_005, "nemesis", "ok", "partition", cut),
     ]);
     let text = explained(&temblor);
-    assert!(text.contains("Partition #1 (n2 | n3) ended 10.0 s before; it was the only fault"), "{text}");
+    assert!(text.contains("The only fault up to then was partition #1 (n2 | n3), from 9.0 s to 10.0 s"), "{text}");
     assert!(text.contains("partition #1 is healed"), "{text}");
     temblor.run("report .").expect(0);
-    assert!(temblor.read("report.html").contains("ended 10.0 s before"));
+    assert!(temblor.read("report.html").contains("from 9.0 s to 10.0 s"));
     let text = explained(&stale_read(&crash(1, 9_000, "n3")));
-    assert!(text.contains("n3 was killed") && text.contains("ms n1 n3") && text.contains("starts again"), "{text}");
+    assert!(text.contains("kill #1 at n3") && text.contains("ms n1 n3") && text.contains("starts again"), "{text}");
 }
 
 #[apply(trial!)]
 fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
     let temblor = stale_read(&[crash(1, 3_000, "n3"), crash(2, 6_000, "n2"), crash(3, 9_000, "n2")].concat());
     let text = explained(&temblor);
-    assert!(text.contains("Any of the 3 faults") && !text.contains("#1"), "{text}");
+    assert!(text.contains("the cause is unclear. Best guess: kill #3 at n2"), "{text}");
     let mut plan: Value = serde_json::from_str(&temblor.run("plan kv --nemesis none --seed 1").expect(0).out).unwrap();
     plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1 }, "fault": { "kill": { "node": "n3" } } }]);
     temblor.write("shrunk.json", plan.to_string());
     assert!(explained(&temblor).contains("The smallest failing plan so far has only kill #1 at n3."));
     temblor.write("shrink-result.json", r#"{ "property": "linearizable", "minimal": [1] }"#);
+    assert!(!explained(&temblor).contains("needs"), "no control has shown that");
+    temblor.write("shrink-result.json", r#"{ "property": "linearizable", "minimal": [1], "needs": [1] }"#);
     let text = explained(&temblor);
     assert!(text.contains("needs kill #1 at n3, and no other fault.") && text.contains("ms n1 n3"), "{text}");
 }
@@ -106,7 +108,7 @@ fn a_kill_of_a_server_during_a_failed_test_is_named_beside_another_fault() {
     let temblor = Temblor::new();
     temblor.write("history.jsonl", String::from_iter(lines));
     let text = explained(&temblor);
-    assert!(text.contains("was paused") && text.contains("Kill #3 at n1 happened during these steps"), "{text}");
+    assert!(text.contains("(a guess): kill #3 at n1") && text.contains("Other suspects: pause #2 at n1"), "{text}");
 }
 
 #[apply(trial!)]
@@ -120,5 +122,5 @@ fn a_partition_that_has_just_healed_is_named_beside_the_one_in_force() {
     let packet = json!({ "in": 20_007_000_000_u64, "from": "n1", "to": "n3", "key": "tcp 50000>80", "bytes": 60, "what": "dropped", "fault": 2 });
     temblor.write("messages.jsonl", format!("{}\n{packet}\n", json!({ "format": 1, "f": "messages" })));
     let text = explained(&temblor);
-    assert!(text.contains("Partition #1 (n1 | n2) ended 105 ms before these steps") && text.contains("#2"), "{text}");
+    assert!(text.contains("(a guess): partition #2") && text.contains("suspect is partition #1 (n1 | n2)"), "{text}");
 }

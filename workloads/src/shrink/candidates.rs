@@ -120,7 +120,7 @@ pub(super) fn retaining(plan: &Plan, stays: impl Fn(usize, &Operation) -> bool) 
 }
 
 /// `pause #3, kill #4`, or the number of many faults.
-fn named(faults: &[Fault]) -> String {
+pub(super) fn named(faults: &[Fault]) -> String {
     let name = |fault: &Fault| match &fault.fault {
         Kind::Action { name, .. } => format!("{name} #{}", fault.id),
         kind => format!("{} #{}", name_of(kind), fault.id),

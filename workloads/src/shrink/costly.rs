@@ -2,13 +2,6 @@
 //!
 //! Few runs have to do. So each step offers several candidates, which the oracle may run side by side, and the violation says what
 //! to try first. If a failure stays away by chance, the plan only stays a little larger.
-//!
-//! 1. The faults that the explanation blames, alone and in a short run; then their scene alone; then all until the violation.
-//!    Then a tenth of the requests, again and again. These large cuts come first, since the time may end before the small ones.
-//! 2. Fewer scenes, then fewer faults.
-//! 3. Only the requests that the violation mentions, no large values, and times instead of waits.
-//! 4. If several faults are left, 1 and 2 again with more runs for each candidate.
-//! 5. Fewer requests, and fewer operations in transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -49,18 +42,43 @@ impl Mentioned {
     }
 }
 
+/// A part of shrinking on real processes, after which the result is worth confirming.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// Each of the best suspects alone in a short run, and then in pairs.
+    Suspects,
+    /// The blamed faults together, their scene, and then fewer and fewer scenes and faults.
+    Faults,
+    /// A tenth of the requests or only those of the violation, no large values, and times instead of waits.
+    Load,
+    /// Fewer requests, and fewer operations in transactions.
+    Requests,
+}
+
 /// Makes a failing plan smaller in few runs.
 pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
+    let steps = [Step::Suspects, Step::Faults, Step::Load, Step::Requests];
+    steps.into_iter().fold(plan, |plan, step| shrink_step(plan, step, oracle))
+}
+
+/// Takes one step of [`shrink_costly`].
+pub fn shrink_step(plan: Plan, step: Step, oracle: &mut dyn Oracle) -> Plan {
     let mut search = Search { best: plan, oracle, held: BTreeMap::new() };
-    search.attempt(search.suggested(), RUNS);
-    while search.attempt(a_tenth(&search.best).into_iter().collect(), 1) {}
-    search.remove_faults(RUNS);
-    search.simplify();
-    if search.best.faults.len() > 1 {
-        search.remove_faults(RUNS_AT_LAST);
-        search.simplify();
+    match step {
+        Step::Suspects => search.isolate(),
+        Step::Faults => {
+            search.remove_faults(RUNS);
+            if search.best.faults.len() > 1 {
+                search.remove_faults(RUNS_AT_LAST);
+            }
+        }
+        Step::Load => {
+            while search.attempt(a_tenth(&search.best).into_iter().collect(), 1) {}
+            search.simplify();
+        }
+        Step::Requests => search.remove_operations(),
     }
-    search.remove_operations();
     search.best
 }
 
@@ -73,6 +91,17 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    fn isolate(&mut self) {
+        let Some(suspects) =
+            self.oracle.suspects().filter(|suspects| suspects.first_bad_us > 0 || !suspects.ranking.is_empty())
+        else {
+            return;
+        };
+        if !self.attempt(suspects.singles(&self.best), 1) {
+            self.attempt(suspects.pairs(&self.best), 1);
+        }
+    }
+
     fn remove_faults(&mut self, runs: u64) {
         self.attempt(self.suggested(), runs);
         self.thin_out(|plan| plan.scenes.len(), fewer_scenes, runs);

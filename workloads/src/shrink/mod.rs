@@ -14,6 +14,7 @@
 mod aim;
 mod candidates;
 mod costly;
+mod isolation;
 mod leaps;
 mod list;
 mod moments;
@@ -28,7 +29,8 @@ use crate::plan::{Kind, Plan};
 use crate::validity;
 
 pub use candidates::Candidate;
-pub use costly::{Mentioned, shrink_costly};
+pub use costly::{Mentioned, Step, shrink_costly, shrink_step};
+pub use isolation::RankedFault;
 pub use moments::Moments;
 pub use suspects::Suspects;
 

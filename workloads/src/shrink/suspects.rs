@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::candidates::Candidate;
+use super::isolation::RankedFault;
 use super::moments::Moments;
 use super::removal::only;
 use super::time::{ending_at, name, of_scenes, within};
@@ -24,6 +25,10 @@ pub struct Suspects {
     pub steps_us: Vec<u64>,
     /// When the entries of the plan happened.
     pub moments: Moments,
+    /// The faults that may have caused it, with the likeliest first.
+    pub ranking: Vec<RankedFault>,
+    /// When something was first seen to be wrong, us.
+    pub first_bad_us: u64,
 }
 
 impl Suspects {

@@ -75,6 +75,7 @@ impl WorkerPool<'_> {
         state.is_first_in_situation = is_first;
         line.unshrunk += state.situation_note();
         board.append(&Entry::triage(line.clone(), state))?;
+        board.request_outliers();
         drop(board);
         if line.is_new || is_followed() && self.searcher.is_none() {
             let TriageLine { shape, sentence, size: (operations, faults), .. } = &line;

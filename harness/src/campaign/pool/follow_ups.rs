@@ -9,9 +9,10 @@ use super::{Board, WorkerPool};
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::regression::regressions::Regression;
 use crate::campaign::regression::rerun::TRIES_MAX;
+use crate::campaign::triage::causes::outliers;
 use crate::campaign::triage::follow_up::{Stage, follow_up};
 
-/// Replays and shrinking each get this part of a campaign. Replays also count against the part for shrinking.
+/// Replays, isolation and shrinking each get this part of a campaign. The first two also count against the part for shrinking.
 const PART: u32 = 4;
 /// Anomalies get this part for shrinking, even if earlier crashes have used up the time.
 const ANOMALY_PART: u32 = 8;
@@ -23,7 +24,7 @@ const RUNS_MAX: u32 = 60;
 pub(super) fn job(stage: Stage) -> u64 {
     match stage {
         Stage::Replay => u64::MAX,
-        Stage::ShrinkAnomalies | Stage::ShrinkOutages => u64::MAX - 1,
+        Stage::Isolate | Stage::ShrinkAnomalies | Stage::ShrinkOutages => u64::MAX - 1,
     }
 }
 
@@ -39,6 +40,7 @@ pub(super) struct FollowUps {
     due: BTreeSet<Stage>,
     /// Their time so far, as if each had had the whole machine.
     replaying: Duration,
+    isolating: Duration,
     shrinking_anomalies: Duration,
     shrinking_outages: Duration,
 }
@@ -61,8 +63,8 @@ impl FollowUps {
 
     pub fn request(&mut self, failure: String) {
         if self.requested.insert(failure) {
-            // Anomalies have time of their own, even if none is left for replays.
-            self.due.extend([Stage::Replay, Stage::ShrinkAnomalies]);
+            // Isolation and anomalies have time of their own, even if none is left for replays.
+            self.due.extend([Stage::Replay, Stage::Isolate, Stage::ShrinkAnomalies]);
         }
     }
 
@@ -82,11 +84,13 @@ impl FollowUps {
         let half = pace.div_ceil(2);
         let Some((time, left)) = time else { return Allowance { stage, width: half, pace, time: None } };
         let for_replays = (time / PART).saturating_sub(self.replaying);
-        let for_shrinking = for_replays.saturating_sub(self.shrinking_anomalies + self.shrinking_outages);
+        let for_shrinking =
+            for_replays.saturating_sub(self.isolating + self.shrinking_anomalies + self.shrinking_outages);
         let for_anomalies = (time / ANOMALY_PART).saturating_sub(self.shrinking_anomalies);
         let (share, usual_runs) = match stage {
             // A longer wait can take as long as shrinking.
             Stage::Replay => (for_replays, TRIES_MAX + SHRINKING),
+            Stage::Isolate => ((time / PART).saturating_sub(self.isolating), SHRINKING),
             Stage::ShrinkAnomalies => (for_shrinking.max(for_anomalies), SHRINKING),
             Stage::ShrinkOutages => (for_shrinking, SHRINKING),
         };
@@ -99,12 +103,21 @@ impl FollowUps {
 }
 
 impl Board {
+    /// Asks for the isolation of each run that lacks a fault which its failure needs.
+    pub(super) fn request_outliers(&mut self) {
+        for outlier in outliers(self.journal.entries()) {
+            if self.follow_ups.requested.insert(format!("run {}", outlier.run.k)) {
+                self.follow_ups.due.insert(Stage::Isolate);
+            }
+        }
+    }
+
     /// Whether the places of runs that end go to a follow-up.
     pub(super) fn awaits_follow_up(&self) -> bool {
         self.next_stage().is_some()
     }
 
-    /// The stage that needs only places to begin. Each failure is replayed before any more are shrunk.
+    /// The stage that needs only places to begin. Each failure is replayed and isolated before any more are shrunk.
     fn next_stage(&self) -> Option<Stage> {
         let is_running = |stage: Stage| self.slots.runs.contains_key(&job(stage));
         self.follow_ups.due.first().copied().filter(|stage| !is_running(*stage) && !is_running(Stage::Replay))
@@ -140,9 +153,9 @@ impl WorkerPool<'_> {
 
     pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance) -> Result<()> {
         let (begun, entries) = (Instant::now(), self.board().journal.entries().clone());
-        let save = |regression: &Regression, entry: &Entry| {
+        let save = |regression: Option<&Regression>, entry: &Entry| {
             let mut board = self.board();
-            regression.write(&self.context.definition.regressions)?;
+            regression.map(|regression| regression.write(&self.context.definition.regressions)).transpose()?;
             board.append(entry)
         };
         let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), width);
@@ -151,11 +164,13 @@ impl WorkerPool<'_> {
         match stage {
             Stage::Replay => {
                 board.follow_ups.replaying += spent;
-                board.follow_ups.due.extend([Stage::ShrinkAnomalies, Stage::ShrinkOutages]);
+                board.follow_ups.due.extend([Stage::Isolate, Stage::ShrinkAnomalies, Stage::ShrinkOutages]);
             }
+            Stage::Isolate => board.follow_ups.isolating += spent,
             Stage::ShrinkAnomalies => board.follow_ups.shrinking_anomalies += spent,
             Stage::ShrinkOutages => board.follow_ups.shrinking_outages += spent,
         }
+        board.request_outliers();
         result
     }
 }
@@ -186,7 +201,10 @@ mod tests {
         let seconds = Duration::from_secs;
         let follow_ups = FollowUps { replaying: seconds(10), shrinking_outages: seconds(40), ..FollowUps::default() };
         let time = |stage| follow_ups.allowance(stage, Some((seconds(200), seconds(100))), seconds(2), 4, 3).time;
-        assert_eq!(Stage::ALL.map(time), [Some(seconds(40)), Some(seconds(25)), Some(Duration::ZERO)]);
+        assert_eq!(
+            Stage::ALL.map(time),
+            [Some(seconds(40)), Some(seconds(50)), Some(seconds(25)), Some(Duration::ZERO)]
+        );
 
         let follow_ups = FollowUps { shrinking_anomalies: seconds(25), ..follow_ups };
         let allowance =

@@ -14,7 +14,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use temblor_workloads::workloads;
 
-use crate::runner::engine::cause::Cause;
+use crate::runner::engine::cause::{Cause, has_random_shape};
 use crate::store::ranking::Violation;
 
 /// What stands between a shape and its error.
@@ -125,8 +125,9 @@ impl Identity {
     /// Whether what is known of this failure includes the other one's symptom.
     fn shows(&self, other: &Identity) -> bool {
         // In a long run, it is a matter of chance how a promise breaks.
+        let ignores_shape = !other.is_small || has_random_shape(&other.symptom.property);
         let is_it = |symptom: &Symptom| {
-            *symptom == other.symptom || !other.is_small && symptom.property == other.symptom.property
+            *symptom == other.symptom || ignores_shape && symptom.property == other.symptom.property
         };
         is_it(&self.symptom) || self.shows.iter().any(is_it)
     }

@@ -78,6 +78,18 @@ pub(crate) struct TriageState {
     /// What a longer wait has shown, in words.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub longer_wait: String,
+    /// Whether the best suspects of this run were tried alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_isolated: bool,
+    /// The classes of the faults that the failure of this run was shown to need.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub needed_faults: Vec<String>,
+    /// Whether it has also failed, less reliably, with fewer faults than its smallest plan has.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_with_fewer: bool,
+    /// The different failures that its replays have shown, in words.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub other_failures: String,
 }
 
 /// What replays on real processes have shown.

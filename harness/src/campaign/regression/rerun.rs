@@ -1,7 +1,7 @@
 //! How often a failure's plan fails, and so how often it has to pass to count as fixed.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -17,6 +17,7 @@ use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
+use crate::runner::engine::cause::Cause;
 use crate::runner::engine::fix::passes_for_regression;
 use crate::runner::engine::pool::{self};
 use crate::runner::engine::settings::{Finished, Runner};
@@ -75,6 +76,8 @@ pub struct RerunResult {
     pub sentence: String,
     /// All that broke in each run that broke the property.
     pub symptoms: BTreeSet<Symptom>,
+    /// The different failures that runs on real processes had, each with the folder of its run.
+    pub(crate) others: Vec<(Cause, PathBuf)>,
 }
 
 impl Regression {
@@ -128,13 +131,21 @@ impl Regression {
     /// # Errors
     /// It can't be run.
     pub fn examine(&mut self, launch: &Launch, scratch: &Path, time: &TimeLeft) -> Result<()> {
-        self.examine_with(&self.settings(launch.clone(), None)?.runner()?, scratch, time)
+        self.examine_with(&self.settings(launch.clone(), None)?.runner()?, scratch, time).map(drop)
     }
 
     /// Like [`Regression::examine`], with a runner that also knows which failures a campaign expects.
-    pub(crate) fn examine_with(&mut self, runner: &Runner, scratch: &Path, time: &TimeLeft) -> Result<()> {
+    /// Returns the different failures that showed meanwhile, each with the folder of its run in `scratch`.
+    pub(crate) fn examine_with(
+        &mut self,
+        runner: &Runner,
+        scratch: &Path,
+        time: &TimeLeft,
+    ) -> Result<Vec<(Cause, PathBuf)>> {
+        let mut others = Vec::new();
         if self.is_real() {
             let evidence = self.observe(runner, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
+            others.extend(evidence.others);
             self.found = Some(evidence.tries).filter(|tries| tries.of > 0);
             self.symptoms = evidence.symptoms;
         }
@@ -145,6 +156,7 @@ impl Regression {
         if !self.plan.faults.is_empty() && !can_skip {
             let calm = calm(&self.plan);
             let evidence = self.observe(runner, scratch, &calm, self.attempts(), time)?;
+            others.extend(evidence.others);
             // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try with faults.
             let is_sure = !self.is_real() || self.found.is_some_and(Tries::is_sure);
             let is_sure = is_sure && evidence.tries.of == self.attempts();
@@ -158,7 +170,7 @@ impl Regression {
                 self.symptoms = evidence.symptoms;
             }
         }
-        Ok(())
+        Ok(others)
     }
 
     /// In virtual time, a plan always gives the same history.
@@ -187,20 +199,23 @@ impl Regression {
             let Finished { execution, is_stopped, .. } = runner.run(plan, scratch, stop);
             let evidence = execution.map(|run| {
                 let evidence = probe.evidence(&run);
-                // Whatever stays goes with the scratch folder.
-                let _ = std::fs::remove_dir_all(run.record.path());
-                evidence
+                if !matches!(evidence, TryResult::Hidden(_) | TryResult::Clean { beside: Some(_), .. }) {
+                    // Whatever stays goes with the scratch folder.
+                    let _ = std::fs::remove_dir_all(run.record.path());
+                }
+                (evidence, run.record.path().to_owned())
             });
             (!is_stopped).then_some(evidence)
         })?;
         anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
         let mut result = RerunResult::default();
         for evidence in all.into_iter().flatten() {
-            let evidence = evidence?;
+            let (evidence, folder) = evidence?;
             if let (true, TryResult::Hidden(other) | TryResult::Clean { beside: Some(other), .. }) =
                 (self.is_real(), &evidence)
             {
                 progress(&format!("a replay of {} had another failure: {}", self.name(), harmless(&other.sentence)));
+                result.others.push((other.clone(), folder));
             }
             result.add(evidence);
         }

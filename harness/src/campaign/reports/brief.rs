@@ -12,7 +12,7 @@ use crate::campaign::search::report::Exploration;
 use crate::host::sort::SortCold;
 use crate::host::text::{clipped, counted, harmless, wrap};
 
-/// The most failures and regressions to show.
+/// The most failures and regressions to show. New failures are all shown.
 const SHOWN: usize = 3;
 /// The most columns of a sentence that may quote the system.
 const SENTENCE_MAX: usize = 230;
@@ -21,20 +21,21 @@ const SENTENCE_MAX: usize = 230;
 pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     let search = Exploration::read(folder).filter(|_| explored::of_all(summary).is_none())?;
     let mut text = String::new();
-    for at in 0..summary.failures.len().min(SHOWN) {
+    let shown = summary.failures.iter().rposition(|failure| failure.is_new).map_or(SHOWN, |last| SHOWN.max(last + 1));
+    for at in 0..summary.failures.len().min(shown) {
         text += &failure(summary, at, folder);
-        text.extend((at + 1 == SHOWN || shown_with(summary, at + 1).is_none()).then_some('\n'));
+        text.extend((at + 1 == shown || shown_with(summary, at + 1).is_none()).then_some('\n'));
     }
     // Those that change the exit code come first.
     let mut regressions = summary.regressions.clone();
     regressions.sort_cold_by_key(|line| matches!(line.today, Today::Fixed | Today::NotSeen));
     let earlier = earlier::lines(&regressions, &summary.failures);
-    let more = |all: usize, one: &str, many: &str| {
-        (all > SHOWN).then(|| format!("FAILURES.md has {}", counted(all - SHOWN, one, many)))
+    let more = |all: usize, shown: usize, one: &str, many: &str| {
+        (all > shown).then(|| format!("FAILURES.md has {}", counted(all - shown, one, many)))
     };
-    let mut lines = Vec::from_iter(more(summary.failures.len(), "more failure", "more failures"));
+    let mut lines = Vec::from_iter(more(summary.failures.len(), shown, "more failure", "more failures"));
     lines.extend(earlier.iter().take(SHOWN).cloned());
-    lines.extend(more(earlier.len(), "more regression", "more regressions"));
+    lines.extend(more(earlier.len(), SHOWN, "more regression", "more regressions"));
     lines.extend(coverage::versions(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(coverage::caveats(summary));
     lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
@@ -51,7 +52,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
     text += &coverage::load_failures(summary);
-    text += &coverage::kept_runs(summary, folder);
+    text += &coverage::kept_runs_in_brief(summary, folder);
     text += &next_steps(summary, folder);
     Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_in(summary, folder), 0)).trim_start().to_owned())
 }

@@ -18,6 +18,8 @@ use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 
 /// Of more cells, the terminal lists only those with actions or events, and sums up the others.
 const LISTED: usize = 24;
+/// The most expected or excused causes that the summary of a search lists.
+const BRIEF_MAX: usize = 2;
 
 /// The same for a campaign.
 fn expected_in(summary: &Summary) -> Vec<String> {
@@ -48,6 +50,21 @@ pub(super) fn causes_of_expected(summary: &Summary) -> ExpectedCauses {
 pub(super) fn kept_runs(summary: &Summary, folder: &Path) -> String {
     let expected = list_with_runs(expected_causes::HEADING, causes_of_expected(summary).listed(folder));
     undecided(summary).text(folder) + &expected + &excused_exits(summary).text(folder)
+}
+
+/// Like [`kept_runs`], but long lists of what was expected or excused are left to the page.
+pub(super) fn kept_runs_in_brief(summary: &Summary, folder: &Path) -> String {
+    let expected = causes_of_expected(summary).listed(folder);
+    let excused = excused_exits(summary).listed(folder);
+    if expected.len() + excused.len() <= BRIEF_MAX {
+        return kept_runs(summary, folder);
+    }
+
+    let causes = counted(expected.len(), "cause", "causes");
+    let exits = counted(excused.len(), "kind", "kinds");
+    let line =
+        format!("the page and --verbose list {causes} of expected failures, and {exits} of exits that a fault excused");
+    undecided(summary).text(folder) + &crate::host::text::wrap(&line, 2) + "\n"
 }
 
 /// A line for each version of a real system that was tested.

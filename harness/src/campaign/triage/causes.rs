@@ -117,8 +117,17 @@ fn by_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usize>)> {
 /// The example of each distinct failure that has been examined.
 pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
     let first = groups(&entries.runs(), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
-    first
-        .filter_map(|case| Some(Example { run: case.run, cause: case.cause, line: case.triage?, state: case.state? }))
+    first.filter_map(Case::into_example).collect()
+}
+
+/// For each failure, the next run that lacks a fault which the failure was shown to need. It may have another bug.
+pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
+    if entries.triages().all(|(_, state)| state.needed_faults.is_empty()) {
+        return Vec::new();
+    }
+    groups(&entries.runs(), entries, &[])
+        .iter()
+        .filter_map(|group| group.next_outlier()?.clone().into_example())
         .collect()
 }
 
@@ -246,7 +255,15 @@ impl Sight<'_> {
     }
 }
 
-impl Case<'_> {
+impl<'a> Case<'a> {
+    fn into_example(self) -> Option<Example<'a>> {
+        Some(Example { run: self.run, cause: self.cause, line: self.triage?, state: self.state? })
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.state.is_some_and(|state| state.is_isolated)
+    }
+
     /// The cause that an exploration has found. Crashes differ only by their errors, as their regressions do.
     fn explored_cause(&self) -> Option<&str> {
         self.run.cause().filter(|_| self.cause.crash().is_none())

@@ -7,7 +7,7 @@ use crate::campaign::records::record::RunLine;
 use crate::host::terminal::note;
 use crate::runner::engine::cause::Cause;
 use crate::runner::replay::PastRun;
-use crate::store::shrunk::{SHRUNK, Shrunk};
+use crate::store::shrunk::{Progress, SHRUNK, Shrunk};
 use crate::systems::System;
 
 pub(super) struct Checkpoint<'a> {
@@ -28,19 +28,10 @@ impl<'a> Checkpoint<'a> {
         self.past?.shrunk_plan(system)
     }
 
-    pub fn save(&self, plan: &Plan) {
-        self.write(plan, false);
-    }
-
-    /// Saves the result of shrinking that had all the time it needed.
-    pub fn save_as_minimal(&self, plan: &Plan) {
-        self.write(plan, true);
-    }
-
     /// An error is only a warning, because shrinking can go on without the file.
-    fn write(&self, plan: &Plan, is_minimal: bool) {
+    pub fn save(&self, plan: &Plan, progress: Progress) {
         let Some(past) = self.past else { return };
-        if let Err(error) = Shrunk::write(&past.folder, plan, &self.property, is_minimal) {
+        if let Err(error) = Shrunk::write(&past.folder, plan, &self.property, progress) {
             note(&format!("warning: failed to write {}: {error}", past.folder.join(SHRUNK).display()));
         }
     }

@@ -5,12 +5,13 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use temblor_workloads::faults;
 use temblor_workloads::plan::Plan;
 
-use super::causes::{Example, examples};
+use super::causes::{Example, examples, outliers};
 use super::checkpoint::Checkpoint;
 use super::longer_wait::{LongerWait, depends_on_wait};
-use super::{UNFINISHED, UNSHRUNK, is_shrunk_later, often, replays, shrunk_folder};
+use super::{UNFINISHED, UNSHRUNK, is_shrunk_later, often, other_failure, replays, shrunk_folder};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::records::folder::CampaignFolder;
@@ -20,6 +21,7 @@ use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
 use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::rerun::TimeLeft;
+use crate::campaign::regression::situations;
 use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::Executor;
@@ -30,12 +32,12 @@ use crate::runner::engine::cause::Cause;
 use crate::runner::engine::pool;
 use crate::runner::engine::real_shrink::{Budget, RealSearch};
 use crate::runner::engine::settings::RunSettings;
-use crate::runner::engine::shrink::{Smallest, on_processes};
+use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
 use crate::store::ranking::{is_outage, violations};
 use crate::store::record::RunRecord;
-use crate::store::shrunk::{SHRUNK, Shrunk};
+use crate::store::shrunk::{Progress, SHRUNK, Shrunk};
 
 /// The time to stop the last runs and to write the reports.
 const CLOSING: Duration = Duration::from_millis(700);
@@ -45,6 +47,8 @@ const CLOSING: Duration = Duration::from_millis(700);
 pub(crate) enum Stage {
     /// Learns how often a failure returns, and whether a longer wait ends it.
     Replay,
+    /// Tries the best suspects alone. Every failure gets this before any is shrunk further.
+    Isolate,
     /// Shrinks failures with wrong or lost data.
     ShrinkAnomalies,
     /// Shrinks crashes and outages.
@@ -52,7 +56,7 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    pub const ALL: [Self; 3] = [Self::Replay, Self::ShrinkAnomalies, Self::ShrinkOutages];
+    pub const ALL: [Self; 4] = [Self::Replay, Self::Isolate, Self::ShrinkAnomalies, Self::ShrinkOutages];
 }
 
 /// A failure that has yet to be replayed or shrunk.
@@ -63,10 +67,12 @@ struct Open<'a> {
     line: TriageLine,
     state: TriageState,
     regression: Regression,
+    /// Whether the run lacks a fault that its failure needs. The regression then belongs to another run.
+    is_outlier: bool,
 }
 
 /// Writes a regression and appends its line, while nothing else changes either.
-pub(crate) type Save<'s> = dyn Fn(&Regression, &Entry) -> Result<()> + Sync + 's;
+pub(crate) type Save<'s> = dyn Fn(Option<&Regression>, &Entry) -> Result<()> + Sync + 's;
 
 /// Like [`follow_up`], after the last run.
 pub(crate) fn follow_up_rest(
@@ -76,9 +82,9 @@ pub(crate) fn follow_up_rest(
     width: usize,
 ) -> Result<()> {
     let journal = Mutex::new(journal);
-    let save = |regression: &Regression, entry: &Entry| {
+    let save = |regression: Option<&Regression>, entry: &Entry| {
         let mut journal = journal.lock().expect("a panic ends the process");
-        regression.write(&context.definition.regressions)?;
+        regression.map(|regression| regression.write(&context.definition.regressions)).transpose()?;
         journal.append_entry(entry)
     };
     for stage in Stage::ALL {
@@ -100,10 +106,13 @@ pub(crate) fn follow_up(
     let folder = &context.definition.regressions;
     let kept = regressions::load_for(&context.definition.cells, folder)?;
     let mut all = Vec::new();
-    for Example { run, cause, line, state } in examples(entries) {
+    let outliers = if stage == Stage::Isolate { outliers(entries) } else { Vec::new() };
+    let examples = examples(entries).into_iter().map(|example| (example, false));
+    for (Example { run, cause, line, state }, is_outlier) in examples.chain(outliers.into_iter().map(|run| (run, true)))
+    {
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()));
         let is_open = state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending;
-        if let Some(regression) = regression.filter(|_| is_open) {
+        if let Some(regression) = regression.filter(|_| is_open || is_outlier) {
             all.push(Open {
                 context,
                 run,
@@ -111,26 +120,32 @@ pub(crate) fn follow_up(
                 line: line.clone(),
                 state: state.clone(),
                 regression: regression.clone(),
+                is_outlier,
             });
         }
     }
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
     let save = |open: &mut Open<'_>| {
+        if open.is_outlier {
+            return save(None, &Entry::triage(open.line.clone(), open.state.clone()));
+        }
         open.state.is_replayed = true;
         open.line.learn(&open.regression);
         open.state.replays = replays(&open.regression);
         open.line.unshrunk = often(&open.regression)
+            + &open.state.other_failures
             + &open.state.longer_wait
             + &open.state.shrinking_note
             + open.state.situation_note();
-        save(&open.regression, &Entry::triage(open.line.clone(), open.state.clone()))
+        save(Some(&open.regression), &Entry::triage(open.line.clone(), open.state.clone()))
     };
-    if stage != Stage::Replay {
+    if stage > Stage::Isolate {
         all.retain(|open| is_outage(&open.cause.property) == (stage == Stage::ShrinkOutages));
     }
-    // Crashes may have used up the time for replays, so anomalies also get theirs before they are shrunk.
-    if stage == Stage::Replay || stage == Stage::ShrinkAnomalies && until.is_some() {
-        let (replayed, mut new): (Vec<_>, Vec<_>) = all.into_iter().partition(|open| open.state.is_replayed);
+    // Earlier failures may have used up the time for replays.
+    if stage == Stage::Replay || stage < Stage::ShrinkOutages && until.is_some() {
+        let (replayed, mut new): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|open| open.state.is_replayed || open.is_outlier);
         new.sort_by_key(|open| is_outage(&open.cause.property));
         in_turns(&mut new, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
         all = replayed.into_iter().chain(new).collect();
@@ -143,15 +158,20 @@ pub(crate) fn follow_up(
     }
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| {
-        open.state.is_replayed
+        (open.state.is_replayed || open.is_outlier)
+            && !(open.state.is_isolated && stage == Stage::Isolate)
             && open.regression.found.is_some()
             && is_shrunk_later(context, cell_of(context.definition, open.run.k))
     });
+    all.sort_by_key(|open| (open.is_outlier, is_outage(&open.cause.property)));
     in_turns(&mut all, width, &|open, width, turns| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / turns);
-        let (shrinking, note) =
-            open.shrink(budget, width).unwrap_or_else(|error| (Shrinking::Skipped, format!("not shrunk: {error:#}")));
+        let (shrinking, note) = open
+            .shrink(stage, budget, width)
+            .unwrap_or_else(|error| (Shrinking::Skipped, format!("not shrunk: {error:#}")));
         open.state.set_shrinking(shrinking, note);
+        // An outlier gets one attempt.
+        open.state.is_isolated |= open.is_outlier && !context.is_interrupted();
         save(open)
     })
 }
@@ -191,9 +211,13 @@ impl Open<'_> {
         // If real processes can't say anything about it, it is still a failure.
         let scratch = self.context.scratch()?;
         let runner = tried.settings_in(cell, &self.context.definition.base).and_then(RunSettings::runner);
-        if runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)).is_err()
-            || tried.found.is_none()
-        {
+        let Ok(others) = runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)) else {
+            return Ok(false);
+        };
+        for (cause, replay) in others {
+            self.state.other_failures.extend(other_failure::save(self.context, self.run.k, &cause, &replay)?);
+        }
+        if tried.found.is_none() {
             return Ok(false);
         }
         self.regression = tried;
@@ -231,18 +255,25 @@ impl Open<'_> {
     }
 
     /// Looks for a smaller plan, and returns the result with a note for the reports.
-    fn shrink(&mut self, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
+    fn shrink(&mut self, stage: Stage, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
         if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
             return Ok(self.postponed());
         }
+        let depth = match stage {
+            Stage::Isolate => Depth::Suspects,
+            _ if self.state.is_isolated => Depth::Rest,
+            _ => Depth::Full,
+        };
         progress(&format!("run {}: shrinking its plan", self.run.k));
         let (cell, past, scratch) =
             (cell_of(self.context.definition, self.run.k), self.past()?, self.context.scratch()?);
         let runner = cell.settings().on(Executor::Processes).runner()?;
         let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
-        let keep = |plan: &Plan| checkpoint.save(plan);
+        let keep = |plan: &Plan| checkpoint.save(plan, Progress::default());
         let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
         let mut search = search.beside_others(width);
+        search.proven_plan = self.shown_plan().filter(|_| !self.state.needed_faults.is_empty());
+        search.has_failed_with_fewer = self.state.has_failed_with_fewer;
         let has_returned = self.regression.percent() > 0;
         let saved = checkpoint.load(&runner.settings.system).filter(|plan| search.still_fails(plan));
         let tries_of_saved = search.tried;
@@ -264,29 +295,50 @@ impl Open<'_> {
             };
             return Ok((Shrinking::Skipped, note));
         };
-        let Smallest { plan, lacked_time, evidence, needs, .. } = on_processes(&mut search, first);
-        let is_done = !lacked_time && search.error.is_none() && !self.context.is_interrupted();
-        let Some((evidence, again)) = evidence else {
+
+        let Smallest { plan, lacked_time, evidence, needs, is_proven, .. } = on_processes(&mut search, first, depth);
+        self.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
+        self.state.has_failed_with_fewer = search.has_failed_with_fewer;
+        let is_done =
+            depth != Depth::Suspects && !lacked_time && search.error.is_none() && !self.context.is_interrupted();
+        // An unconfirmed run of the same plan adds nothing to an earlier result.
+        let is_shown = self.shown_plan().as_ref() == Some(&plan);
+        let Some((evidence, again)) = evidence.filter(|(_, again)| !is_shown || again.judged > 0) else {
             return match search.error.take() {
                 Some(error) => Err(error),
                 None if is_done => Ok((Shrinking::Finished, "no smaller plan failed".to_owned())),
                 None => Ok(self.postponed()),
             };
         };
-        Shrunk::write(&evidence, &plan, &self.cause.property, is_done).context("failed to write the smallest plan")?;
-        if is_done {
-            checkpoint.save_as_minimal(&plan);
-        }
+
+        let progress = Progress { is_finished: is_done, is_proven };
+        Shrunk::write(&evidence, &plan, &self.cause.property, progress).context("failed to write the smallest plan")?;
+        checkpoint.save(&plan, progress);
         self.show(&evidence)?;
+
+        let needed =
+            Vec::from_iter(plan.faults.iter().filter(|_| is_proven).map(|fault| faults::name_of(&fault.fault)));
+        self.state.needed_faults =
+            needed.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
         let said = format!(
-            "shrunk to {} and {}, which failed in {} of {}{}",
+            "{} {} and {}, which failed in {} of {}{}{}",
+            if plan == past.plan { "its plan has" } else { "shrunk to" },
             counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
             counted(plan.faults.len(), "fault", "faults"),
             tries.failed,
             counted(tries.of, "run", "runs"),
+            if needed.is_empty() { String::new() } else { format!("; it needs the {}", needed.join(" and the ")) },
             needs.in_words().map_or(String::new(), |needs| format!("; {needs}"))
         );
+        if self.is_outlier {
+            // A fix of the other bug must not close this one.
+            let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
+            let situation = format!("run {} of seed {}", self.run.k, self.context.seed);
+            situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
+            return Ok((Shrinking::Unfinished, said));
+        }
+
         // A plan that seldom fails would make the failure look fixed.
         if 2 * tries.failed > tries.of || !has_returned {
             self.regression.plan = self.regression.adopted(plan);
@@ -298,7 +350,11 @@ impl Open<'_> {
         if is_done {
             return Ok((Shrinking::Finished, said));
         }
-        let shrinking = if self.context.is_interrupted() { Shrinking::Pending } else { Shrinking::Unfinished };
+        let shrinking = if depth == Depth::Suspects || self.context.is_interrupted() {
+            Shrinking::Pending
+        } else {
+            Shrinking::Unfinished
+        };
         Ok((shrinking, format!("{said}; {UNFINISHED}")))
     }
 

@@ -8,6 +8,7 @@ pub mod causes;
 mod checkpoint;
 pub(crate) mod follow_up;
 mod longer_wait;
+mod other_failure;
 pub(crate) mod virtual_plan;
 
 use std::collections::BTreeMap;

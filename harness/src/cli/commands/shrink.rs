@@ -27,7 +27,7 @@ use crate::runner::replay::PastRun;
 use crate::runner::trial::Trials;
 use crate::store::history::{History, as_then, options};
 use crate::store::record::RunRecord;
-use crate::store::shrunk::{SHRUNK, Shrunk};
+use crate::store::shrunk::{Progress, SHRUNK, Shrunk};
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
@@ -49,6 +49,8 @@ struct Outcome<'a> {
     plan: &'a Plan,
     failure: &'a Cause,
     end: End,
+    /// Whether the failure needs each fault of the plan.
+    is_proven: bool,
 }
 
 /// Shrinks the plan of a run.
@@ -101,7 +103,12 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     if interrupts.count() > 0 {
         return Ok(interrupted(&past, executor));
     }
-    run_again(args, &past, &Outcome { plan: &smallest, failure: &failure, end }, executor)
+    run_again(
+        args,
+        &past,
+        &Outcome { plan: &smallest, failure: &failure, end, is_proven: matches!(end, End::Done) },
+        executor,
+    )
 }
 
 /// Says how to go on with the smallest plan so far.
@@ -198,11 +205,16 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
 }
 
 /// Keeps the result with the original run, and with a run of the smallest plan. Their pages tell it, and the latter is explained.
-fn show(past: &PastRun, run: &Path, Outcome { plan, failure, end }: &Outcome<'_>) -> Result<()> {
+fn show(past: &PastRun, run: &Path, Outcome { plan, failure, end, is_proven }: &Outcome<'_>) -> Result<()> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     for folder in [run, &past.folder] {
-        Shrunk::write(folder, plan, &failure.property, matches!(end, End::Done))
-            .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
+        Shrunk::write(
+            folder,
+            plan,
+            &failure.property,
+            Progress { is_finished: matches!(end, End::Done), is_proven: *is_proven },
+        )
+        .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
         let history = History::open(folder)?;
         html::run::write(&history, &history.judge(&options(&judge)?)?, folder, &folder.join(REPORT))?;
     }

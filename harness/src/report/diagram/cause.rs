@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::diagnosis::Opening;
 use super::row_kind::RowKind;
 use super::{Diagram, Fate, Lasts, Sort, Span};
 use crate::host::text::{and_listed, capitalised};
@@ -10,11 +11,61 @@ use crate::host::text::{and_listed, capitalised};
 const NAMED: usize = 3;
 
 impl Diagram {
-    /// `Partition #1 dropped m1 on its way from n3 to n1 and n2.`; `None` if no fault affected a frame in the drawing.
+    /// The likeliest cause in words, such as `Partition #1 dropped m1 on its way from n3 to n1 and n2.`; `None` without faults.
     pub fn cause(&self) -> Option<String> {
-        if self.suspicion.is_some() {
-            return self.suspicion.clone();
+        let paragraphs = self.cause_paragraphs();
+        (!paragraphs.is_empty()).then(|| paragraphs.join(" "))
+    }
+
+    /// The text of [`Self::cause`], in the parts that each begin a line.
+    pub(crate) fn cause_paragraphs(&self) -> Vec<String> {
+        if let Some(suspicion) = &self.suspicion {
+            return vec![suspicion.clone()];
         }
+
+        let paragraphs = match &self.cluster.opening {
+            Some(opening) => self.diagnosed(opening),
+            None => vec![self.drawn_faults()],
+        };
+        paragraphs
+            .iter()
+            .filter(|sentences| !sentences.is_empty())
+            .map(|sentences| sentences.join(". ") + ".")
+            .collect()
+    }
+
+    /// The window, the cause with its effects, and the other suspects.
+    fn diagnosed(&self, opening: &Opening) -> Vec<Vec<String>> {
+        let mut cause = Vec::from_iter(opening.cause.clone());
+        if opening.has_cleared_faults {
+            // The arrows would blame those too.
+            cause.extend(self.obstacles.clone());
+        } else {
+            cause.extend([self.effects(), self.given_up(), self.cluster.causes.clone()].concat());
+        }
+
+        let window = opening.window.iter().map(|sentence| vec![sentence.clone()]);
+        window.chain([cause, Vec::from_iter(opening.others.clone())]).collect()
+    }
+
+    /// What the drawing shows of faults, for a diagram without a diagnosis.
+    fn drawn_faults(&self) -> Vec<String> {
+        let mut sentences = [self.effects(), self.restarts(), self.given_up()].concat();
+        if sentences.is_empty() {
+            sentences = self.in_force();
+        }
+        sentences.extend(self.cluster.causes.iter().cloned());
+        sentences.extend(self.pauses());
+        sentences.extend(self.actions());
+        sentences
+    }
+
+    /// What faults did to files, calls or messages.
+    fn effects(&self) -> Vec<String> {
+        if !self.obstacles.is_empty() {
+            return self.obstacles.clone();
+        }
+
         let mut causes: Vec<(Key, Vec<usize>)> = Vec::new();
         let touched = self.arrows.iter().filter(|arrow| !arrow.why.is_empty() && arrow.fate != Fate::Inferred);
         for arrow in touched {
@@ -24,19 +75,7 @@ impl Diagram {
                 None => causes.push((key, vec![arrow.to.0])),
             }
         }
-        let mut sentences = self.obstacles.clone();
-        if sentences.is_empty() {
-            sentences.extend(causes.iter().take(NAMED).map(|(key, to)| self.sentence(key, to)));
-        }
-        sentences.extend([self.restarts(), self.given_up()].concat());
-        if sentences.is_empty() {
-            sentences = self.in_force();
-        }
-        sentences.extend(self.cluster.causes.iter().cloned());
-        sentences.extend(self.pauses());
-        sentences.extend(self.actions());
-        sentences.splice(..0, self.cluster.necessary.clone());
-        (!sentences.is_empty()).then(|| format!("{}.", sentences.join(". ")))
+        causes.iter().take(NAMED).map(|(key, to)| self.sentence(key, to)).collect()
     }
 
     /// The link faults that were in force when the property broke, or else at the latest step that had any.

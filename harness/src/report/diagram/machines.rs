@@ -1,67 +1,25 @@
-//! What faults did to the disks and clocks of machines: a sentence for each fault near a witness, and a table of the files.
+//! What faults did to the disks and clocks of machines: a sentence for each blamed fault, and a table of the files.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use temblor_checkers::steps::Actor;
-use temblor_checkers::verdict::Witness;
 
 use super::faults::FaultSpan;
 use super::{Table, TableRow};
 use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
 
-/// The most faults to describe, the most clauses for one of them, and the most files to list.
-const FAULTS_MAX: usize = 2;
+/// The most clauses for one fault, and the most files to list.
 const CLAUSES_MAX: usize = 3;
 const FILES_MAX: usize = 8;
 /// The greatest width of a file's name in a sentence, in columns.
 const NAME_MAX: usize = 48;
-/// A fault that ended so long before the first step may still be the cause, in ns.
-const RECENT_NS: u64 = 500_000_000;
 const POWER: &str = "The power failed";
 
 /// What one file of a node has lost.
 struct Loss<'a> {
     node: &'a str,
     file: &'a Value,
-}
-
-/// The faults of machines that may have caused a violation, in the order of their times. Lost data stays lost, so those since the first
-/// step come first, and then the latest before it.
-pub(super) fn suspects<'a>(witness: &Witness, faults: &'a [FaultSpan], nodes: &[String]) -> Vec<&'a FaultSpan> {
-    let times = || witness.steps.iter().filter(|step| step.actor() != Actor::Nemesis).map(|step| step.time);
-    let last = witness.steps.iter().map(|step| step.time).max().unwrap_or(0);
-    let first = times().min().unwrap_or(last);
-    let known = faults.iter().filter(|fault| fault.evidence.is_some() && effect_ns(fault) <= last);
-    let (during, before): (Vec<_>, Vec<_>) =
-        known.partition(|fault| fault.ended.is_none_or(|(_, end)| end + RECENT_NS >= first));
-    let lasting = before.into_iter().rev().filter(|fault| !fault.f.starts_with("clock") && fault.f != "disk-slow");
-    // If a single node has failed, its own later crash is a better guess than an old fault elsewhere.
-    let failed = only_node(witness, nodes);
-    let hits_it =
-        |fault: &FaultSpan| failed.is_some_and(|node| fault.node == Some(node) || fault.nodes.contains(&node));
-    let is_crash = |fault: &FaultSpan| temblor_workloads::faults::find(&fault.f).is_some_and(|of| of.ends_lives());
-    let own = faults.iter().rfind(|fault| is_crash(fault) && hits_it(fault) && effect_ns(fault) <= last);
-    let lasting = lasting.map(|fault| own.filter(|own| !hits_it(fault) && own.began > fault.began).unwrap_or(fault));
-    let earlier = FAULTS_MAX.saturating_sub(during.len()).min(1);
-    let mut suspects: Vec<&FaultSpan> = during.into_iter().take(FAULTS_MAX).chain(lasting.take(earlier)).collect();
-    suspects.sort_cold_by_key(|fault| fault.began);
-    suspects.dedup();
-    suspects
-}
-
-/// When a fault first had an effect. A crash may wait for a call, and only loses data as it ends.
-fn effect_ns(fault: &FaultSpan) -> u64 {
-    let is_crash = matches!(&*fault.f, "power-failure" | "crash-at-io");
-    fault.ended.filter(|_| is_crash).unwrap_or(fault.began).1
-}
-
-/// The position of the node that broke the property, if the witness has no client and no other node.
-fn only_node(witness: &Witness, nodes: &[String]) -> Option<usize> {
-    let name = witness.node.as_deref()?;
-    let is_alone = witness.steps.iter().all(|step| [Actor::Nemesis, Actor::Node(name)].contains(&step.actor()));
-    nodes.iter().position(|node| node == name).filter(|_| is_alone)
 }
 
 /// What these faults did, each without its last full stop.
@@ -75,6 +33,10 @@ pub(super) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
 }
 
 fn sentence(fault: &FaultSpan) -> Option<String> {
+    if !fault.damage.is_empty() {
+        return Some(format!("{} {}", capitalised(&fault.name()), fault.damage));
+    }
+
     let (value, name) = (fault.evidence.as_ref()?, capitalised(&fault.name()));
     let (node, files) = (value["node"].as_str().unwrap_or_default(), losses(value));
     let calls = |one: &str, many: &str| {
@@ -254,33 +216,7 @@ fn grouped(number: u64) -> String {
 mod tests {
     use serde_json::json;
 
-    use super::{FaultSpan, losses, suspects, unsynced};
-
-    #[test]
-    fn a_crash_is_not_blamed_on_a_later_fault_or_an_old_one_elsewhere() {
-        const S: u64 = 1_000_000_000;
-        let fault = |f: &str, node, began: u64, ended: u64| FaultSpan {
-            f: f.to_owned(),
-            node: Some(node),
-            began: (began, began * S),
-            ended: Some((ended, ended * S)),
-            evidence: (f != "kill").then(|| json!({})),
-            ..FaultSpan::default()
-        };
-        let step = json!({ "index": 9, "time": 9 * S, "process": "n2", "what": "exits", "fact": "" });
-        let witness = json!({ "sentence": "", "steps": [step], "node": "n2", "messages": [], "shape": "exit" });
-        let witness = serde_json::from_value(witness).unwrap();
-        for (faults, blamed) in [
-            (vec![fault("power-failure", 0, 1, 2)], "power-failure"),
-            (vec![fault("power-failure", 0, 1, 2), fault("kill", 1, 3, 4)], "kill"),
-            (vec![fault("power-failure", 1, 1, 2), fault("kill", 1, 3, 4)], "power-failure"),
-            (vec![fault("power-failure", 1, 8, 10)], ""),
-            (vec![fault("disk-full", 1, 8, 10)], "disk-full"),
-        ] {
-            let found = suspects(&witness, &faults, &["n1".to_owned(), "n2".to_owned()]);
-            assert_eq!(String::from_iter(found.iter().map(|fault| &*fault.f)), blamed, "{faults:?}");
-        }
-    }
+    use super::{losses, unsynced};
 
     #[test]
     fn an_undone_rename_is_not_a_lost_file() {

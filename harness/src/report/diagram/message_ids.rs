@@ -92,6 +92,7 @@ impl Diagram {
         }
         let of_arrows = self.arrows.iter_mut().flat_map(|arrow| [&mut arrow.carries, &mut arrow.why]);
         of_arrows.chain(&mut self.obstacles).for_each(|text| ids.replace_in(text));
+        self.cluster.opening.iter_mut().flat_map(|opening| &mut opening.window).for_each(|text| ids.replace_in(text));
         self.cluster.ids = ids;
     }
 }

@@ -21,6 +21,7 @@ mod compat;
 mod compose;
 mod copies;
 pub(crate) mod cycle;
+pub(crate) mod diagnosis;
 mod elections;
 mod events;
 pub mod evidence;
@@ -53,7 +54,7 @@ use crate::store::event_logs::quotes::Quote;
 #[allow(deprecated, reason = "the old path")]
 pub use compat::values_of;
 pub use compose::compose;
-pub(crate) use compose::{Material, blamed, compose_with};
+pub(crate) use compose::{Material, compose_with};
 
 /// The diagram shows a gap between two rows if it is longer than this part of the whole time ...
 const GAP_PART: u64 = 12;
@@ -102,8 +103,8 @@ pub struct Cluster {
     pub roles: Vec<String>,
     /// The changes of members and versions in the drawing, and the faults of single processes, in sentences.
     pub causes: Vec<String>,
-    /// The faults that shrinking has left, in a sentence.
-    pub(crate) necessary: Option<String>,
+    /// The diagnosis in words; `None` for a story, or a run without faults.
+    pub(crate) opening: Option<diagnosis::Opening>,
     pub(crate) ids: message_ids::MessageIds,
     /// The log lines that steps were made from, each with the number of its step.
     pub(crate) quotes: Vec<(usize, Quote)>,

@@ -52,6 +52,8 @@ pub struct Traffic {
     backends: Vec<usize>,
     /// The senders whose messages reached a broker, since another node has them. Their links explain no loss.
     cleared: Vec<usize>,
+    /// The ids of the faults that a diagnosis blames. No others are named or drawn then.
+    blamed: Option<BTreeSet<u64>>,
     naming: Naming,
     /// By sender and receiver.
     links: BTreeMap<(usize, usize), LinkTraffic>,
@@ -135,11 +137,6 @@ impl Traffic {
         let target = self.target?;
         let is_cleared = sender != target && !holders.contains(&target) && !holders.is_empty();
         is_cleared.then_some(sender)
-    }
-
-    /// Whether the trace has only flows of packets, as that of a real system does.
-    pub(crate) fn is_of_packets(&self) -> bool {
-        self.naming == Naming::Flows
     }
 
     /// The earliest time that matters, in ns.
@@ -226,8 +223,7 @@ impl Traffic {
     /// The first frame of each fault that did most to keep the nodes apart, with its fate.
     fn casualties(&self) -> Vec<(&String, &TracedFrame)> {
         let all = self.links.values().flat_map(|link| &link.disturbed).map(|(fate, (_, frame))| (fate, frame));
-        let mut all: Vec<_> =
-            all.filter(|(_, frame)| frame.fault.is_some_and(|id| !self.bygone.contains(&id))).collect();
+        let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some_and(|id| self.may_blame(id))).collect();
         all.retain(|(_, frame)| !self.cleared.contains(&frame.from) && !self.cleared.contains(&frame.to));
         let weight = |frame: &TracedFrame| {
             // Behind clients, every fault is near the witness. Those in force at one of its steps come first.
@@ -242,6 +238,19 @@ impl Traffic {
         all.retain(|(_, frame)| is_alike(frame) && named.insert(frame.fault));
         all.truncate(NAMED);
         all
+    }
+
+    fn may_blame(&self, fault: u64) -> bool {
+        self.blamed.as_ref().map_or(!self.bygone.contains(&fault), |blamed| blamed.contains(&fault))
+    }
+
+    pub(crate) fn blame(&mut self, faults: BTreeSet<u64>) {
+        self.blamed = Some(faults);
+    }
+
+    /// The ids of the faults that kept a frame with one of the values from arriving in time.
+    pub(super) fn culprits(&self) -> Vec<u64> {
+        self.carriers().iter().filter(|(_, frame)| self.is_missed(frame)).filter_map(|(_, frame)| frame.fault).collect()
     }
 
     /// Whether a frame with one of the values shows the cause.

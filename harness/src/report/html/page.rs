@@ -9,7 +9,7 @@ use super::facts::Facts;
 use super::latency::LatencySeries;
 use super::trace::Packed;
 use super::{bars, drawing, explorer, panels, safe_text};
-use crate::host::text::{capitalised, counted, harmless};
+use crate::host::text::{capitalised, clipped, counted, harmless};
 use crate::report::diagram::Times;
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::{Diagram, Table};
@@ -18,6 +18,9 @@ use crate::report::summary;
 use crate::report::violations::violations;
 
 const STYLE: &str = include_str!("style.css");
+
+/// The longest paragraph about a cause, in columns. Only overlong names in a history reach it.
+const CAUSE_MAX: usize = 2_000;
 
 /// One violation with its drawing.
 #[derive(Clone, Copy, Debug)]
@@ -122,8 +125,8 @@ impl Page<'_> {
                 }
                 h1 { (self.sentence()) }
                 @if let Some(error) = error { p class="cause" { (safe_text(error)) } }
-                @if let Some(cause) = self.violations.first().and_then(|first| first.diagram.cause()) {
-                    p class="cause" { (safe_text(&cause)) }
+                @if let Some(first) = self.violations.first().filter(|first| first.diagram.cause().is_some()) {
+                    @for paragraph in first.diagram.cause_paragraphs() { p class="cause" { (clipped(&harmless(&paragraph), CAUSE_MAX)) } }
                 } @else if !self.violations.is_empty() && self.verdict.counts.bites.is_empty() {
                     p class="cause" { "No fault took effect in this run." }
                 }

@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use temblor_checkers::steps::{Actor, TypedSteps};
 use temblor_checkers::verdict::Witness;
 
-use super::Logged;
+use super::{Focus, Logged};
 use crate::host::sort::SortCold;
 use crate::report::diagram::values;
 
 /// Lines from this long before the first step are shown, in ms.
 const BEFORE_MS: i64 = 5_000;
+/// Nodes react to the end of a fault within about this time, in ms.
+const REACTION_MS: i64 = 1_000;
 /// The most lines of each sort for each node.
 const LINES: usize = 3;
 /// A kind of line is unusual if the most common kind appears this many times as often.
@@ -56,6 +58,8 @@ pub(super) struct Selection {
     /// The times of the steps of nodes and clients, in ms and rising.
     steps_ms: Vec<i64>,
     window_ms: std::ops::RangeInclusive<i64>,
+    /// The time of the likeliest cause, and of the reaction to its end.
+    fault_ms: Option<std::ops::RangeInclusive<i64>>,
     /// When the main phase began, in ms.
     started_ms: i64,
     values: BTreeSet<u64>,
@@ -68,18 +72,19 @@ pub(super) struct Selection {
 
 impl Selection {
     /// `None` for a witness without steps.
-    pub(super) fn new(witness: &Witness, typed: &TypedSteps, started_ms: i64, begin_ns: Option<u64>) -> Option<Self> {
+    pub(super) fn new(witness: &Witness, typed: &TypedSteps, started_ms: i64, focus: Focus) -> Option<Self> {
         let ms = |ns: u64| (ns / 1_000_000).cast_signed();
         let times = witness.steps.iter().map(|step| ms(step.time));
         let first_ms = times.clone().min()? - BEFORE_MS;
-        let window_ms = begin_ns.map_or(first_ms, |ns| ms(ns).min(first_ms))..=times.max()?;
+        let window_ms = focus.begin_ns.map_or(first_ms, |ns| ms(ns).min(first_ms))..=times.max()?;
         let steps = witness.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
         let mut steps_ms: Vec<i64> = steps.map(|step| ms(step.time)).collect();
         steps_ms.sort_unstable();
+        let fault_ms = focus.fault_ns.map(|(begin, end)| ms(begin)..=ms(end).saturating_add(REACTION_MS));
         // Single digits are everywhere.
         let values = values(witness, typed).split_off(&10);
         let (of_start, counts, lines) = Default::default();
-        Some(Self { steps_ms, window_ms, started_ms, values, of_start, counts, lines })
+        Some(Self { steps_ms, window_ms, fault_ms, started_ms, values, of_start, counts, lines })
     }
 
     pub(super) fn take(&mut self, line: Logged, weight: Weight) {
@@ -111,6 +116,7 @@ impl Selection {
                 Weight::Plain => plain.push(line),
             }
         }
+        let reaction = self.take_reaction(&mut plain);
         let (rare, mut plain) = split_off_rare(plain);
         let (routine, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|line| self.is_routine(line));
         // The last line about a value often says what became of it, but an unusual one says more.
@@ -119,6 +125,7 @@ impl Selection {
         let unusual = self.nearest(rare).into_iter().take(if telling.is_empty() { LINES } else { 1 });
         plain.retain(|line| telling.is_empty() || !self.is_routine(line));
         let mut shown = [last(&about, LINES), &telling].concat();
+        shown.extend(reaction);
         shown.extend(unusual.chain(self.nearest(routine).into_iter().take(1)));
         // A final read may come long after the moment that matters.
         let earlier = self.steps_ms.iter().rev().find(|ms| *ms < self.window_ms.end());
@@ -135,9 +142,22 @@ impl Selection {
     /// A few lines of different kinds, as near to a step as possible.
     fn nearest(&self, mut lines: Vec<Logged>) -> Vec<Logged> {
         let distance = |line: &Logged| self.steps_ms.iter().map(|ms| ms.abs_diff(line.time_ms)).min();
-        lines.sort_by_cached_key(|line| (self.is_noise(line), self.is_routine(line), distance(line)));
+        lines.sort_by_cached_key(|line| {
+            (self.is_noise(line), self.is_routine(line), !self.is_at_fault(line), distance(line))
+        });
         let mut kinds = BTreeSet::new();
         lines.into_iter().filter(|line| kinds.insert(kind(line, usize::MAX))).take(LINES).collect()
+    }
+
+    fn is_at_fault(&self, line: &Logged) -> bool {
+        self.fault_ms.as_ref().is_some_and(|times| times.contains(&line.time_ms))
+    }
+
+    /// Takes the rarest line from the time of the likeliest cause out of these, unless it is routine.
+    fn take_reaction(&self, lines: &mut Vec<Logged>) -> Option<Logged> {
+        let candidates = lines.iter().enumerate().filter(|(_, line)| self.is_at_fault(line) && !self.is_routine(line));
+        let (at, _) = candidates.min_by_key(|(_, line)| self.counts.get(&kind(line, usize::MAX)))?;
+        Some(lines.remove(at))
     }
 
     fn is_noise(&self, line: &Logged) -> bool {

@@ -159,8 +159,9 @@ impl Cause {
         }
         // Earlier releases saved no errors, and runs in memory have no logs to read one from.
         let has_other_error = self.error.is_some() && now.error.is_some() && self.error != now.error;
-        let has_shape =
-            self.shape == now.shape || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
+        let has_shape = self.shape == now.shape
+            || has_random_shape(&self.property)
+            || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
         if self.property != now.property
             || has_other_error
             || is_crash(&self.property, &self.shape) != is_crash(&now.property, &now.shape)
@@ -197,6 +198,12 @@ impl Cause {
         let errors = [self, other].map(|cause| cause.error.as_deref().map(|error| split_place(error).0));
         errors[0] == errors[1] && unsigned.compare(other) == Likeness::Same
     }
+}
+
+/// Whether one bug gives violations of this property in any shape. A lost write looks stale or out of order, depending on the
+/// requests that follow it.
+pub(crate) fn has_random_shape(property: &str) -> bool {
+    property == "linearizable"
 }
 
 /// Compares the errors of two crashes that differ, perhaps only in their places.

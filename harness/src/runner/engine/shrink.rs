@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use anyhow::Result;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::{Oracle as _, shrink, shrink_costly};
+use temblor_workloads::shrink::{Step, shrink, shrink_step};
 
 use super::cause::Cause;
-use super::real_shrink::{Confirmed, Needs, RealSearch};
+use super::real_shrink::{Confirmed, Milestone, Needs, RealSearch};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::runner::replay::PastRun;
@@ -34,6 +34,18 @@ pub(crate) struct Smallest {
     pub evidence: Option<(PathBuf, Confirmed)>,
     /// The drawn variants and background requests that it still has.
     pub needs: Needs,
+    /// Whether it fails reliably, and passes without any one of its faults.
+    pub is_proven: bool,
+}
+
+/// How far to shrink on real processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Only try the best suspects, alone and in pairs.
+    Suspects,
+    /// Do all that comes after that.
+    Rest,
+    Full,
 }
 
 /// A plan that has the failure of a past run in virtual time: the run's own, or else its version message by message.
@@ -64,20 +76,48 @@ pub(crate) fn in_virtual_time(
     };
     let mut oracle = SameFailure::of_cause(trials, cause.clone(), goes_on, keep);
     let plan = shrink(plan, &mut oracle);
-    Smallest { plan, tried: oracle.tried, lacked_time: !has_time(), evidence: None, needs: Needs::default() }
+    // Shrinking ends by itself only after it has tried the plan without each fault.
+    let is_proven = goes_on();
+    Smallest { plan, tried: oracle.tried, lacked_time: !has_time(), evidence: None, needs: Needs::default(), is_proven }
 }
 
-/// Shrinks a failing plan on real processes, and runs the result a few more times. An error stays in `search`.
-pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan) -> Smallest {
-    let plan = search.with_fewer_choices(plan);
-    let mut plan = shrink_costly(plan, search);
-    let tried = search.tried;
-    let lacked_time = search.lacked_time;
-    let mut confirmed = Confirmed::default();
-    if (search.evidence.is_some() || search.has_choices(&plan)) && search.goes_on() {
-        confirmed = search.confirm(&plan);
+/// Shrinks a failing plan on real processes, and confirms the result of each step. An error stays in `search`.
+pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan, depth: Depth) -> Smallest {
+    let is_resumed = search.is_smaller(&plan);
+    let mut current = search.first_milestone(plan);
+    if depth != Depth::Rest && !current.is_proven {
+        take_step(search, &mut current, Step::Suspects);
+        search.control(&mut current);
     }
-    let needs =
-        if search.evidence.is_some() { search.prove_choices(&mut plan, &mut confirmed) } else { Needs::default() };
-    Smallest { plan, tried, lacked_time, evidence: search.evidence.take().map(|run| (run, confirmed)), needs }
+
+    if depth != Depth::Suspects {
+        let plan = search.with_fewer_choices(current.plan.clone());
+        search.advance(&mut current, plan);
+        if !current.is_proven {
+            take_step(search, &mut current, Step::Faults);
+            search.control(&mut current);
+        }
+        take_step(search, &mut current, Step::Load);
+        take_step(search, &mut current, Step::Requests);
+    }
+
+    let lacked_time = search.lacked_time;
+    let proves_choices = depth != Depth::Suspects && search.has_choices(&current.plan);
+    if current.evidence.is_some() || is_resumed || proves_choices {
+        search.measure(&mut current);
+    }
+
+    let Milestone { mut plan, evidence, mut confirmed, is_proven, .. } = current;
+    search.evidence = evidence;
+    let mut needs = Needs::default();
+    if proves_choices && search.evidence.is_some() {
+        needs = search.prove_choices(&mut plan, &mut confirmed);
+    }
+    let evidence = search.evidence.take().map(|run| (run, confirmed));
+    Smallest { plan, tried: search.tried, lacked_time, evidence, needs, is_proven }
+}
+
+fn take_step(search: &mut RealSearch<'_>, current: &mut Milestone, step: Step) {
+    let plan = shrink_step(current.plan.clone(), step, search);
+    search.advance(current, plan);
 }

@@ -1,4 +1,4 @@
-use super::super::{Candidate, Mentioned, Oracle, Suspects, shrink_costly};
+use super::super::{Candidate, Mentioned, Oracle, RankedFault, Suspects, shrink_costly};
 use super::{plan, scenes};
 use crate::plan::{Ask, Operation, Plan, When};
 
@@ -111,10 +111,26 @@ fn thirty_thousand_requests_and_their_sizes_go_in_a_few_dozen_runs() {
 }
 
 #[test]
-fn most_requests_go_in_the_first_few_runs() {
+fn most_requests_go_soon_after_the_faults() {
     let write =
         |number| Operation { ask: Ask::Write, ..Operation::broadcast(When::AtUs(900_000 + number), "n1", number) };
     let whole = Plan { operations: (1..=3_000).map(write).collect(), ..registers() };
     let (_, tried) = shrunk(whole, |plan| has(plan, 4) && !plan.operations.is_empty());
-    assert!(tried[2].plan.operations.len() < 60, "{}", tried[2].what);
+    assert!(tried[4].plan.operations.len() < 60, "{}", tried[4].what);
+}
+
+#[test]
+fn the_best_suspects_run_alone_and_then_in_pairs_without_the_time_between_them() {
+    let mut whole = Plan { length_us: 60_000_000, ..registers() };
+    whole.faults[7].when = When::AtUs(40_000_000);
+    let ranking = vec![RankedFault::new(8, 41_000_000, None), RankedFault::new(4, 1_000_000, None)];
+    let suspects = Suspects { ranking, first_bad_us: 41_500_000, ..Suspects::default() };
+
+    let singles = suspects.singles(&whole);
+    assert_eq!([&singles[0].what, &singles[1].what], ["only loss #8", "only loss #4"]);
+    assert_eq!((&singles[0].plan.faults[0].when, singles[0].plan.length_us), (&When::AtUs(700_000), 2_900_000));
+
+    let pairs = suspects.pairs(&whole);
+    assert_eq!([&pairs[0].what, &pairs[1].what], ["no faults", "only loss #4, loss #8"]);
+    assert!(pairs[1].plan.length_us < 5_000_000);
 }

@@ -14,8 +14,39 @@ use crate::store::crashes::FIRST_START;
 
 /// So many runs of a failure are named.
 const NAMED: usize = 10;
+/// The most runs of one failure whose suspects are tried alone.
+const ISOLATED_MAX: usize = 3;
 
-impl Group<'_> {
+impl<'g> Group<'g> {
+    /// The quickest run that no proof in this group explains, because it lacks a fault of each.
+    pub(super) fn next_outlier(&self) -> Option<&Case<'g>> {
+        let needs = self.cases.iter().filter_map(|case| Some(&case.state?.needed_faults));
+        let proofs = Vec::from_iter(needs.filter(|faults| !faults.is_empty()));
+        if proofs.is_empty() || self.cases.iter().filter(|case| case.is_isolated()).count() >= ISOLATED_MAX {
+            return None;
+        }
+
+        // A crash is told apart by its own error.
+        let open =
+            self.cases.iter().filter(|case| !case.is_dropped && !case.is_isolated() && case.cause.crash().is_none());
+        let unexplained = open.filter(|case| {
+            case.triage.is_some()
+                && proofs.iter().all(|faults| faults.iter().any(|class| !case.run.bites.contains_key(class)))
+        });
+        unexplained.min_by_key(|case| case.run.took_ms)
+    }
+
+    /// A clause for each outlier that was shrunk by itself.
+    fn outlier_notes(&self) -> String {
+        let outliers = self.cases.iter().filter_map(|case| Some((case.run.k, case.state?)));
+        outliers
+            .filter(|(_, state)| state.is_isolated && !state.is_replayed)
+            .map(|(k, state)| {
+                format!("; run {k} failed without that, so it may be another bug: {}", state.shrinking_note)
+            })
+            .collect()
+    }
+
     /// Puts the best example first: the run that was replayed, or else the plan that fails most often, if its files are still there.
     pub(super) fn sort_cases(&mut self) {
         let size = |case: &Case<'_>| case.run.cause().map(|_| (case.cause.shape == FIRST_START, case.run.ops));
@@ -123,6 +154,7 @@ impl Group<'_> {
             // The reports list the situations separately.
             unshrunk: triage.zip(*state).map_or_else(String::new, |(triage, state)| {
                 triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk).to_owned()
+                    + &self.outlier_notes()
             }),
             size: triage.map(|triage| triage.size),
             folder: triage

@@ -61,7 +61,8 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
     let verdict = record.verdict();
     notes.iter().for_each(|text| note(text));
     if args.judge.json {
-        answer_json(&verdict_json::of_typed(&record.judged)?.to_string())?;
+        let history = History::open(folder.path())?.with_verdict(&record.judged);
+        answer_json(&verdict_json::complete(&history, verdict)?.to_string())?;
     } else {
         // The verdict matters more than these lines.
         let history = History::open(folder.path()).ok();

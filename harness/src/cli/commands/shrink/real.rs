@@ -16,10 +16,11 @@ use crate::host::text::{counted, harmless, wrap};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::real_shrink::{Budget, Confirmed, RealSearch};
 use crate::runner::engine::settings::Runner;
-use crate::runner::engine::shrink::{Smallest, on_processes};
+use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
 use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
 use crate::store::folder::create_group;
+use crate::store::shrunk::Shrunk;
 
 /// Shrinks the plan of a run.
 pub(super) fn shrink(
@@ -45,13 +46,16 @@ pub(super) fn shrink(
     let first = match past.shrunk_plan(system) {
         Some(plan) if search.still_fails(&plan) => {
             note(GOING_ON);
+            if Shrunk::read(&past.folder, &failure.property).is_some_and(|shrunk| shrunk.is_proven) {
+                search.proven_plan = Some(plan.clone());
+            }
             plan
         }
         // It stays until there is something to replace it.
         Some(_) => past.plan.clone(),
         None => keep(&path, &past.plan).map(|()| past.plan.clone())?,
     };
-    let Smallest { plan: smallest, tried, lacked_time, evidence, needs } =
+    let Smallest { plan: smallest, tried, lacked_time, evidence, needs, is_proven } =
         smallest_or_neighbour(&mut search, first, past);
     // Once a smaller plan has failed, an error no longer hides it.
     unwritten.take().or(search.error.take_if(|_| evidence.is_none())).map_or(Ok(()), Err)?;
@@ -85,7 +89,7 @@ pub(super) fn shrink(
     if let Some((evidence, _)) = &evidence {
         let folder = create_group(&args.out, &system.base_name(), smallest.seed)?;
         move_run(evidence, &folder)?;
-        show(past, &folder, &Outcome { plan: &smallest, failure, end })?;
+        show(past, &folder, &Outcome { plan: &smallest, failure, end, is_proven })?;
     }
     search.error.take().iter().for_each(complain);
     Ok(Exit::Violation)
@@ -93,12 +97,12 @@ pub(super) fn shrink(
 
 /// Shrinks this plan or, if its failure never returns, a similar one that has it.
 fn smallest_or_neighbour(search: &mut RealSearch<'_>, first: Plan, past: &PastRun) -> Smallest {
-    let smallest = on_processes(search, first);
+    let smallest = on_processes(search, first, Depth::Full);
     if smallest.evidence.is_some() || smallest.lacked_time || search.error.is_some() {
         return smallest;
     }
     match search.failing_neighbour(past) {
-        Some(neighbour) => on_processes(search, neighbour),
+        Some(neighbour) => on_processes(search, neighbour, Depth::Full),
         None => Smallest { tried: search.tried, ..smallest },
     }
 }

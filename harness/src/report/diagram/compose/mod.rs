@@ -2,17 +2,16 @@
 //! become spans over them.
 
 mod answers;
+mod blamed;
 mod cluster;
-mod earlier;
 mod kinds;
 mod ops;
 mod troubles;
 mod ways;
 
-use std::collections::BTreeSet;
-
 use temblor_checkers::verdict::Witness;
 
+use super::diagnosis::{Diagnosis, Observations};
 use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::passage::{self, Passage};
@@ -20,7 +19,6 @@ use super::traffic::{Traffic, UNTOUCHED};
 use super::{Cluster, Diagram, Fate, Row, calls, lanes, machines};
 use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
-use crate::store::shrunk::Shrunk;
 
 /// The most rows of a diagram; rows that are not steps are dropped first.
 const ROWS_MAX: usize = 48;
@@ -82,7 +80,8 @@ pub fn compose(
     frames: &Frames,
     traffic: Option<&Traffic>,
 ) -> Diagram {
-    compose_with(Material { property, witness, evidence, frames, traffic, roster: &Roster::default() }, None)
+    let material = Material { property, witness, evidence, frames, traffic, roster: &Roster::default() };
+    compose_with(material, &Diagnosis::new(material, &Observations::default(), None))
 }
 
 /// A witness, and what is known about its run.
@@ -96,100 +95,32 @@ pub(crate) struct Material<'a> {
     pub roster: &'a Roster,
 }
 
-/// The same for a cluster with roles, members and versions, and with the faults that shrinking has left.
-pub(crate) fn compose_with(material: Material<'_>, shrunk: Option<&Shrunk>) -> Diagram {
-    let necessary = shrunk.and_then(|shrunk| Some((earlier::necessary(shrunk, material.evidence)?, shrunk.is_minimal)));
-    if let Some((faults, is_minimal)) = necessary {
-        let mut diagram = annotated(material, &faults, Some(&faults));
-        let sentence = earlier::verdict_of_shrinking(&faults, is_minimal, material.evidence);
-        if faults.len() < material.evidence.faults.len() {
-            // The usual sentences would blame the others too.
-            let needed = Vec::from_iter(faults.iter().map(|at| &material.evidence.faults[*at]));
-            let effects = [calls::sentences(&needed), machines::sentences(&needed)].concat();
-            diagram.suspicion.get_or_insert([vec![sentence.clone()], effects].concat().join(". ") + ".");
-        }
-        diagram.cluster.necessary = Some(sentence);
-        return diagram;
-    }
-    let diagram = annotated(material, &[], None);
-    if !needs_guess(material, &diagram) {
-        return with_kills_of_servers(material).or_else(|| with_faults_before(material, &diagram)).unwrap_or(diagram);
-    }
-    let scene = arrange(material, &[]);
-    let guessed = scene.guess();
-    let mut diagram = annotated(material, &guessed, None);
-    let guess =
-        scene.about_guess(&guessed).filter(|_| needs_guess(material, &diagram) || scene.drawn_faults().is_empty());
-    diagram.cluster.causes.extend(guess);
-    diagram
-}
-
-/// The witness of a failed test may name only the test's machine, so kills of servers during the test would go unmentioned.
-fn with_kills_of_servers(material: Material<'_>) -> Option<Diagram> {
-    let scene = (material.property == "tests-pass").then(|| arrange(material, &[]))?;
-    let kills = scene.undrawn_kills();
-    let sentence = scene.about_guess(&kills)?;
-    let mut diagram = annotated(material, &kills, None);
-    diagram.cluster.causes.push(sentence);
-    Some(diagram)
-}
-
-/// Packets don't show what they carry, so the faults between the steps may all have come after the harm was done.
-fn with_faults_before(material: Material<'_>, plain: &Diagram) -> Option<Diagram> {
-    let scene = arrange(material, &[]);
-    let said = plain.cause().unwrap_or_default().to_lowercase();
-    let mut faults = earlier_faults(material, &scene);
-    faults.retain(|at| !said.contains(&format!("{} ", material.evidence.faults[*at].name())));
-    let mut diagram = (!faults.is_empty()).then(|| annotated(material, &faults, None))?;
-    diagram.obstacles.splice(..0, faults.iter().map(|at| scene.about_first_step(&material.evidence.faults[*at])));
-    Some(diagram)
-}
-
-fn earlier_faults(material: Material<'_>, scene: &Scene<'_>) -> Vec<usize> {
-    if material.traffic.is_some_and(Traffic::is_of_packets) { scene.undrawn_at_first_step() } else { Vec::new() }
-}
-
-/// Whether the words above a violation name no fault.
-fn needs_guess(Material { witness, .. }: Material<'_>, diagram: &Diagram) -> bool {
-    let names_fault = |cause: String| !cause.trim_end_matches('.').ends_with(UNTOUCHED) || cause.contains(". ");
-    witness.shape != "story" && !witness.shape.is_empty() && !diagram.cause().is_some_and(names_fault)
-}
-
-/// The drawing with these faults, and the sentences and tables around it. Of the faults of machines, `only` these count.
-fn annotated(material: Material<'_>, blamed: &[usize], only: Option<&[usize]>) -> Diagram {
+/// The diagram of a witness that follows its diagnosis, with the sentences and tables around it.
+pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Diagram {
     let Material { witness, evidence, traffic, .. } = material;
-    let suspects = match only {
-        Some(faults) => faults.iter().map(|at| &evidence.faults[*at]).collect(),
-        None => machines::suspects(witness, &evidence.faults, &evidence.nodes),
-    };
-    let is_blamed = |at: &usize| blamed.contains(at) || suspects.iter().any(|of| of.id == evidence.faults[*at].id);
-    let mut diagram = arrange(material, &Vec::from_iter((0..evidence.faults.len()).filter(is_blamed))).into_diagram();
+    // A story shows a run in which nothing went wrong.
+    let is_violation = witness.shape != "story" && !witness.shape.is_empty();
+    let opening = if is_violation { diagnosis.opening(material) } else { None };
+    let followed = if is_violation { diagnosis.followed() } else { &[] };
+    let mut blamed = Vec::from_iter(followed.iter().map(|suspect| suspect.position));
+    blamed.sort_unstable();
+    let faults = Vec::from_iter(blamed.iter().map(|at| &evidence.faults[*at]));
+
+    let mut diagram = arrange(material, &blamed).into_diagram();
     if let Some(traffic) = traffic {
         diagram.tables.extend(traffic.table(&evidence.nodes));
-        (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
+        diagram.obstacles = traffic.causes(evidence);
+        diagram.advice = traffic.advice();
     }
-    let of_calls = calls::sentences(&calls::shown(witness, evidence, blamed));
+
+    let is_shrunk = opening.as_ref().is_some_and(|opening| opening.has_cleared_faults);
+    let of_calls = calls::sentences(&if is_shrunk { faults.clone() } else { calls::shown(witness, evidence, &blamed) });
     // The trace does not show what became of a call.
     diagram.obstacles.retain(|sentence| of_calls.is_empty() || !sentence.ends_with(UNTOUCHED));
-    diagram.obstacles.splice(..0, [of_calls, machines::sentences(&suspects)].concat());
-    diagram.tables.extend(machines::table(&suspects));
+    diagram.obstacles.splice(..0, [of_calls, machines::sentences(&faults)].concat());
+    diagram.tables.extend(machines::table(&faults));
+    diagram.cluster.opening = opening;
     diagram
-}
-
-/// The ids of the faults that may have caused a violation.
-pub(crate) fn blamed(material: Material<'_>) -> BTreeSet<u64> {
-    let (scene, faults) = (arrange(material, &[]), &material.evidence.faults);
-    let of_machines =
-        machines::suspects(material.witness, faults, &material.evidence.nodes).into_iter().map(|fault| fault.id);
-    let ids = BTreeSet::from_iter(
-        scene
-            .drawn_faults()
-            .into_iter()
-            .chain(earlier_faults(material, &scene))
-            .map(|at| faults[at].id)
-            .chain(of_machines),
-    );
-    if ids.is_empty() { scene.guess().into_iter().map(|at| faults[at].id).collect() } else { ids }
 }
 
 fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Scene<'a> {

@@ -38,7 +38,8 @@ impl Scene<'_> {
             let step = self.step(fault.began.0);
             // The end of its node stands for a kill.
             let is_drawn = || fault.f == "kill" && self.drawn_faults().contains(&at);
-            let is_blamed = self.blamed.contains(&at) && fault.began.0 <= end && !is_drawn();
+            let is_blamed =
+                self.blamed.contains(&at) && fault.began.0 <= end && !is_drawn() && !self.shows_kills_of(fault);
             if step.is_none() && !shown.contains(&at) && !is_blamed {
                 continue;
             }
@@ -59,6 +60,14 @@ impl Scene<'_> {
                 self.entries.push(Entry { origin: Origin::End(at), row });
             }
         }
+    }
+
+    /// Whether a fault of the whole cluster has killed a drawn node between the steps. Those kills stand for it.
+    fn shows_kills_of(&self, fault: &FaultSpan) -> bool {
+        let mut kills = self.evidence.kills.iter().filter(|kill| kill.of == fault.name());
+        fault.victims().is_empty()
+            && fault.began.1 >= self.window().0
+            && kills.any(|kill| self.lanes.contains(&kill.node))
     }
 
     /// Whether a fault that is not a step had no effect on the drawing. A long run has many of them.

@@ -55,7 +55,8 @@ fn one_crash_is_the_same_whichever_property_it_breaks() {
 fn another_shape_is_similar_unless_it_names_a_test_or_an_assertion() {
     let compare = |property, then, now| plain(property, then, None).compare(&plain(property, now, None));
     assert_eq!(compare("linearizable", "stale", "stale"), Same);
-    assert_eq!(compare("linearizable", "stale", "lost"), Similar);
+    assert_eq!(compare("linearizable", "stale", "lost"), Same);
+    assert_eq!(compare("fifo-order", "gap", "swap"), Similar);
     assert_eq!(compare("assertions-hold", "sorted", "balanced"), Different);
     assert_eq!(compare("tests-pass", "suite: adds", "suite: removes"), Different);
     assert_eq!(compare("tests-pass", "suite: adds", "suite: [maths] adds"), Same);

@@ -2,6 +2,7 @@
 
 mod budget;
 mod choices;
+mod milestones;
 mod round;
 
 use std::io::BufReader;
@@ -11,17 +12,18 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use temblor_checkers::steps::Actor;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::{Candidate, Mentioned, Oracle, Suspects};
+use temblor_workloads::shrink::{Candidate, Mentioned, Oracle, RankedFault, Suspects};
 
 pub(crate) use self::budget::Budget;
 use self::budget::Estimate;
 pub(crate) use self::choices::Needs;
+pub(super) use self::milestones::Milestone;
 use self::round::{Purpose, Round};
 use super::cause::Cause;
 use super::pool;
 use super::settings::Runner;
 use crate::executor::processes::{Interrupts, provide_descriptors};
-use crate::report::violations::blamed;
+use crate::report::violations::diagnosis;
 use crate::runner::expected::sort;
 use crate::runner::pace::{self, Pace};
 use crate::runner::plan_clock::PlanClock;
@@ -35,6 +37,8 @@ use crate::store::shrunk::SHRUNK;
 
 /// How often the smallest plan runs again, to see how sure its failure is.
 const CONFIRMATIONS: usize = 4;
+/// So many of the best suspects are tried together, if no one or two of them are enough.
+const BLAMED: usize = 4;
 
 /// Decides on real processes whether plans break the same promise as a past run.
 pub(crate) struct RealSearch<'a> {
@@ -53,6 +57,13 @@ pub(crate) struct RealSearch<'a> {
     interrupts: Interrupts,
     pace: Pace,
     clues: Clues,
+    original: Plan,
+    /// The plan of the past run without its faults.
+    calm: Candidate,
+    /// Whether the failure has shown without a fault that the smallest plan still has.
+    pub has_failed_with_fewer: bool,
+    /// A plan whose faults earlier shrinking has shown to be needed.
+    pub proven_plan: Option<Plan>,
     /// The time of a failing run of the smallest plan so far.
     smallest: Duration,
     keep: Box<dyn FnMut(&Plan) + 'a>,
@@ -67,6 +78,7 @@ pub(crate) struct RealSearch<'a> {
 }
 
 /// What a failing run says about the next ones.
+#[derive(Clone)]
 struct Clues {
     mentioned: Option<Mentioned>,
     suspects: Suspects,
@@ -98,6 +110,10 @@ impl<'a> RealSearch<'a> {
         let fits = |width: &usize| provide_descriptors(past.plan.nodes.len(), *width).is_ok();
         let pace = Pace::new((2..=pace::on_processes()).rev().find(fits).unwrap_or(1));
         Ok(Self {
+            original: past.plan.clone(),
+            calm: clues.suspects.without_faults(&past.plan),
+            has_failed_with_fewer: false,
+            proven_plan: None,
             smallest: clues.estimate.of(&past.plan),
             interrupts: Interrupts::listen().context("failed to listen for signals")?,
             keep: Box::new(keep),
@@ -147,13 +163,18 @@ impl<'a> RealSearch<'a> {
         self.first_failing(&vec![Candidate::new(SHRUNK, plan.clone()); CONFIRMATIONS]).is_some()
     }
 
+    /// Whether a plan is a result of shrinking, and not that of the past run.
+    pub(crate) fn is_smaller(&self, plan: &Plan) -> bool {
+        *plan != self.original
+    }
+
     /// Whether a plan has drawn variants or background requests.
     pub(crate) fn has_choices(&self, plan: &Plan) -> bool {
         !choices::choices_of(&self.runner.settings.system, plan).is_empty()
     }
 
     /// Runs the smallest plan a few more times, as far as the budget allows.
-    pub(crate) fn confirm(&mut self, plan: &Plan) -> Confirmed {
+    fn confirm(&mut self, plan: &Plan) -> Confirmed {
         let runs = vec![Candidate::new("confirming the result", plan.clone()); CONFIRMATIONS];
         self.run(&runs, Purpose::Confirm).1
     }
@@ -217,7 +238,7 @@ impl Clues {
     fn read(plan: &Plan, run: &RunRecord, cause: &Cause, took: Option<Duration>) -> Result<Self> {
         let verdict = run.verdict();
         let main_phase_ns = run.facts().main_phase_ns.unwrap_or(0);
-        let history = History::open(run.path())?;
+        let history = History::open(run.path())?.with_verdict(&run.judged);
         let clock = PlanClock::read(plan, history.bytes()?, main_phase_ns).with_context(|| history.failed())?;
         let all = violations(verdict);
         let at = all.iter().position(|violation| cause.find_in(&[*violation], run).is_some()).unwrap_or(0);
@@ -228,7 +249,17 @@ impl Clues {
         if let Some(violation) = all.get(at) {
             let steps = violation.1.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
             suspects.steps_us = steps.map(|step| clock.plan_us(step.time / 1_000)).collect();
-            suspects.faults = blamed(&history, *violation)?.into_iter().filter_map(|id| id.try_into().ok()).collect();
+
+            let diagnosis = diagnosis(&history, *violation)?;
+            suspects.first_bad_us = clock.plan_us(diagnosis.first_bad_ns() / 1_000);
+            for suspect in &diagnosis.suspects {
+                // The partition around a node that is left out has no entry in the plan.
+                let Some(fault) = plan.faults.iter().find(|fault| u64::from(fault.id) == suspect.id) else { continue };
+                let end_us = suspect.end_ns.map_or(plan.length_us, |ns| clock.plan_us(ns / 1_000));
+                let leader = run.facts().leaders_at_faults.get(&fault.id).cloned();
+                suspects.ranking.push(RankedFault::new(fault.id, end_us, leader));
+            }
+            suspects.faults = suspects.ranking.iter().take(BLAMED).map(|fault| fault.id).collect();
         }
         let took = took.unwrap_or(Duration::from_micros(clock.length_us()));
         Ok(Self {

@@ -19,6 +19,7 @@ use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
 use crate::runner::trial::first_failure;
 use crate::store::crashes::FIRST_START;
+use crate::store::ranking::{is_outage, violations};
 
 /// Why the candidates run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,8 +86,9 @@ impl<'a> Round<'a> {
         let fails = self.fails(&execution);
         let outcome = RunOutcome::with_exit(&execution.record.judged, execution.exit());
         let is_decided = !matches!(outcome, RunOutcome::Undecided(_));
-        // After a crash, or another violation of the same property, the run may not have got as far as the failure.
-        let is_hidden = broken.as_ref().is_some_and(|other| other == property || other == "survives");
+        // After an outage, or another violation of the same property, the run may not have got as far as the failure.
+        let is_hidden =
+            violations(verdict).iter().any(|(other, _)| other.property == *property || is_outage(&other.property));
         let (result, is_judged) = match broken {
             Some(_) if fails => ("fails".to_owned(), true),
             Some(other) if other == *property => ("fails with another error".to_owned(), true),

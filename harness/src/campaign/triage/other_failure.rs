@@ -1,0 +1,40 @@
+//! Saves a different failure that has shown during the replay of another. It may be too rare to show again.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::{Earlier, known};
+use crate::campaign::records::context::CampaignContext;
+use crate::campaign::records::folder::CampaignFolder;
+use crate::campaign::records::identity::with_error;
+use crate::campaign::regression::regressions::Regression;
+use crate::campaign::settings::definition::cell_of;
+use crate::config::options::Executor;
+use crate::runner::engine::cause::Cause;
+use crate::runner::replay::PastRun;
+use crate::runner::trial::Failure;
+
+/// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns a clause for
+/// the reports, or `None` if the failure is known.
+pub(super) fn save(context: &CampaignContext<'_>, k: u64, cause: &Cause, replay: &Path) -> Result<Option<String>> {
+    let definition = context.definition;
+    let cell = cell_of(definition, k);
+    let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
+    let shape = with_error(&cause.shape, cause.error.as_deref());
+    let plan = PastRun::open(replay)?.plan;
+    let mut regression =
+        Regression::new(cell, Executor::Processes, &definition.base, &failure, &shape, &cause.sentence, plan);
+    regression.under = [cell.under()].into();
+    if known(context, cell, &regression, &Earlier::new())?.is_some() || !regression.keep(&definition.regressions)? {
+        return Ok(None);
+    }
+
+    let below = format!("{}/{}", CampaignFolder::run(k), regression.name());
+    let folder = context.folder.below(&below);
+    // The folder of the run may have been dropped to save space.
+    std::fs::create_dir_all(&folder)
+        .and_then(|()| std::fs::rename(replay, &folder))
+        .with_context(|| format!("failed to create {below}"))?;
+    Ok(Some(format!("a replay had another failure of {}, saved as a regression and in {below}; ", cause.property)))
+}

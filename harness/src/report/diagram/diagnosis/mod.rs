@@ -1,0 +1,90 @@
+//! Which fault caused a violation? The explanation, the page, the JSON and `shrink` all use this one answer.
+//!
+//! 1. [`observations`] reads what the history shows beyond the witness.
+//! 2. [`window`] finds the wrong node, and the time between its last good observation and its first bad one.
+//! 3. [`ranking`] orders the faults by their distance from that node and that time. Proof from shrinking or a trace comes first.
+//! 4. [`words`] says the result.
+
+mod observations;
+mod ranking;
+mod window;
+mod words;
+
+use serde_json::{Value, json};
+
+pub(crate) use self::observations::Observations;
+use self::ranking::Basis;
+pub(crate) use self::ranking::Suspect;
+use self::window::{Sighting, Window};
+pub(crate) use self::words::Opening;
+use super::Material;
+use super::evidence::Evidence;
+use crate::store::shrunk::Shrunk;
+
+/// The most suspects in the JSON.
+const LISTED_MAX: usize = 20;
+/// The most faults of a shrunk plan that count as its result. More would say no more than the ranking.
+const SHRUNK_MAX: usize = 6;
+
+/// Where and when a violation arose, and the faults that may have caused it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Diagnosis {
+    window: Window,
+    /// The likeliest cause comes first.
+    pub suspects: Vec<Suspect>,
+    shrunk: Option<Shrunk>,
+}
+
+impl Diagnosis {
+    pub fn new(material: Material<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
+        let shrunk = shrunk.filter(|shrunk| {
+            let count = shrunk.faults.len();
+            count <= SHRUNK_MAX && (shrunk.is_proven || count <= 1 || count < material.evidence.faults.len())
+        });
+        let window = Window::find(material, observations);
+        let suspects = ranking::rank(material, observations, &window, shrunk.as_ref());
+        Self { window, suspects, shrunk }
+    }
+
+    /// When something was first seen to be wrong, in ns.
+    pub fn first_bad_ns(&self) -> u64 {
+        self.window.first_bad.time
+    }
+
+    /// The suspects that the picture and the log lines follow: those that shrinking has left, or else the first.
+    pub fn followed(&self) -> &[Suspect] {
+        self.left_by_shrinking().unwrap_or(&self.suspects[..self.suspects.len().min(1)])
+    }
+
+    /// The faults of the smallest plan; `None` if there is no such plan, or it has faults that this run lacks.
+    fn left_by_shrinking(&self) -> Option<&[Suspect]> {
+        let left = self.suspects.get(..self.shrunk.as_ref()?.faults.len())?;
+        left.iter().all(|suspect| suspect.basis <= Basis::SmallestPlan).then_some(left)
+    }
+
+    /// The field `diagnosis` of a verdict.
+    pub fn to_json(&self, property: &str, evidence: &Evidence) -> Value {
+        let suspects = self.suspects.iter().take(LISTED_MAX).map(|suspect| {
+            json!({
+                "id": suspect.id,
+                "fault": evidence.faults[suspect.position].f,
+                "nodes": Vec::from_iter(suspect.nodes.iter().map(|node| node_name(evidence, *node))),
+                "begin_ns": suspect.begin_ns,
+                "end_ns": suspect.end_ns,
+                "basis": suspect.basis,
+            })
+        });
+        json!({
+            "property": property,
+            "node": self.window.node.map(|node| node_name(evidence, node)),
+            "last_good": self.window.last_good.as_ref().map(Sighting::to_json),
+            "first_bad": self.window.first_bad.to_json(),
+            "suspects": Vec::from_iter(suspects),
+        })
+    }
+}
+
+/// A history without a header may name a node only after the part that the evidence covers.
+fn node_name(evidence: &Evidence, node: usize) -> &str {
+    evidence.nodes.get(node).map_or("another node", String::as_str)
+}

@@ -1,0 +1,229 @@
+//! What a history shows about a violation beyond its witness. A witness is the shortest proof, so it may jump from an add to the
+//! final read. The reads in between show when the element was lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+use serde_json::Value;
+use temblor_checkers::copies::COPY;
+use temblor_checkers::faults::{FaultKind, FaultOp};
+use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
+use temblor_checkers::reader::{HistoryError, Reader};
+use temblor_checkers::verdict::Witness;
+
+use super::window::Sighting;
+
+/// The number of ops to read after the last step, in which faults may still complete.
+const SLACK: u64 = 100_000;
+/// The most elections and faults to keep. The oldest are dropped.
+const KEPT: usize = 4_096;
+
+/// The observations for one witness. Nodes are positions in the history's names.
+#[derive(Debug, Default)]
+pub(crate) struct Observations {
+    pub(super) faults: BTreeMap<u64, FaultProgress>,
+    /// The nodes that became leaders, by the time of that.
+    pub(super) leaders: BTreeMap<u64, usize>,
+    pub(super) heal_ns: Option<u64>,
+    /// The first element that a step of the witness adds.
+    pub(super) element: Option<Element>,
+    /// For each node, the messages of the witness in the order of their first deliveries.
+    pub(super) deliveries: BTreeMap<usize, Vec<u64>>,
+    /// The latest state of each part, by node.
+    pub(super) copies: BTreeMap<String, BTreeMap<usize, Value>>,
+    /// The part whose copies are steps of the witness.
+    pub(super) part: Option<String>,
+    /// The open request of each client.
+    requests: BTreeMap<u32, Request>,
+}
+
+/// What all ops of one fault add up to, including its restarts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FaultProgress {
+    pub nodes: BTreeSet<usize>,
+    /// The nodes that it has restarted, and that are not ready yet.
+    pub starting: BTreeSet<usize>,
+    pub last_op_ns: u64,
+    pub has_effect: bool,
+    /// Whether it completed without evidence of an effect.
+    pub has_missed: bool,
+}
+
+/// An element of a set or a queue, from its insertion on.
+#[derive(Debug)]
+pub(super) struct Element {
+    pub value: Value,
+    pub acknowledged: Sighting,
+    /// What the reads of each node showed.
+    pub reads: BTreeMap<usize, Presence>,
+    /// The first dequeue that returned a later element.
+    pub overtaken: Option<Sighting>,
+    /// The elements that were enqueued after it, until one of them overtakes it.
+    later: BTreeSet<String>,
+}
+
+/// Whether the reads of one node had an element.
+#[derive(Debug, Default)]
+pub(super) struct Presence {
+    pub last_present: Option<Sighting>,
+    /// The first read without it since then.
+    pub first_absent: Option<Sighting>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Request {
+    began_ns: u64,
+    is_step: bool,
+    /// Whether an earlier part of a long reply had the element.
+    has_element: bool,
+}
+
+impl Observations {
+    pub fn read(history: impl Read, witness: &Witness) -> Result<Self, HistoryError> {
+        let steps = BTreeSet::from_iter(witness.steps.iter().map(|step| step.index));
+        let last_step = steps.last().copied().unwrap_or(0);
+        let mut reader = Reader::new(history);
+        let mut observations = Self::default();
+
+        while let Some(op) = reader.next()? {
+            let is_step = steps.contains(&op.index);
+            match (op.process, &op.event) {
+                _ if op.index > last_step.saturating_add(SLACK) => break,
+                (_, Event::Other(other)) if other.f == "part" => observations.note_part(&other.value),
+                (Process::Nemesis, Event::Other(other)) => observations.note_fault(&op, other, reader.names()),
+                (Process::Node(node), _) => observations.note_report(&op, node.at(), witness, &steps),
+                (Process::Client(client), _) if op.kind == Kind::Invoke => {
+                    observations.requests.insert(client, Request { began_ns: op.time, is_step, has_element: false });
+                }
+                (Process::Client(client), _) => {
+                    let mut request = observations.requests.remove(&client).unwrap_or_default();
+                    request.is_step |= is_step;
+                    observations.note_reply(&op, request, reader.names());
+                }
+                (Process::Nemesis, _) => {}
+            }
+        }
+        Ok(observations)
+    }
+
+    fn note_fault(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
+        let fault = FaultOp::read(f, value);
+        if fault.kind() == FaultKind::Heal {
+            self.heal_ns.get_or_insert(op.time);
+        }
+        let Some(id) = fault.id.or(fault.of) else { return };
+
+        let progress = self.faults.entry(id).or_default();
+        progress.last_op_ns = op.time;
+        progress.has_effect |= op.kind == Kind::Ok && fault.kind() != FaultKind::Resume;
+        progress.has_missed |= op.kind == Kind::Info;
+        if let Some(node) = fault.node.as_ref().and_then(|name| names.find(name)).map(Node::at) {
+            progress.nodes.insert(node);
+            if fault.kind() == FaultKind::Restart && op.kind == Kind::Invoke {
+                progress.starting.insert(node);
+            } else {
+                progress.starting.remove(&node);
+            }
+        }
+
+        if self.faults.len() > KEPT {
+            self.faults.pop_first();
+        }
+    }
+
+    fn note_report(&mut self, op: &Op, node: usize, witness: &Witness, steps: &BTreeSet<u64>) {
+        match &op.event {
+            Event::Deliver { message, .. } if witness.messages.contains(message) => {
+                let order = self.deliveries.entry(node).or_default();
+                if !order.contains(message) {
+                    order.push(*message);
+                }
+            }
+            Event::Leader { .. } => self.note_leader(op.time, node),
+            Event::Other(other) if other.f == "leader" => self.note_leader(op.time, node),
+            Event::Other(other) if other.f == COPY => {
+                let part = other.value["part"].to_string();
+                if steps.contains(&op.index) {
+                    self.part = Some(part.clone());
+                }
+                self.copies.entry(part).or_default().insert(node, other.value["state"].clone());
+            }
+            _ => {}
+        }
+    }
+
+    fn note_leader(&mut self, time: u64, node: usize) {
+        self.leaders.insert(time, node);
+        if self.leaders.len() > KEPT {
+            self.leaders.pop_first();
+        }
+    }
+
+    fn note_part(&mut self, value: &Value) {
+        let client = value["client"].as_u64().and_then(|client| u32::try_from(client).ok());
+        if let Some(request) = client.and_then(|client| self.requests.get_mut(&client))
+            && let Some(element) = &self.element
+        {
+            request.has_element |= element.is_in(value) == Some(true);
+        }
+    }
+
+    fn note_reply(&mut self, op: &Op, request: Request, names: &Names) {
+        let (Kind::Ok, Event::Other(other)) = (op.kind, &op.event) else { return };
+        let node = other.value["node"].as_str().and_then(|name| names.find(name)).map(Node::at);
+        let sighting = Sighting { index: op.index, time: op.time, node, fact: None };
+
+        match (&mut self.element, other.f.as_str()) {
+            (None, "add") if request.is_step => self.element = Element::new(&other.value["element"], sighting),
+            (None, "enqueue") if request.is_step => self.element = Element::new(&other.value["value"], sighting),
+            // A request that overlapped the insertion need not see it.
+            (Some(element), _) if request.began_ns > element.acknowledged.time => {
+                element.observe(other, request, sighting)
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Element {
+    fn new(value: &Value, acknowledged: Sighting) -> Option<Self> {
+        if value.is_null() {
+            return None;
+        }
+        Some(Self {
+            value: value.clone(),
+            acknowledged,
+            reads: BTreeMap::new(),
+            overtaken: None,
+            later: BTreeSet::new(),
+        })
+    }
+
+    /// Whether a read has the element; `None` if it is not the read of a set.
+    fn is_in(&self, read: &Value) -> Option<bool> {
+        Some(read["value"].as_array()?.contains(&self.value))
+    }
+
+    fn observe(&mut self, Other { f, value }: &Other, request: Request, sighting: Sighting) {
+        match f.as_str() {
+            "read" => {
+                let Some((node, is_present)) = sighting.node.zip(self.is_in(value)) else { return };
+                let presence = self.reads.entry(node).or_default();
+                if is_present || request.has_element {
+                    // The reply may have waited in a paused node, so only the time of the request is certain.
+                    presence.last_present = Some(Sighting { time: request.began_ns, ..sighting });
+                    presence.first_absent = None;
+                } else {
+                    presence.first_absent.get_or_insert(sighting);
+                }
+            }
+            "enqueue" if self.overtaken.is_none() => {
+                self.later.insert(value["value"].to_string());
+            }
+            "dequeue" if self.later.contains(&value["value"].to_string()) => {
+                self.overtaken.get_or_insert(sighting);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The wrong node of a violation, and the window from its last good observation to its first bad one.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use temblor_checkers::steps::Action;
+use temblor_checkers::verdict::{Bar, Step};
+
+use super::super::evidence::OpMeaning;
+use super::super::{Material, is_fault};
+use super::observations::{Element, Observations};
+use crate::host::text::{clipped, harmless};
+
+/// The greatest width of an element in a sentence, in columns.
+const ELEMENT_MAX: usize = 40;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Window {
+    /// The node that is wrong; `None` if several are, or if only their clients saw it.
+    pub node: Option<usize>,
+    pub last_good: Option<Sighting>,
+    pub first_bad: Sighting,
+    pub focus: Focus,
+    /// No fault that began after this time can be the cause, in ns. It is later than `first_bad` if that might have been mere lag.
+    pub certain_ns: u64,
+}
+
+/// One observation.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Sighting {
+    /// The index of its op.
+    pub index: u64,
+    pub time: u64,
+    pub node: Option<usize>,
+    /// What the node did, such as `had 7`. Without it, the step of the witness says that.
+    pub fact: Option<String>,
+}
+
+/// Where in a window the harm is most likely to have been done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Focus {
+    /// A write or a message is most vulnerable before it has spread.
+    Start,
+    /// A crash or a wrong reply usually follows its cause closely.
+    #[default]
+    End,
+    /// Only a final check has seen it.
+    Anywhere,
+}
+
+impl Sighting {
+    pub fn to_json(&self) -> Value {
+        json!({ "index": self.index, "time": self.time })
+    }
+
+    fn of_step(step: &Step) -> Self {
+        Self { index: step.index, time: step.time, node: None, fact: None }
+    }
+
+    fn showing(&self, verb: &str, element: &Element) -> Self {
+        let value = clipped(&harmless(&element.value.to_string()), ELEMENT_MAX);
+        Self { fact: Some(format!("{verb} {value}")), ..self.clone() }
+    }
+}
+
+impl Window {
+    pub fn find(material: Material<'_>, observations: &Observations) -> Self {
+        let mut window = Self::between_steps(material, observations);
+        match material.property {
+            "acknowledged-survives" | "reads-complete" => {
+                if let Some(element) = &observations.element {
+                    window.follow_element(element);
+                }
+            }
+            "replicas-agree" => {
+                let copies = observations.part.as_ref().and_then(|part| observations.copies.get(part));
+                window.node = copies.and_then(odd_one_out);
+                window.first_bad.node = window.node;
+                window.first_bad.fact = Some("had another copy than its peers".to_owned());
+            }
+            "total-order" | "uniform-total-order" | "gap-free-order" | "one-order" => {
+                window.node = odd_one_out(&observations.deliveries);
+                window.begin_at_broadcast(material);
+            }
+            "fifo-order" | "causal-order" => window.end_at_overtaking(material),
+            "agreement" | "uniform-agreement" | "validity" => window.begin_at_broadcast(material),
+            // The steps of these show what went wrong, and none shows what was right.
+            "survives" | "recovers" | "assertions-hold" => {
+                window.last_good = None;
+                window.focus = Focus::End;
+            }
+            "tests-pass" => window.node = None,
+            _ => window.follow_bars(material),
+        }
+
+        // A client only passes on what the servers behind it say.
+        let Material { roster, witness, .. } = material;
+        let has_backends = (0..roster.nodes.len()).any(|node| roster.is_backend(node));
+        if has_backends && super::super::lanes::is_about_requests(witness) {
+            window.node = window.node.filter(|node| roster.is_backend(*node));
+        }
+        window
+    }
+
+    /// The window from the first step of the witness to its last.
+    fn between_steps(Material { witness, evidence, .. }: Material<'_>, observations: &Observations) -> Self {
+        let steps = witness.steps.iter().filter(|step| !is_fault(step, &evidence.steps));
+        let last = steps.clone().max_by_key(|step| step.index).or(witness.steps.last());
+        let first_bad = last.map(Sighting::of_step).unwrap_or_default();
+
+        let heal_ns = observations.heal_ns.unwrap_or(u64::MAX);
+        let first = steps.min_by_key(|step| step.index);
+        let last_good = first.filter(|step| step.index < first_bad.index && step.time < heal_ns).map(Sighting::of_step);
+        let focus = match last_good {
+            _ if first_bad.time < heal_ns => Focus::End,
+            Some(_) => Focus::Start,
+            None => Focus::Anywhere,
+        };
+
+        let node = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
+        Self { node, certain_ns: first_bad.time, last_good, first_bad, focus }
+    }
+
+    /// Narrows the window to the request that does not fit, and the last one that had ended before it.
+    fn follow_bars(&mut self, Material { witness, evidence, .. }: Material<'_>) {
+        let Some(wrong) = witness.bars.iter().filter(|bar| bar.is_wrong).max_by_key(|bar| bar.end_ns) else { return };
+        let Some(end_ns) = wrong.end_ns else { return };
+        let sighting = |bar: &Bar, time| {
+            let step = witness.steps.iter().rfind(|step| bar.lines.contains(&step.index));
+            let index = step.map(|step| step.index).or(bar.lines.last().copied()).unwrap_or(0);
+            Sighting { index, time, node: None, fact: None }
+        };
+
+        let earlier = witness.bars.iter().filter(|bar| bar.end_ns.is_some_and(|ns| ns < wrong.begin_ns));
+        self.last_good = earlier.max_by_key(|bar| bar.begin_ns).map(|bar| sighting(bar, bar.begin_ns));
+        self.first_bad = sighting(wrong, end_ns);
+        self.certain_ns = end_ns;
+        self.node = evidence.nodes.iter().position(|name| *name == wrong.node);
+        self.focus = if self.last_good.is_some() { Focus::Start } else { Focus::End };
+    }
+
+    /// Narrows the window of a lost element by the reads or dequeues during the run.
+    fn follow_element(&mut self, element: &Element) {
+        self.focus = Focus::Start;
+        self.last_good = Some(element.acknowledged.showing("acknowledged", element));
+        if let Some(dequeue) = &element.overtaken {
+            self.node = element.acknowledged.node;
+            self.first_bad = dequeue.showing("returned a later element than", element);
+        }
+
+        let lacking = Vec::from_iter(element.reads.iter().filter(|(_, reads)| reads.first_absent.is_some()));
+        let absences = lacking.iter().filter_map(|(_, reads)| reads.first_absent.as_ref());
+        let presences = Vec::from_iter(lacking.iter().filter_map(|(_, reads)| reads.last_present.as_ref()));
+        let last_present = presences.iter().max_by_key(|read| read.time);
+        let since_ns = last_present.map_or(0, |read| read.time);
+        let Some(first_absent) = absences.filter(|read| read.time >= since_ns).min_by_key(|read| read.time) else {
+            return;
+        };
+        self.first_bad = first_absent.showing("lacked", element);
+
+        // An element that never left its node was doomed from the start, however long that node still showed it.
+        if lacking.len() > 1 && presences.iter().all(|read| read.node == element.acknowledged.node) {
+            self.node = element.acknowledged.node;
+            return;
+        }
+
+        self.node = if let [(node, _)] = lacking[..] { Some(*node) } else { None };
+        if let Some(read) = last_present {
+            self.last_good = Some(read.showing("had", element));
+            self.certain_ns = first_absent.time;
+        }
+    }
+
+    /// A delivery in the wrong order is no good observation, so the window begins where the first message was sent.
+    fn begin_at_broadcast(&mut self, Material { evidence, .. }: Material<'_>) {
+        let broadcast = evidence.seen.iter().find_map(|seen| match seen.what {
+            OpMeaning::Broadcast(message) => Some((seen, message)),
+            _ => None,
+        });
+        if let Some((seen, message)) = broadcast {
+            let fact = Some(format!("broadcast m{message}"));
+            self.last_good = Some(Sighting { index: seen.index, time: seen.time, node: seen.node, fact });
+            self.focus = Focus::Start;
+        }
+    }
+
+    /// The witness of an order goes on until the overtaken message arrives, but the harm shows when it is overtaken.
+    fn end_at_overtaking(&mut self, Material { witness, evidence, .. }: Material<'_>) {
+        let action = |step: &Step| evidence.steps.action(step.index);
+        let last_broadcast = witness.steps.iter().rposition(|step| matches!(action(step), Action::Broadcasts(_)));
+        let later = &witness.steps[last_broadcast.unwrap_or(0)..];
+        let mut own = later.iter().filter(|step| Some(&step.process) == witness.node.as_ref());
+        if let Some(step) = own.find(|step| matches!(action(step), Action::Delivers(_)))
+            && self.last_good.as_ref().is_some_and(|good| good.index < step.index)
+        {
+            self.first_bad = Sighting::of_step(step);
+            self.focus = Focus::Start;
+        }
+    }
+}
+
+/// The only node whose view no other node shares, if at least two others agree.
+fn odd_one_out<T: PartialEq>(views: &BTreeMap<usize, T>) -> Option<usize> {
+    let mut alone = views.iter().filter(|(_, view)| views.values().filter(|other| other == view).count() == 1);
+    let (node, _) = alone.next()?;
+    (views.len() > 2 && alone.next().is_none()).then_some(*node)
+}

@@ -1,0 +1,157 @@
+//! A diagnosis in sentences. They have no full stops, and a guess is worded as a guess.
+
+use temblor_checkers::steps::Actor;
+
+use super::super::Material;
+use super::super::evidence::Evidence;
+use super::window::Sighting;
+use super::{Basis, Diagnosis, Suspect, node_name};
+use crate::host::text::{and_listed, clipped, harmless};
+use crate::report::roster::moment;
+use crate::store::shrunk::Shrunk;
+
+/// The most suspects to name.
+const NAMED: usize = 3;
+/// The greatest width of a step in a sentence, in columns.
+const STEP_MAX: usize = 140;
+/// Nodes may still be catching up for so long after a fault, in ns.
+const AFTERMATH_NS: u64 = 2_000_000_000;
+
+/// The sentences with which an explanation opens.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Opening {
+    /// What was last seen right, and what was first seen wrong.
+    pub window: Vec<String>,
+    /// The likeliest cause; `None` if it is the only fault, and the sentences about the trace name it.
+    pub cause: Option<String>,
+    /// The next suspects.
+    pub others: Option<String>,
+    /// Whether shrinking has ruled out some faults of the run.
+    pub has_cleared_faults: bool,
+    /// When the likeliest cause began and ended, in ns.
+    pub fault_ns: Option<(u64, u64)>,
+}
+
+impl Diagnosis {
+    /// `None` for a run without faults, which has nothing to diagnose.
+    pub fn opening(&self, material: Material<'_>) -> Option<Opening> {
+        let evidence = material.evidence;
+        if evidence.faults.is_empty() && self.shrunk.is_none() {
+            return None;
+        }
+
+        let good = self.window.last_good.iter().map(|good| {
+            // A step of the witness need not be the last thing that was right.
+            let words = if good.fact.is_some() { "Last seen right" } else { "Still right" };
+            format!("{words} {}", seen(good, material))
+        });
+        let window = good.chain([format!("First seen wrong {}", seen(&self.window.first_bad, material))]).collect();
+        let (cause, others) = match &self.shrunk {
+            Some(shrunk) if self.left_by_shrinking().is_none() => {
+                (Some(self.result_of_shrinking(shrunk, evidence)), self.likeliest_cause(evidence))
+            }
+            Some(shrunk) => (Some(self.result_of_shrinking(shrunk, evidence)), None),
+            None => (self.likeliest_cause(evidence), self.other_suspects(evidence)),
+        };
+
+        let fault_ns =
+            self.followed().first().map(|first| (first.begin_ns, first.end_ns.unwrap_or(self.first_bad_ns())));
+        let has_cleared_faults = self.left_by_shrinking().is_some_and(|left| left.len() < evidence.faults.len());
+        Some(Opening { window, cause, others, has_cleared_faults, fault_ns })
+    }
+
+    fn result_of_shrinking(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {
+        let name = |(id, kind): &(u64, &str)| match self
+            .left_by_shrinking()
+            .into_iter()
+            .flatten()
+            .find(|suspect| suspect.id == *id)
+        {
+            Some(suspect) => suspect.name(evidence),
+            None => format!("{kind} #{id} of shrunk.json"),
+        };
+        let names = Vec::from_iter(shrunk.faults.iter().map(name));
+        let names = and_listed(names.iter().map(String::as_str));
+
+        match (shrunk.faults.is_empty(), shrunk.is_proven) {
+            (true, _) if shrunk.leaves_node_out => {
+                "The smallest failing plan only leaves a node out of the heal".to_owned()
+            }
+            (false, true) if shrunk.leaves_node_out => format!("Shrinking shows that this failure needs {names}"),
+            // One failing run proves this.
+            (true, _) => "Shrinking shows that this failure needs no fault".to_owned(),
+            (false, true) => format!("Shrinking shows that this failure needs {names}, and no other fault"),
+            (false, false) => format!("The smallest failing plan so far has only {names}"),
+        }
+    }
+
+    fn likeliest_cause(&self, evidence: &Evidence) -> Option<String> {
+        let Some(first) = self.suspects.first() else { return Some("No fault had taken effect by then".to_owned()) };
+        if first.basis == Basis::Trace {
+            return (self.suspects.len() > 1).then(|| format!("The trace points to {}", first.name(evidence)));
+        }
+
+        let fault = format!("{}, {}", first.name(evidence), first.period());
+        let begin_ns = self.window.last_good.as_ref().unwrap_or(&self.window.first_bad).time;
+        let is_calm = self
+            .suspects
+            .iter()
+            .all(|suspect| suspect.distance_ns(begin_ns) > AFTERMATH_NS && suspect.begin_ns < begin_ns);
+        Some(if self.suspects.len() == 1 && first.begin_ns <= self.first_bad_ns() {
+            format!("The only fault up to then was {fault}")
+        } else if is_calm {
+            format!("All faults came well before that, so the cause is unclear. Best guess: {fault}")
+        } else {
+            format!("Likeliest cause (a guess): {fault}")
+        })
+    }
+
+    fn other_suspects(&self, evidence: &Evidence) -> Option<String> {
+        let names = Vec::from_iter(self.suspects.iter().take(NAMED).skip(1).map(|suspect| suspect.name(evidence)));
+        match (names.len(), self.suspects.len().saturating_sub(NAMED)) {
+            (0, _) => None,
+            (1, _) => Some(format!("The other suspect is {}", names[0])),
+            (_, 0) => Some(format!("Other suspects: {}", names.join("; "))),
+            (_, more) => Some(format!("Other suspects: {}; and {more} more", names.join("; "))),
+        }
+    }
+}
+
+/// `at 2.7 s: n2 had 1`
+fn seen(sighting: &Sighting, Material { witness, evidence, .. }: Material<'_>) -> String {
+    let step = witness.steps.iter().find(|step| step.index == sighting.index);
+    let what = match (&sighting.fact, step) {
+        (Some(fact), _) => format!("{} {fact}", sighting.node.map_or("a node", |node| node_name(evidence, node))),
+        (None, Some(step)) if step.actor() == Actor::Nemesis => "the final check".to_owned(),
+        (None, Some(step)) => clipped(&harmless(&format!("{} {}", step.process, step.what)), STEP_MAX),
+        (None, None) => return format!("at {}", time(sighting.time)),
+    };
+    format!("at {}: {what}", time(sighting.time))
+}
+
+fn time(ns: u64) -> String {
+    if ns < 1_000_000_000 { format!("{} ms", ns / 1_000_000) } else { moment(ns) }
+}
+
+impl Suspect {
+    /// `kill #3 at n2`, `partition #1 (n1 | n2, n3)`
+    fn name(&self, evidence: &Evidence) -> String {
+        let fault = &evidence.faults[self.position];
+        if !self.nodes.is_empty() {
+            format!("{} at {}", fault.name(), and_listed(self.nodes.iter().map(|node| node_name(evidence, *node))))
+        } else if !fault.links.is_empty() {
+            format!("{} ({})", fault.name(), fault.place(&evidence.nodes, &[]))
+        } else {
+            fault.name()
+        }
+    }
+
+    fn period(&self) -> String {
+        let begin = time(self.begin_ns);
+        match self.end_ns.map(time) {
+            Some(end) if end == begin => format!("at {begin}"),
+            Some(end) => format!("from {begin} to {end}"),
+            None => format!("from {begin} on"),
+        }
+    }
+}

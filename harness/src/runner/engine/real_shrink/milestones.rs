@@ -1,0 +1,164 @@
+//! Confirms the result of each step of shrinking, and proves which faults it needs.
+//!
+//! A step accepts a plan that has failed once. Many such steps in a row drift towards a plan that hardly ever fails. So each result
+//! runs again, and one that is less reliable than the last is dropped.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use temblor_workloads::plan::Plan;
+use temblor_workloads::shrink::{Candidate, Oracle as _};
+
+use super::round::{Purpose, discard};
+use super::{Clues, Confirmed, RealSearch};
+use crate::host::terminal::note;
+use crate::host::text::counted;
+
+/// The most faults of a plan that are each taken out for a control.
+const CONTROLLED_MAX: usize = 4;
+/// A fault is needed if chance alone would give the results with and without it at most this often.
+const SIGNIFICANCE: f64 = 0.02;
+/// The most runs without one fault.
+const CONTROLS_MAX: u64 = 12;
+
+/// The smallest plan that shrinking has accepted.
+pub(in crate::runner::engine) struct Milestone {
+    pub plan: Plan,
+    /// The folder of a failing run of the plan, unless only the past run has shown it.
+    pub evidence: Option<PathBuf>,
+    pub confirmed: Confirmed,
+    /// Whether the failure needs each of the plan's faults.
+    pub is_proven: bool,
+    clues: Clues,
+    took: Duration,
+}
+
+impl RealSearch<'_> {
+    /// The milestone at which shrinking begins.
+    pub(in crate::runner::engine) fn first_milestone(&mut self, plan: Plan) -> Milestone {
+        Milestone {
+            is_proven: self.proven_plan.as_ref() == Some(&plan),
+            plan,
+            evidence: self.evidence.take(),
+            confirmed: Confirmed::default(),
+            clues: self.clues.clone(),
+            took: self.smallest,
+        }
+    }
+
+    /// Makes the result of a step the new milestone, unless it fails less reliably than the current one.
+    pub(in crate::runner::engine) fn advance(&mut self, current: &mut Milestone, plan: Plan) {
+        if plan == current.plan {
+            return;
+        }
+
+        let mut next = self.first_milestone(plan);
+        self.measure(&mut next);
+        if next.confirmed.judged > 0 && !next.confirmed.is_reliable() {
+            self.measure(current);
+        }
+
+        let has_same_faults = next.plan.faults.len() == current.plan.faults.len();
+        next.is_proven = current.is_proven && has_same_faults;
+        // After an interrupt, the next call confirms the plan.
+        let is_unmeasured = next.confirmed.judged == 0 && (!has_same_faults || !self.goes_on());
+        if is_unmeasured || next.confirmed.is_reliable() || next.confirmed.rate() >= current.confirmed.rate() {
+            std::mem::swap(current, &mut next);
+        } else {
+            let Confirmed { failed, judged, .. } = next.confirmed;
+            self.say(&match judged {
+                0 => "going back: there was no time to confirm the smaller plan".to_owned(),
+                _ => format!(
+                    "going back: the smaller plan failed again in {failed} of {}",
+                    counted(judged, "run", "runs")
+                ),
+            });
+
+            // The faults that it lacked only make the failure more likely, so no control may call them needed.
+            self.has_failed_with_fewer |= !has_same_faults;
+            self.clues = current.clues.clone();
+            self.smallest = current.took;
+            self.best(&current.plan);
+        }
+        next.evidence.as_deref().map(discard);
+    }
+
+    /// Learns how often the plan of a milestone fails, unless that is known.
+    pub(in crate::runner::engine) fn measure(&mut self, milestone: &mut Milestone) {
+        if milestone.confirmed.judged > 0 || !self.goes_on() {
+            return;
+        }
+
+        milestone.confirmed = self.confirm(&milestone.plan);
+        if let Some(run) = self.evidence.take() {
+            milestone.evidence.replace(run).as_deref().map(discard);
+        }
+    }
+
+    /// Runs the plan without each of its faults. If it still fails, that fault is removed.
+    pub(in crate::runner::engine) fn control(&mut self, current: &mut Milestone) {
+        while !current.is_proven
+            && !self.has_failed_with_fewer
+            && (1..=CONTROLLED_MAX).contains(&current.plan.faults.len())
+        {
+            self.measure(current);
+            let Some(passes) = current.confirmed.controls_needed() else { return };
+
+            // A short plan may only be too short for a failure that needs no fault.
+            let mut controls = vec![self.calm.clone()];
+            for _ in 0..passes {
+                let faults = current.plan.faults.iter();
+                controls.extend(faults.map(|fault| current.clues.suspects.without_fault(&current.plan, fault)));
+            }
+
+            let (failing, counts) = self.run(&controls, Purpose::Search);
+            let Some(at) = failing else {
+                current.is_proven = counts.passed == controls.len() as u64;
+                if current.is_proven {
+                    self.say(&format!("confirmed: without any one of its faults, it passed {passes} of {passes} runs"));
+                }
+                return;
+            };
+
+            let Candidate { plan, .. } = controls.swap_remove(at);
+            self.best(&plan);
+            self.advance(current, plan);
+        }
+    }
+
+    fn say(&self, text: &str) {
+        if !self.is_quiet {
+            note(text);
+        }
+    }
+}
+
+impl Confirmed {
+    fn rate(self) -> f64 {
+        self.failed as f64 / self.judged.max(1) as f64
+    }
+
+    fn is_reliable(self) -> bool {
+        2 * self.failed > self.judged
+    }
+
+    /// How many runs without a fault must all pass to show that it is needed, by Fisher's exact test; `None` if too many.
+    fn controls_needed(self) -> Option<u64> {
+        // If the fault made no difference, this is how likely all failures would be among the runs with it.
+        let chance = |controls: u64| -> f64 {
+            (0..self.failed).map(|nth| (self.judged - nth) as f64 / (self.judged + controls - nth) as f64).product()
+        };
+        (1..=CONTROLS_MAX).find(|controls| chance(*controls) <= SIGNIFICANCE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Confirmed;
+
+    #[test]
+    fn a_less_reliable_plan_needs_more_controls_and_a_rare_one_proves_nothing() {
+        let controls = [4, 3, 2, 0].map(|failed| Confirmed { failed, judged: 4, passed: 0 }.controls_needed());
+        assert_eq!(controls, [Some(4), Some(8), None, None]);
+    }
+}

@@ -1,0 +1,120 @@
+//! The window of a violation, and the ranking of its suspects.
+
+use serde_json::{Value, json};
+
+use crate::command::Temblor;
+use crate::runner::Need;
+
+fn op(ms: u64, process: impl Into<Value>, kind: &str, f: &str, value: &Value) -> Value {
+    json!({ "time": ms * 1_000_000, "process": process.into(), "type": kind, "f": f, "value": value })
+}
+
+fn request(ms: u64, f: &str, value: &Value) -> Vec<Value> {
+    vec![op(ms, 1, "invoke", f, value), op(ms + 1, 1, "ok", f, value)]
+}
+
+fn read(ms: u64, node: &str, elements: &[u64]) -> Vec<Value> {
+    request(ms, "read", &json!({ "node": node, "value": elements }))
+}
+
+/// A partition of half a second around a node. `completion` says whether it had an effect.
+fn isolate(id: u64, ms: u64, node: &str, completion: &str) -> Vec<Value> {
+    let peers = ["n1", "n2", "n3"].into_iter().filter(|peer| *peer != node);
+    let cut = Vec::from_iter(peers.flat_map(|peer| [[node, peer], [peer, node]]));
+    let value = json!({ "id": id, "class": "partition", "cut": cut });
+    vec![op(ms, "nemesis", "invoke", "partition", &value), op(ms + 500, "nemesis", completion, "partition", &value)]
+}
+
+/// A history in which n1 acknowledges 7 after a second. Each node has these elements in the end.
+fn lost_element(during: &[Vec<Value>], finally: [&[u64]; 3]) -> Temblor {
+    let header = json!({ "format": 1, "system": "set", "nodes": ["n1", "n2", "n3"], "crashes": "recover", "faulty_max": 1,
+        "ok": "taken", "promises": { "reads-complete": "always" } });
+    let mut ops = vec![op(0, "nemesis", "info", "run", &header)];
+    ops.extend(request(1_000, "add", &json!({ "node": "n1", "element": 7 })));
+    ops.extend(during.concat());
+    ops.push(op(20_000, "nemesis", "ok", "heal", &json!({})));
+    ops.extend(
+        [read(21_000, "n1", finally[0]), read(21_010, "n2", finally[1]), read(21_020, "n3", finally[2])].concat(),
+    );
+    ops.push(op(22_000, "nemesis", "ok", "drained", &json!({})));
+
+    ops.sort_by_key(|op| op["time"].as_u64());
+    ops.iter_mut().enumerate().for_each(|(index, op)| op["index"] = json!(index));
+    let temblor = Temblor::new();
+    temblor.write("history.jsonl", String::from_iter(ops.iter().map(|op| format!("{op}\n"))));
+    temblor
+}
+
+/// The wrong node, and the ids of the suspects.
+fn diagnosis(temblor: &Temblor) -> Value {
+    let diagnosis = &temblor.run("check . --json").expect(1).verdicts()[0]["diagnosis"];
+    json!([
+        diagnosis["node"],
+        Vec::from_iter(diagnosis["suspects"].as_array().unwrap().iter().map(|fault| &fault["id"]))
+    ])
+}
+
+#[apply(trial!)]
+fn reads_during_the_run_narrow_the_window_and_clear_later_and_idle_faults() {
+    let during = [
+        isolate(1, 900, "n1", "ok"),
+        read(5_000, "n2", &[7]),
+        isolate(2, 5_100, "n3", "ok"),
+        isolate(3, 5_700, "n2", "info"),
+        isolate(4, 6_300, "n2", "ok"),
+        read(7_000, "n2", &[]),
+        isolate(5, 8_000, "n2", "ok"),
+    ];
+    let temblor = lost_element(&during, [&[7], &[], &[7]]);
+    assert_eq!(diagnosis(&temblor), json!(["n2", [4, 2, 1]]));
+
+    let ended = temblor.run("explain .").expect(0);
+    let opening = "Last seen right at 5.0 s: n2 had 7. First seen wrong at 7.0 s: n2 lacked 7. Likeliest cause (a guess): partition #4";
+    assert!(ended.out_has(opening), "{}", ended.out);
+}
+
+#[apply(trial!)]
+fn an_element_that_never_spread_points_to_the_fault_at_its_acknowledgement() {
+    let during =
+        [isolate(1, 900, "n1", "ok"), read(9_000, "n1", &[7]), isolate(2, 9_100, "n1", "ok"), read(10_000, "n1", &[])];
+    assert_eq!(diagnosis(&lost_element(&during, [&[], &[], &[]])), json!(["n1", [1, 2]]));
+}
+
+#[apply(trial!)]
+fn a_loss_before_the_first_fault_blames_none() {
+    let during = [read(2_000, "n2", &[7]), read(3_000, "n2", &[]), isolate(1, 4_000, "n2", "ok")];
+    let temblor = lost_element(&during, [&[7], &[], &[7]]);
+    assert_eq!(diagnosis(&temblor), json!(["n2", []]));
+    assert!(temblor.run("explain .").out_has("No fault had taken effect by then."));
+}
+
+/// Shrinks a run with a pause of n1 and one of n2. The script runs on each node.
+fn shrunk(script: &str) -> String {
+    let temblor = Temblor::new();
+    temblor.write("node.sh", format!("echo leads $1; {script}; touch up; while :; do sleep 0.05; done"));
+    temblor.write(
+        "my.toml",
+        "format = 1\nabout = 'a test'\nnodes = 2\nmodel.settle = '500ms'\nready = ['test', '-e', 'up']\n\
+         promises.logs = ['one-leader-per-term']\n\
+         process = [{ name = 'p', command = ['sh', '{here}/node.sh', '{number}'], leader = ['leads <term>'] }]",
+    );
+    let pause = |id: u64| json!({ "id": id, "when": { "at_us": id * 400_000 }, "for_us": 200_000, "fault": { "pause": { "node": format!("n{id}") } } });
+    temblor.write_plan("my.toml --time-limit 2", &json!({ "faults": [pause(1), pause(2)] }));
+
+    temblor.run_in_time("run my.toml --plan plan.json", 1);
+    Vec::from_iter(temblor.run("shrink results/latest").expect(1).out.split_whitespace()).join(" ")
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn shrinking_proves_the_one_fault_that_is_needed() {
+    let text = shrunk("[ $1 = 1 ] || trap 'echo leads 1' CONT");
+    assert!(text.contains("needs pause #2 at n2, and no other fault"), "{text}");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn the_control_clears_a_suspect_that_only_happened_to_be_there() {
+    let text = shrunk("trap 'echo leads 7; exit' TERM");
+    assert!(text.contains("needs no fault"), "{text}");
+}

@@ -1,0 +1,134 @@
+//! Short plans with one or two suspects, as they happened in the failing run. Most failures need no more.
+
+use std::ops::Range;
+
+use super::candidates::{Candidate, named};
+use super::removal::consistent;
+use super::suspects::Suspects;
+use super::time::{ending_at, within, without};
+use crate::plan::{Anchor, Fault, LEADER, Plan, READY, Scene, Seen, When};
+
+/// How many suspects are tried alone and in pairs.
+const TRIED: usize = 4;
+/// The time of the requests that stay before and after a fault, in us.
+const MARGIN_US: u64 = 700_000;
+/// The most further time that a plan gets for the harm to show, in us.
+const LATENCY_MAX_US: u64 = 2_000_000;
+
+/// A fault of the failing run. Its times are those of the plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RankedFault {
+    /// Its id in the plan.
+    pub id: u32,
+    /// When it had ended and its nodes were ready again, in us.
+    pub end_us: u64,
+    /// The plan's name for the node that led when it began.
+    pub leader: Option<String>,
+}
+
+impl RankedFault {
+    /// A fault with these fields.
+    pub fn new(id: u32, end_us: u64, leader: Option<String>) -> Self {
+        Self { id, end_us, leader }
+    }
+}
+
+impl Suspects {
+    /// Each of the best suspects alone.
+    pub(super) fn singles(&self, plan: &Plan) -> Vec<Candidate> {
+        self.ranking.iter().take(TRIED).filter_map(|fault| self.isolated(plan, &[fault])).collect()
+    }
+
+    /// The best suspects in pairs, and no fault at all.
+    pub(super) fn pairs(&self, plan: &Plan) -> Vec<Candidate> {
+        let mut candidates = vec![self.without_faults(plan)];
+        for (at, second) in self.ranking.iter().enumerate().take(TRIED) {
+            candidates.extend(self.ranking[..at].iter().filter_map(|first| self.isolated(plan, &[first, second])));
+        }
+        candidates
+    }
+
+    /// The plan without any fault, until shortly after the harm showed.
+    pub fn without_faults(&self, plan: &Plan) -> Candidate {
+        let end_us = self.first_bad_us.saturating_add(LATENCY_MAX_US).min(plan.length_us);
+        Candidate::new("no faults", ending_at(&healed(self.keeping(plan, |_| false)), end_us))
+    }
+
+    /// The plan without one fault. A fault that waited for it stays.
+    pub fn without_fault(&self, plan: &Plan, fault: &Fault) -> Candidate {
+        let what = format!("without {}", named(std::slice::from_ref(fault)));
+        Candidate::new(what, self.keeping(plan, |id| id != fault.id))
+    }
+
+    /// The plan with only some faults. An entry that waited for another fault gets the time at which that ended.
+    fn keeping(&self, whole: &Plan, stays: impl Fn(u32) -> bool) -> Plan {
+        // A run that lacks a requested fault would be inconclusive.
+        let mut plan = Plan { requested: Vec::new(), ..whole.clone() };
+        plan.faults.retain(|fault| stays(fault.id));
+
+        let of_faults = plan.faults.iter_mut().map(|fault| &mut fault.when);
+        for when in of_faults.chain(plan.operations.iter_mut().map(|operation| &mut operation.when)) {
+            if let When::After(Anchor { seen: Seen::Fault { id }, delay_us }) = *when
+                && let Some(removed) = whole.faults.iter().find(|fault| fault.id == id && !stays(id))
+                && let Some(begin_us) = self.begin_us(removed)
+            {
+                *when = When::AtUs(begin_us.saturating_add(removed.for_us.unwrap_or(0)).saturating_add(delay_us));
+            }
+        }
+        consistent(plan)
+    }
+
+    /// The plan in which a fault that waited for something that other faults bring about has the time at which it began.
+    fn as_happened(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        for fault in &mut plan.faults {
+            let is_dependent = match &fault.when {
+                When::After(Anchor { seen: Seen::Next { event, .. }, .. }) => [READY, LEADER].contains(&event.as_str()),
+                When::After(_) => true,
+                When::AtUs(_) => false,
+            };
+            if is_dependent && let Some(at_us) = self.moments.faults.get(&fault.id) {
+                fault.when = When::AtUs(*at_us);
+            }
+        }
+        plan
+    }
+
+    /// A plan with only these faults and the requests around them.
+    fn isolated(&self, plan: &Plan, faults: &[&RankedFault]) -> Option<Candidate> {
+        let mut plan = healed(self.keeping(&self.as_happened(plan), |id| faults.iter().any(|fault| fault.id == id)));
+        let mut periods: Vec<(Range<u64>, &RankedFault)> = Vec::new();
+        for fault in faults {
+            let begin_us = self.begin_us(plan.faults.iter().find(|planned| planned.id == fault.id)?)?;
+            periods.push((begin_us..fault.end_us.max(begin_us), fault));
+        }
+        periods.sort_by_key(|(period, _)| period.start);
+
+        // Where two faults share a scene, the leader of the first one counts.
+        for (period, fault) in periods.iter().rev() {
+            let is_its_scene = |scene: &&mut Scene| scene.leader.is_some() && scene.at_us <= period.start;
+            if let (Some(scene), Some(_)) = (plan.scenes.iter_mut().rfind(is_its_scene), &fault.leader) {
+                scene.leader.clone_from(&fault.leader);
+            }
+        }
+
+        let (first, _) = periods.first()?;
+        let (last, _) = periods.last()?;
+        let end_us = first.end.max(last.end);
+        let latency_us = self.first_bad_us.saturating_sub(end_us).min(LATENCY_MAX_US);
+        plan = ending_at(&plan, end_us.saturating_add(MARGIN_US + latency_us).min(plan.length_us));
+
+        let idle = first.end.saturating_add(MARGIN_US)..last.start.saturating_sub(MARGIN_US);
+        if !idle.is_empty() {
+            plan = without(&plan, idle);
+        }
+        let plan = within(&plan, first.start.saturating_sub(MARGIN_US)..plan.length_us);
+        (plan.faults.len() == faults.len()).then(|| Candidate::with_faults(plan))
+    }
+}
+
+/// The plan without a node that the heal leaves out. That is a fault too, although it has no entry.
+fn healed(plan: Plan) -> Plan {
+    Plan { faulty: Vec::new(), unprobed: Vec::new(), ..plan }
+}
