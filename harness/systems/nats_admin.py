@@ -8,7 +8,15 @@ from typing import Any
 
 from adapter import Refused, act, wait_for
 from clients import Nats
-from nats import ADDRESS, CONSUMER, IS_BROADCAST, IS_QUEUE, REPLICAS_MAX, STREAM, create_stream
+from nats import (
+    ADDRESS,
+    CONSUMER,
+    IS_BROADCAST,
+    IS_QUEUE,
+    REPLICAS_MAX,
+    STREAM,
+    create_stream,
+)
 
 ADMIN = {"user": "admin", "pass": "admin"}  # of the system account in nats.toml
 NOT_A_MEMBER = 10044
