@@ -8,6 +8,7 @@
 mod applied;
 mod classification;
 mod coverage;
+mod definitions;
 mod down_nodes;
 mod evidence;
 mod exits;

@@ -133,26 +133,6 @@ pub enum Subject {
 }
 
 impl TypedVerdict {
-    /// The definition of a built-in property. Of one that has several forms, it is the form that was judged.
-    pub fn definition(&self, property: &str) -> Option<&'static str> {
-        Some(match (property, self.order_form) {
-            ("fifo-order", OrderForm::Strict) => {
-                "before a message, a node has delivered all earlier messages of its sender (no gaps)"
-            }
-            ("fifo-order", OrderForm::GapsAllowed) => {
-                "after a message, a node delivers no earlier message of its sender (gaps allowed)"
-            }
-            ("fifo-order", OrderForm::Sessions) => {
-                "a node delivers each sender's messages in order, and misses none within a session (subscriptions from now)"
-            }
-            ("causal-order", OrderForm::Strict) => {
-                "before a message, a node has delivered all messages that may have caused it (no gaps)"
-            }
-            ("causal-order", _) => "after a message, a node delivers none that may have caused it (gaps allowed)",
-            _ => crate::table::CHECKERS.iter().find(|checker| checker.name == property)?.definition,
-        })
-    }
-
     /// Why the run is inconclusive or has nothing to judge: one reason for each sentence of its outcome.
     pub fn reasons(&self) -> &[Reason] {
         &self.reasons

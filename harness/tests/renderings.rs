@@ -227,12 +227,14 @@ fn compare_picture(file: &str, title: &str, run: &Path, property: &str) {
     let style = Vec::from_iter(sheet.lines().take_while(|line| !line.starts_with('*')).chain(rules)).join("\n");
     let mut cause = String::new();
     let mut top = 50.0;
+    let mut widest = width;
     for sentence in diagram.cause().unwrap().split_inclusive(". ").map(str::trim_end) {
         cause += &format!("<text x=\"16\" y=\"{top}\" style=\"font-size: 14px; fill: var(--fault)\">{sentence}</text>");
         top += 20.0;
+        widest = widest.max(7.5 * sentence.chars().count() as f64);
     }
 
-    let wide = width + 32.0;
+    let wide = widest + 32.0;
     let high = height + top + 14.0;
     let svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"witness\" width=\"{wide}\" height=\"{high}\" viewBox=\"0 0 {wide} {high}\">\

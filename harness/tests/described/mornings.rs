@@ -132,11 +132,11 @@ fn replayed_while_shrinking() {
         Vec::from_iter(journal.lines().filter(|line| line.contains(r#""is_replayed":true"#)).map(str::to_owned))
     };
     until("the replays of the panic", || replayed().iter().any(|line| line.contains("panic: torn")));
-    // The end of shrinking would have added another line for the first failure.
+    // The end of shrinking would have added a result for the first failure.
     let lines = replayed();
     running.signal(SIGKILL);
     running.end();
-    assert!(lines[0].contains("987654321") && lines[1].contains("panic: torn"), "{lines:#?}");
+    assert!(lines[0].contains("987654321") && lines.iter().all(|line| line.contains("not shrunk yet")), "{lines:#?}");
 }
 
 fn through_latest() {

@@ -92,7 +92,7 @@ fn agrees_with_the_parser() {
     compare(&root, &root, &|value| value);
     let keys = |table: &Value| BTreeSet::from_iter(table["properties"].as_object().unwrap().keys().cloned());
     let in_only_one = &keys(&root) ^ &keys(&root["$defs"]["variant"]);
-    assert_eq!(Vec::from_iter(in_only_one), ["drawn", "format", "needs", "not-with", "values", "variant"]);
+    assert_eq!(Vec::from_iter(in_only_one), ["drawn", "format", "needs", "not-with", "retired", "values", "variant"]);
 }
 
 /// Compares a part of the schema with the parser. `at` makes a description that has nothing but a value in this place.

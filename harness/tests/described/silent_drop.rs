@@ -52,7 +52,7 @@ fn subscriber(mode: &str) -> Temblor {
 fn a_subscriber_that_sends_nothing_never_notices() {
     let temblor = subscriber("idle");
     temblor.violate_in_time("run pair.toml --plan plan.json");
-    assert_says(&temblor.run("explain results/latest"), "Silent-drop #1");
+    assert_says(&temblor.run("explain results/latest"), "was silent-drop #1");
 }
 
 #[apply(trial!)]

@@ -259,11 +259,7 @@ impl Open<'_> {
         if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
             return Ok(self.postponed());
         }
-        let depth = match stage {
-            Stage::Isolate => Depth::Suspects,
-            _ if self.state.is_isolated => Depth::Rest,
-            _ => Depth::Full,
-        };
+        let depth = self.depth(stage);
         progress(&format!("run {}: shrinking its plan", self.run.k));
         let (cell, past, scratch) =
             (cell_of(self.context.definition, self.run.k), self.past()?, self.context.scratch()?);
@@ -274,7 +270,6 @@ impl Open<'_> {
         let mut search = search.beside_others(width);
         search.proven_plan = self.shown_plan().filter(|_| !self.state.needed_faults.is_empty());
         search.has_failed_with_fewer = self.state.has_failed_with_fewer;
-        let has_returned = self.regression.percent() > 0;
         let saved = checkpoint.load(&runner.settings.system).filter(|plan| search.still_fails(plan));
         let tries_of_saved = search.tried;
         let first = match saved.or_else(|| self.shown_plan()) {
@@ -285,7 +280,7 @@ impl Open<'_> {
             None if search.lacked_time || self.context.is_interrupted() => {
                 return Ok(self.postponed());
             }
-            None if has_returned => Some(past.plan.clone()),
+            None if self.regression.percent() > 0 => Some(past.plan.clone()),
             None => search.failing_neighbour(&past).inspect(keep),
         };
         let Some(first) = first else {
@@ -316,46 +311,59 @@ impl Open<'_> {
         checkpoint.save(&plan, progress);
         self.show(&evidence)?;
 
-        let needed =
-            Vec::from_iter(plan.faults.iter().filter(|_| is_proven).map(|fault| faults::name_of(&fault.fault)));
-        self.state.needed_faults =
-            needed.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
-        let said = format!(
-            "{} {} and {}, which failed in {} of {}{}{}",
-            if plan == past.plan { "its plan has" } else { "shrunk to" },
-            counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
-            counted(plan.faults.len(), "fault", "faults"),
-            tries.failed,
-            counted(tries.of, "run", "runs"),
-            if needed.is_empty() { String::new() } else { format!("; it needs the {}", needed.join(" and the ")) },
-            needs.in_words().map_or(String::new(), |needs| format!("; {needs}"))
-        );
+        let verb = if plan == past.plan { "its plan has" } else { "shrunk to" };
+        let mut said = format!("{verb} {}", size_and_rate(&plan, tries));
+        self.state.needed_faults.clear();
+        if is_proven {
+            said += &self.note_needed_faults(&plan);
+        }
+        said.extend(needs.in_words().map(|needs| format!("; {needs}")));
+        self.adopt(plan, tries)?;
+
+        if is_done {
+            return Ok((Shrinking::Finished, said));
+        }
+        let goes_on_later = depth == Depth::Suspects && !self.is_outlier || self.context.is_interrupted();
+        let shrinking = if goes_on_later { Shrinking::Pending } else { Shrinking::Unfinished };
+        Ok((shrinking, format!("{said}; {UNFINISHED}")))
+    }
+
+    fn depth(&self, stage: Stage) -> Depth {
+        match stage {
+            Stage::Isolate => Depth::Suspects,
+            _ if self.state.is_isolated => Depth::Rest,
+            _ => Depth::Full,
+        }
+    }
+
+    /// Records that the failure needs the faults of this plan, and returns a clause for the reports.
+    fn note_needed_faults(&mut self, plan: &Plan) -> String {
+        let names = Vec::from_iter(plan.faults.iter().map(|fault| faults::name_of(&fault.fault)));
+        self.state.needed_faults = names.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
+        format!("; it needs the {}", names.join(" and the "))
+    }
+
+    /// Gives the regression a smaller plan, which has failed so often.
+    fn adopt(&mut self, plan: Plan, tries: Tries) -> Result<()> {
         if self.is_outlier {
             // A fix of the other bug must not close this one.
             let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
             let situation = format!("run {} of seed {}", self.run.k, self.context.seed);
             situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
-            return Ok((Shrinking::Unfinished, said));
+            return Ok(());
         }
 
         // A plan that seldom fails would make the failure look fixed.
+        let has_returned = self.regression.percent() > 0;
         if 2 * tries.failed > tries.of || !has_returned {
             self.regression.plan = self.regression.adopted(plan);
             // A neighbour that failed once must not look as if it always did.
             let passed =
-                self.regression.found.filter(|_| !has_returned && again.failed == 0).map_or(0, |found| found.of);
+                self.regression.found.filter(|_| !has_returned && tries.failed == 1).map_or(0, |found| found.of);
             self.regression.found = Some(Tries { of: tries.of + passed, ..tries });
         }
-        if is_done {
-            return Ok((Shrinking::Finished, said));
-        }
-        let shrinking = if depth == Depth::Suspects || self.context.is_interrupted() {
-            Shrinking::Pending
-        } else {
-            Shrinking::Unfinished
-        };
-        Ok((shrinking, format!("{said}; {UNFINISHED}")))
+        Ok(())
     }
 
     /// The result of an interrupted session, which a larger plan must not replace.
@@ -388,4 +396,11 @@ impl Open<'_> {
         }
         page::write(&history, record.verdict(), &path, &path.join(REPORT))
     }
+}
+
+/// `3 operations and 1 fault, which failed in 5 of 5 runs`
+fn size_and_rate(plan: &Plan, tries: Tries) -> String {
+    let operations = counted(plan.operations.len() + plan.rules.len(), "operation", "operations");
+    let faults = counted(plan.faults.len(), "fault", "faults");
+    format!("{operations} and {faults}, which failed in {} of {}", tries.failed, counted(tries.of, "run", "runs"))
 }
