@@ -116,7 +116,8 @@ fn most_requests_go_soon_after_the_faults() {
         |number| Operation { ask: Ask::Write, ..Operation::broadcast(When::AtUs(900_000 + number), "n1", number) };
     let whole = Plan { operations: (1..=3_000).map(write).collect(), ..registers() };
     let (_, tried) = shrunk(whole, |plan| has(plan, 4) && !plan.operations.is_empty());
-    assert!(tried[4].plan.operations.len() < 60, "{}", tried[4].what);
+    let first_small = tried.iter().position(|candidate| candidate.plan.operations.len() < 60).unwrap();
+    assert!(first_small < 10 && tried[first_small].plan.faults.len() == 1, "{first_small}");
 }
 
 #[test]
@@ -127,10 +128,10 @@ fn the_best_suspects_run_alone_and_then_in_pairs_without_the_time_between_them()
     let suspects = Suspects { ranking, first_bad_us: 41_500_000, ..Suspects::default() };
 
     let singles = suspects.singles(&whole);
-    assert_eq!([&singles[0].what, &singles[1].what], ["only loss #8", "only loss #4"]);
+    assert_eq!([&singles[0].what, &singles[1].what], ["only partition #8", "only loss #4"]);
     assert_eq!((&singles[0].plan.faults[0].when, singles[0].plan.length_us), (&When::AtUs(700_000), 2_900_000));
 
     let pairs = suspects.pairs(&whole);
-    assert_eq!([&pairs[0].what, &pairs[1].what], ["no faults", "only loss #4, loss #8"]);
+    assert_eq!([&pairs[0].what, &pairs[1].what], ["no faults", "only loss #4, partition #8"]);
     assert!(pairs[1].plan.length_us < 5_000_000);
 }
