@@ -169,13 +169,13 @@ fn overflows() {
 }
 
 fn holds_back() {
-    // Without this link, n3 gets the changes of n1 only when n2 passes them on, which is after its own replies.
-    let cut = json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "partition": { "cut": [["n1", "n3"]] } } });
+    // After the cut, n3 needs several rounds of resends to catch up, and new changes overtake those.
+    let cut = isolate(["n3", "n1", "n2"], 3_000_000);
     for (flags, code, words) in
         [("", 0, "ok causal-order held"), ("--variant on-receipt", 1, "VIOLATION of causal-order")]
     {
         let temblor = Temblor::new();
-        temblor.write_plan(&format!("automerge {flags} --time-limit 4s"), &json!({ "faults": [cut] }));
+        temblor.write_plan(&format!("automerge {flags} --time-limit 5s --rate 60"), &json!({ "faults": [cut] }));
         let ended =
             ends(&temblor, &format!("run automerge {flags} --plan plan.json --require causal-order,no-creation"), code);
         assert_says(&ended, words);
