@@ -64,7 +64,7 @@ pub struct Witness {
     pub node: Option<String>,
     /// The messages in the sentence.
     pub messages: Vec<u64>,
-    /// The kind of violation (`gap`, `swap`, `duplicate`, ...). Shrinking preserves it.
+    /// The kind of violation (`gap`, `swap`, `duplicate`, ...).
     pub shape: String,
     /// The earlier violation that caused this one; absent for a first one.
     pub consequence_of: Option<String>,

@@ -54,7 +54,11 @@ pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>
     // An archive has been unpacked elsewhere.
     let run = history.folder().filter(|_| is_archive(run)).unwrap_or(run);
     let logs = match property.property.as_str() {
-        "survives" => log(run, witness, style),
+        // The daemons of a real system have logs of their own, which show what led up to the crash.
+        "survives" if is_described(run) => {
+            log(run, witness, style) + &logged(&selected_lines(run, history, witness, &diagram)?, style)
+        }
+        "survives" => command(run, style) + &log(run, witness, style),
         _ => logged(&selected_lines(run, history, witness, &diagram)?, style),
     };
     let error = own_error(run, (property, witness))
@@ -108,14 +112,22 @@ pub(crate) fn notes_of(run: &Path) -> String {
     notes.map(|note| wrap(&clipped(&harmless(note), 3 * WIDTH), 2) + "\n").collect()
 }
 
-/// For a node that did not survive: its command, and the end of its log, if the run folder exists.
+fn is_described(run: &Path) -> bool {
+    !RunFile::read(run).system.0.is_null()
+}
+
+/// The command of the nodes, if the run folder exists.
+fn command(run: &Path, style: Style) -> String {
+    let Some(command) = RunFile::read(run).node_command else { return String::new() };
+    format!("\nThe nodes ran:\n{}", explanation::lines(&command, "  ", style, Paint::Plain))
+}
+
+/// The end of the log of a node that did not survive.
 fn log(run: &Path, witness: &Witness, style: Style) -> String {
     let mut text = String::new();
-    if let Some(command) = &RunFile::read(run).node_command {
-        text.push_str(&format!("\nThe nodes ran:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));
-    }
     let Some(node) = &witness.node else { return text };
-    let lines = last_lines(&run.join("nodes").join(format!("{node}.stderr")), LOG_LINES);
+    let mut lines = last_lines(&run.join("nodes").join(format!("{node}.stderr")), LOG_LINES);
+    lines.dedup();
     if !lines.is_empty() {
         text.push_str(&format!("\nThe last lines of {node}'s log:\n"));
         let fitting = |line: &String| clipped(&harmless(line), WIDTH - 2);

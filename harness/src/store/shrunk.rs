@@ -21,6 +21,8 @@ pub(crate) struct Shrunk {
     pub is_proven: bool,
     /// Whether the heal leaves a node out. That is a fault too, although it has no entry.
     pub leaves_node_out: bool,
+    /// Whether a plan with fewer faults has failed too, only less reliably.
+    pub has_failed_with_fewer: bool,
 }
 
 /// How far shrinking has got.
@@ -30,6 +32,8 @@ pub(crate) struct Progress {
     pub is_finished: bool,
     /// See [`Shrunk::is_proven`].
     pub is_proven: bool,
+    /// See [`Shrunk::has_failed_with_fewer`].
+    pub has_failed_with_fewer: bool,
 }
 
 impl Shrunk {
@@ -40,10 +44,11 @@ impl Shrunk {
         if result.as_ref().is_some_and(|result| result["property"] != property) {
             return None;
         }
+        let has_failed_with_fewer = result.as_ref().is_some_and(|result| result["failed_with_fewer"] == true);
         // A later search may have replaced the plan.
         let is_proven = result.is_some_and(|result| result["needs"] == json!(ids(&plan)));
         let faults = plan.faults.iter().map(|fault| (fault.id.into(), name_of(&fault.fault))).collect();
-        Some(Self { faults, is_proven, leaves_node_out: !plan.faulty.is_empty() })
+        Some(Self { faults, is_proven, has_failed_with_fewer, leaves_node_out: !plan.faulty.is_empty() })
     }
 
     /// Whether the plan has the fault with this id and this `f` in a history.
@@ -59,6 +64,9 @@ impl Shrunk {
         let mut result = json!({ "property": property, "minimal": progress.is_finished.then(|| ids(plan)) });
         if progress.is_proven {
             result["needs"] = ids(plan).into();
+        }
+        if progress.has_failed_with_fewer {
+            result["failed_with_fewer"] = true.into();
         }
         replace(&folder.join(RESULT), format!("{result}\n").as_bytes())
     }

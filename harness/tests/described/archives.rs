@@ -50,7 +50,7 @@ fn own_checker() {
     let explain = replayed.err.lines().find_map(|line| line.strip_prefix("why:   ")).unwrap();
     assert_says(&reader.shell(explain).expect(0), "seat 7 was sold twice");
     assert_says(&reader.run("explain run.zip --trust").expect(0), "seat 7 was sold twice");
-    assert_says(&reader.run("shrink run.zip").expect(1), "this failure needs no fault");
+    assert_says(&reader.run("shrink run.zip").expect(1), "smallest failing plan needs no fault");
     reader.nothing_is_left();
 }
 

@@ -88,8 +88,28 @@ fn a_loss_before_the_first_fault_blames_none() {
     assert!(temblor.run("explain .").out_has("No fault had taken effect by then."));
 }
 
-/// Shrinks a run with a pause of n1 and one of n2. The script runs on each node.
-fn shrunk(script: &str) -> String {
+/// n2 has the element every 100 ms in this period.
+fn good_reads(period: std::ops::Range<u64>) -> Vec<Value> {
+    period.step_by(100).flat_map(|ms| read(ms, "n2", &[7])).collect()
+}
+
+#[apply(trial!)]
+fn good_replies_clear_a_fault_but_mere_time_does_not() {
+    let faults = [isolate(1, 3_000, "n2", "ok"), isolate(2, 9_000, "n3", "ok"), read(9_600, "n2", &[])].concat();
+    let with_reads = |period| diagnosis(&lost_element(&[faults.clone(), good_reads(period)], [&[7], &[], &[7]]));
+    assert_eq!(with_reads(1_100..3_000), json!(["n2", [1, 2]]));
+    assert_eq!(with_reads(1_100..9_600), json!(["n2", [2, 1]]));
+}
+
+#[apply(trial!)]
+fn a_loss_long_after_the_last_fault_may_need_none() {
+    let during = [isolate(1, 2_000, "n2", "ok"), good_reads(1_100..15_000), read(15_000, "n2", &[])];
+    let ended = lost_element(&during, [&[7], &[], &[7]]).run("explain .");
+    assert!(ended.out_has("so the bug may need none. The closest is partition #1"), "{}", ended.out);
+}
+
+/// Describes two nodes that each run this script.
+fn two_leaders(script: &str) -> Temblor {
     let temblor = Temblor::new();
     temblor.write("node.sh", format!("echo leads $1; {script}; touch up; while :; do sleep 0.05; done"));
     temblor.write(
@@ -98,10 +118,17 @@ fn shrunk(script: &str) -> String {
          promises.logs = ['one-leader-per-term']\n\
          process = [{ name = 'p', command = ['sh', '{here}/node.sh', '{number}'], leader = ['leads <term>'] }]",
     );
+    temblor
+}
+
+/// Shrinks a run with a pause of n1 and one of n2. The file `node.sh.shrinking` appears after that run.
+fn shrunk(script: &str) -> String {
+    let temblor = two_leaders(script);
     let pause = |id: u64| json!({ "id": id, "when": { "at_us": id * 400_000 }, "for_us": 200_000, "fault": { "pause": { "node": format!("n{id}") } } });
     temblor.write_plan("my.toml --time-limit 2", &json!({ "faults": [pause(1), pause(2)] }));
 
     temblor.run_in_time("run my.toml --plan plan.json", 1);
+    temblor.write("node.sh.shrinking", "");
     Vec::from_iter(temblor.run("shrink results/latest").expect(1).out.split_whitespace()).join(" ")
 }
 
@@ -117,4 +144,54 @@ fn shrinking_proves_the_one_fault_that_is_needed() {
 fn the_control_clears_a_suspect_that_only_happened_to_be_there() {
     let text = shrunk("trap 'echo leads 7; exit' TERM");
     assert!(text.contains("needs no fault"), "{text}");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn shrinking_proves_a_pair_of_faults() {
+    let text = shrunk("trap 'echo leads 7' CONT");
+    assert!(text.contains("needs pause #1 at n1 and pause #2 at n2, and no other fault"), "{text}");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_plan_that_failed_only_once_is_dropped_and_nothing_is_called_needed() {
+    let text = shrunk("trap 'echo leads 7' CONT; [ $1 = 2 ] && rm $0.shrinking && echo leads 1");
+    assert!(text.contains("pause #1 at n1 and pause #2 at n2, but it sometimes fails with fewer faults"), "{text}");
+    assert!(!text.contains("needs"), "{text}");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn another_failure_in_a_replay_is_saved_and_listed_as_new() {
+    let temblor = two_leaders(
+        "trap 'trap - CONT; mkdir $0.once && echo panic: torn page >&2 || echo panic: null pointer >&2; exit 3' CONT; \
+         [ $1 = 2 ] || trap - CONT",
+    );
+    temblor
+        .write("campaign.toml", "runs = 1\n[[scenario]]\nsystems = ['my.toml']\nfaults = ['pause']\ntime-limit = '2s'");
+
+    let ended = temblor.run("campaign campaign.toml --seed 1").expect(1);
+    assert!(ended.out_has("only in a replay of another failure") && ended.out_has("2 new failures"), "{}", ended.out);
+    let saved = temblor.run("regressions list").out;
+    assert!(saved.contains("torn page") && saved.contains("null pointer"), "{saved}");
+}
+
+#[apply(trial!)]
+fn a_fault_that_began_after_the_violation_is_not_its_cause_whatever_shrinking_has_left() {
+    let during =
+        [read(2_000, "n2", &[7]), isolate(1, 2_100, "n2", "ok"), read(3_000, "n2", &[]), isolate(2, 8_000, "n2", "ok")];
+    let temblor = lost_element(&during, [&[7], &[], &[7]]);
+    let fault = json!({ "id": 2, "when": { "at_us": 0 }, "fault": { "partition": { "cut": [["n1", "n2"]] } } });
+    temblor.write_plan("fifo --nodes 3", &json!({ "faults": [fault] }));
+    temblor.write("shrunk.json", temblor.read("plan.json"));
+    temblor.write("shrink-result.json", r#"{ "property": "reads-complete", "needs": [2] }"#);
+
+    assert_eq!(diagnosis(&temblor), json!(["n2", [1]]));
+    let ended = temblor.run("explain .");
+    assert!(
+        ended.out_has("A smaller plan fails too, with only partition #2") && !ended.out_has("needs"),
+        "{}",
+        ended.out
+    );
 }

@@ -37,7 +37,12 @@ impl RankedFault {
 impl Suspects {
     /// Each of the best suspects alone.
     pub(super) fn singles(&self, plan: &Plan) -> Vec<Candidate> {
-        self.ranking.iter().take(TRIED).filter_map(|fault| self.isolated(plan, &[fault])).collect()
+        let mut candidates = Vec::new();
+        if self.may_need_no_fault {
+            candidates.push(self.without_faults(plan));
+        }
+        candidates.extend(self.ranking.iter().take(TRIED).filter_map(|fault| self.isolated(plan, &[fault])));
+        candidates
     }
 
     /// The best suspects in pairs, and no fault at all.

@@ -29,6 +29,8 @@ pub struct Suspects {
     pub ranking: Vec<RankedFault>,
     /// When something was first seen to be wrong, us.
     pub first_bad_us: u64,
+    /// Whether a bug that needs no fault is likelier than any fault in the ranking.
+    pub may_need_no_fault: bool,
 }
 
 impl Suspects {

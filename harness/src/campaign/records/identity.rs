@@ -118,7 +118,10 @@ impl Identity {
     /// Whether a failure that this one explains is probably the same, though nobody has seen this one today: a promise breaks in the same
     /// way, or the trouble is the same.
     pub fn resembles(&self, other: &Identity) -> bool {
-        let has = |one: &Identity, symptom: &Symptom| one.symptom == *symptom || one.shows.contains(symptom);
+        let has = |one: &Identity, symptom: &Symptom| {
+            let mut own = one.shows.iter().chain([&one.symptom]);
+            own.any(|own| own == symptom || own.property == symptom.property && has_random_shape(&own.property))
+        };
         self.needs == other.needs || has(self, &other.symptom) || has(other, &self.symptom)
     }
 

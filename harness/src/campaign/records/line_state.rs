@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::Doubt;
 
 /// Ends the note on a failure that had no saved plan for the situation of its run.
@@ -87,9 +88,18 @@ pub(crate) struct TriageState {
     /// Whether it has also failed, less reliably, with fewer faults than its smallest plan has.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_failed_with_fewer: bool,
-    /// The different failures that its replays have shown, in words.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub other_failures: String,
+    /// The new, different failures that its replays have shown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replay_failures: Vec<ReplayFailure>,
+}
+
+/// A failure that has shown in the replay of another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReplayFailure {
+    pub system: String,
+    pub cause: Cause,
+    /// The name of its regression. The folder of the replay has that name too, and is in that of the replayed run.
+    pub regression: String,
 }
 
 /// What replays on real processes have shown.

@@ -258,7 +258,11 @@ pub fn details(failure: &FailureSummary) -> String {
         }
     };
     if failure.count == 0 {
-        let plan = if failure.is_new { "the plan of another regression" } else { "the plan of its regression" };
+        let plan = match (failure.is_new, &failure.folder) {
+            (true, Some(_)) => "a replay of another failure",
+            (true, None) => "the plan of another regression",
+            (false, _) => "the plan of its regression",
+        };
         return format!("{system}: {property} ({shape}), only in {plan}{changed}");
     }
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
@@ -279,8 +283,11 @@ pub fn details(failure: &FailureSummary) -> String {
 
 /// The name that `temblor regressions verify` takes.
 pub fn kept_as(failure: &FailureSummary) -> Option<String> {
-    let words =
-        if failure.is_new && failure.count == 0 { "found while retrying regression" } else { "saved as regression" };
+    let words = if failure.is_new && failure.count == 0 && failure.folder.is_none() {
+        "found while retrying regression"
+    } else {
+        "saved as regression"
+    };
     failure.regression.as_ref().map(|name| format!("{words} {name}"))
 }
 

@@ -97,6 +97,15 @@ pub(crate) fn distinct_failures(
         }
         distinct.failures.push(failure);
     }
+
+    for (line, state) in entries.triages() {
+        for other in &state.replay_failures {
+            // A later run may have had it too.
+            if distinct.failures.iter().all(|listed| listed.regression.as_ref() != Some(&other.regression)) {
+                distinct.failures.push(group::of_replay(line.k, other));
+            }
+        }
+    }
     distinct
 }
 

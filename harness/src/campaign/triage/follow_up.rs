@@ -133,7 +133,6 @@ pub(crate) fn follow_up(
         open.line.learn(&open.regression);
         open.state.replays = replays(&open.regression);
         open.line.unshrunk = often(&open.regression)
-            + &open.state.other_failures
             + &open.state.longer_wait
             + &open.state.shrinking_note
             + open.state.situation_note();
@@ -215,7 +214,7 @@ impl Open<'_> {
             return Ok(false);
         };
         for (cause, replay) in others {
-            self.state.other_failures.extend(other_failure::save(self.context, self.run.k, &cause, &replay)?);
+            self.state.replay_failures.extend(other_failure::save(self.context, self.run.k, &cause, &replay)?);
         }
         if tried.found.is_none() {
             return Ok(false);
@@ -306,7 +305,8 @@ impl Open<'_> {
             };
         };
 
-        let progress = Progress { is_finished: is_done, is_proven };
+        let progress =
+            Progress { is_finished: is_done, is_proven, has_failed_with_fewer: search.has_failed_with_fewer };
         Shrunk::write(&evidence, &plan, &self.cause.property, progress).context("failed to write the smallest plan")?;
         checkpoint.save(&plan, progress);
         self.show(&evidence)?;
@@ -324,7 +324,11 @@ impl Open<'_> {
         if is_done {
             return Ok((Shrinking::Finished, said));
         }
-        let goes_on_later = depth == Depth::Suspects && !self.is_outlier || self.context.is_interrupted();
+        // An outlier is only isolated.
+        if self.is_outlier && !self.context.is_interrupted() {
+            return Ok((Shrinking::Unfinished, said));
+        }
+        let goes_on_later = depth == Depth::Suspects || self.context.is_interrupted();
         let shrinking = if goes_on_later { Shrinking::Pending } else { Shrinking::Unfinished };
         Ok((shrinking, format!("{said}; {UNFINISHED}")))
     }

@@ -132,6 +132,19 @@ pub(crate) fn of_cause(
             regression
         }
     };
+    pick_free_name(context, cell, &mut regression, earlier)?;
+    line.learn(&regression);
+    line.was_hidden = was_hidden(context, cell, &failed.property);
+    Ok((Triaged { line, regression }, state))
+}
+
+/// Gives a regression a name that no other failure has.
+fn pick_free_name(
+    context: &CampaignContext<'_>,
+    cell: &Cell,
+    regression: &mut Regression,
+    earlier: &Earlier,
+) -> Result<()> {
     // A fixed or hidden failure keeps its file, so that its plan is tried again.
     while let Some(today @ (Today::Fixed | Today::FailsOtherwise)) = earlier.get(&regression.name()) {
         if *today != Today::Fixed && regression.identity().error().is_some() {
@@ -139,15 +152,14 @@ pub(crate) fn of_cause(
         }
         regression.before += 1;
     }
+
     let Definition { cells, regressions, .. } = context.definition;
     let mut kept = regressions::load_for(cells, regressions)?;
     kept.retain(|one| !is_of_system(context, one, cell));
     while kept.iter().any(|other| other.name() == regression.name()) {
         regression.before += 1;
     }
-    line.learn(&regression);
-    line.was_hidden = was_hidden(context, cell, &failed.property);
-    Ok((Triaged { line, regression }, state))
+    Ok(())
 }
 
 /// The state of a failure that this obstacle keeps from being shrunk in virtual time.

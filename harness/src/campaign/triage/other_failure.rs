@@ -4,10 +4,12 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::{Earlier, known};
+use super::{Earlier, known, pick_free_name};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::with_error;
+use crate::campaign::records::journal;
+use crate::campaign::records::line_state::ReplayFailure;
 use crate::campaign::regression::regressions::Regression;
 use crate::campaign::settings::definition::cell_of;
 use crate::config::options::Executor;
@@ -15,9 +17,14 @@ use crate::runner::engine::cause::Cause;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
 
-/// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns a clause for
-/// the reports, or `None` if the failure is known.
-pub(super) fn save(context: &CampaignContext<'_>, k: u64, cause: &Cause, replay: &Path) -> Result<Option<String>> {
+/// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns `None`
+/// if the failure is known.
+pub(super) fn save(
+    context: &CampaignContext<'_>,
+    k: u64,
+    cause: &Cause,
+    replay: &Path,
+) -> Result<Option<ReplayFailure>> {
     let definition = context.definition;
     let cell = cell_of(definition, k);
     let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
@@ -26,7 +33,14 @@ pub(super) fn save(context: &CampaignContext<'_>, k: u64, cause: &Cause, replay:
     let mut regression =
         Regression::new(cell, Executor::Processes, &definition.base, &failure, &shape, &cause.sentence, plan);
     regression.under = [cell.under()].into();
-    if known(context, cell, &regression, &Earlier::new())?.is_some() || !regression.keep(&definition.regressions)? {
+
+    let entries = journal::read_entries(&context.folder.journal())?;
+    let earlier = Earlier::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.today)));
+    if known(context, cell, &regression, &earlier)?.is_some() {
+        return Ok(None);
+    }
+    pick_free_name(context, cell, &mut regression, &earlier)?;
+    if !regression.keep(&definition.regressions)? {
         return Ok(None);
     }
 
@@ -36,5 +50,5 @@ pub(super) fn save(context: &CampaignContext<'_>, k: u64, cause: &Cause, replay:
     std::fs::create_dir_all(&folder)
         .and_then(|()| std::fs::rename(replay, &folder))
         .with_context(|| format!("failed to create {below}"))?;
-    Ok(Some(format!("a replay had another failure of {}, saved as a regression and in {below}; ", cause.property)))
+    Ok(Some(ReplayFailure { system: cell.what(), cause: cause.clone(), regression: regression.name() }))
 }

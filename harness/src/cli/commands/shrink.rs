@@ -48,9 +48,7 @@ enum End {
 struct Outcome<'a> {
     plan: &'a Plan,
     failure: &'a Cause,
-    end: End,
-    /// Whether the failure needs each fault of the plan.
-    is_proven: bool,
+    progress: Progress,
 }
 
 /// Shrinks the plan of a run.
@@ -103,12 +101,9 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     if interrupts.count() > 0 {
         return Ok(interrupted(&past, executor));
     }
-    run_again(
-        args,
-        &past,
-        &Outcome { plan: &smallest, failure: &failure, end, is_proven: matches!(end, End::Done) },
-        executor,
-    )
+    let is_finished = matches!(end, End::Done);
+    let progress = Progress { is_finished, is_proven: is_finished, has_failed_with_fewer: false };
+    run_again(args, &past, &Outcome { plan: &smallest, failure: &failure, progress }, executor)
 }
 
 /// Says how to go on with the smallest plan so far.
@@ -205,16 +200,11 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
 }
 
 /// Keeps the result with the original run, and with a run of the smallest plan. Their pages tell it, and the latter is explained.
-fn show(past: &PastRun, run: &Path, Outcome { plan, failure, end, is_proven }: &Outcome<'_>) -> Result<()> {
+fn show(past: &PastRun, run: &Path, Outcome { plan, failure, progress }: &Outcome<'_>) -> Result<()> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     for folder in [run, &past.folder] {
-        Shrunk::write(
-            folder,
-            plan,
-            &failure.property,
-            Progress { is_finished: matches!(end, End::Done), is_proven: *is_proven },
-        )
-        .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
+        Shrunk::write(folder, plan, &failure.property, *progress)
+            .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
         let history = History::open(folder)?;
         html::run::write(&history, &history.judge(&options(&judge)?)?, folder, &folder.join(REPORT))?;
     }

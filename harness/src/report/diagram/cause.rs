@@ -75,6 +75,9 @@ impl Diagram {
                 None => causes.push((key, vec![arrow.to.0])),
             }
         }
+        if let Some(blamed) = self.cluster.opening.as_ref().and_then(|opening| opening.fault_name.as_ref()) {
+            causes.sort_by_key(|(key, _)| !key.why.ends_with(blamed));
+        }
         causes.iter().take(NAMED).map(|(key, to)| self.sentence(key, to)).collect()
     }
 

@@ -265,6 +265,9 @@ impl FaultSpan {
             return "all links".to_owned();
         }
         let named = |set: &BTreeSet<usize>| listed(set.iter().map(|node| nodes[*node].as_str()));
+        if from == to && from.len() > 2 && pairs.len() == from.len() * (from.len() - 1) {
+            return format!("all links among {}", named(&from));
+        }
         if from.is_disjoint(&to) && pairs.len() == from.len() * to.len() {
             return format!("{} → {}", named(&from), named(&to));
         }

@@ -69,7 +69,8 @@ pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Pas
             passages.push(passage(evidence, &lost.first, Told { message: Some(*message), delivery: None, note }));
         }
     }
-    let before = frames.last_before.iter().flatten().map(|frame| {
+    // Packets arrive all the time, so the last one before a crash says nothing.
+    let before = frames.last_before.iter().flatten().filter(|frame| !super::traffic::is_flow(frame)).map(|frame| {
         let name = if frame.body.is_empty() { frame.key.clone() } else { super::body::summary(&frame.body) };
         passage(evidence, frame, Told { message: None, delivery: None, note: format!("{name} arrives") })
     });

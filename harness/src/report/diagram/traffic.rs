@@ -397,6 +397,11 @@ impl Traffic {
     }
 }
 
+/// Whether a line of a trace stands for packets, and not for one message.
+pub(super) fn is_flow(frame: &TracedFrame) -> bool {
+    Naming::of(frame) == Naming::Flows
+}
+
 impl Naming {
     fn of(frame: &TracedFrame) -> Self {
         match port(&frame.key) {

@@ -5,7 +5,7 @@
 
 use maud::{Markup, html};
 
-use super::layout::{LANE, Layout, NAME_MAX, TOP, fault_name, label};
+use super::layout::{LANE, Layout, NAME_MAX, SHORT, TOP, fault_name, label};
 use super::safe_text;
 use crate::host::text::{clipped, columns, harmless};
 use crate::report::diagram::Times;
@@ -19,8 +19,6 @@ const SLANT: f64 = 26.0;
 const GROWS: f64 = 1.3;
 /// It shrinks this much in a narrow space before it scrolls.
 const SHRINKS: f64 = 0.7;
-/// The longest label in the middle of its column, in characters.
-const SHORT: usize = 12;
 /// Where a lost frame ends on its way, from 0 to 1 ...
 const LOST_AT: f64 = 0.8;
 /// ... and where the label of a frame that arrived is.

@@ -19,6 +19,8 @@ const COLUMN_MIN: f64 = 72.0;
 const GAP: f64 = 46.0;
 /// The longest name of a node that is not cut, in characters.
 pub const NAME_MAX: usize = 16;
+/// The longest label in the middle of its column, in characters. A longer one begins at its mark.
+pub(super) const SHORT: usize = 12;
 /// The longest label of a link fault, in characters.
 const FAULT_MAX: usize = 90;
 /// The longest label of a client's request or reply, in characters.
@@ -47,7 +49,10 @@ impl Layout {
         let mut columns = Vec::new();
         for (row, what) in diagram.rows.iter().enumerate() {
             at += diagram.gap_before(row).map_or(0.0, |_| GAP);
-            let label = |mark: &Mark| wide(&label(mark, &diagram.row_kind(row), &diagram.lanes)) + 16.0;
+            let label = |mark: &Mark| {
+                let text = label(mark, &diagram.row_kind(row), &diagram.lanes);
+                wide(&text) + if self::columns(&text) > SHORT { COLUMN_MIN / 2.0 } else { 16.0 }
+            };
             let label = what.marks.iter().map(label).fold(COLUMN_MIN, f64::max);
             // The name of a frame and the reason for its loss are to the right of it.
             let why = diagram

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Case, Group, is_same};
 use crate::campaign::records::failure_summary::FailureSummary;
-use crate::campaign::records::identity::{Identity, split_error, without_workload};
+use crate::campaign::records::folder::CampaignFolder;
+use crate::campaign::records::identity::{Identity, Symptom, split_error, without_workload};
+use crate::campaign::records::line_state::{ReplayFailure, Shrinking};
 use crate::campaign::records::reached::{FailedItems, RunItem, Wording};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::host::sort::SortCold;
@@ -41,8 +43,9 @@ impl<'g> Group<'g> {
         let outliers = self.cases.iter().filter_map(|case| Some((case.run.k, case.state?)));
         outliers
             .filter(|(_, state)| state.is_isolated && !state.is_replayed)
-            .map(|(k, state)| {
-                format!("; run {k} failed without that, so it may be another bug: {}", state.shrinking_note)
+            .map(|(k, state)| match state.shrinking {
+                Shrinking::Pending => format!("; run {k} failed without that, so it may be another bug"),
+                _ => format!("; run {k} failed without that, so it may be another bug: {}", state.shrinking_note),
             })
             .collect()
     }
@@ -198,6 +201,17 @@ fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
 /// A failure that no run of this campaign showed, but the plan that is kept of it.
 fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
     let Identity { system, symptom, .. } = regression.shown();
+    let is_changed = !is_new && regression.is_changed;
+    FailureSummary { is_new, is_changed, ..without_runs(system, symptom, &regression.why, &regression.name) }
+}
+
+/// A failure that only a replay of run `k` showed.
+pub(super) fn of_replay(k: u64, ReplayFailure { system, cause, regression }: &ReplayFailure) -> FailureSummary {
+    let folder = Some(format!("{}/{regression}", CampaignFolder::run(k)));
+    FailureSummary { folder, ..without_runs(system.clone(), Symptom::of_cause(cause), &cause.sentence, regression) }
+}
+
+fn without_runs(system: String, symptom: Symptom, sentence: &str, regression: &str) -> FailureSummary {
     FailureSummary {
         system,
         scenarios: Vec::new(),
@@ -206,11 +220,11 @@ fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
         under: Vec::new(),
         was_hidden: false,
         shape: split_error(&symptom.shape).0.to_owned(),
-        sentence: regression.why.clone(),
-        is_new,
+        sentence: sentence.to_owned(),
+        is_new: true,
         back: None,
         was: String::new(),
-        is_changed: !is_new && regression.is_changed,
+        is_changed: false,
         count: 0,
         runs: Vec::new(),
         seed: 0,
@@ -218,6 +232,6 @@ fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
         unshrunk: String::new(),
         size: None,
         folder: None,
-        regression: Some(regression.name.clone()),
+        regression: Some(regression.to_owned()),
     }
 }

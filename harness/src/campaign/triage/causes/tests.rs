@@ -183,17 +183,24 @@ fn the_plan_that_fails_most_often_stands_for_a_failure() {
 
 #[test]
 fn a_failure_with_another_shape_and_other_needs_is_not_back_but_new() {
-    let rows: &[Row<'_>] = &[(104, "linearizable", &["linearizable"], &["crashes"])];
+    let rows: &[Row<'_>] = &[(104, "reads-complete", &["reads-complete"], &["crashes"])];
     for (shape, needs, today, news) in [
-        ("no-order", &[][..], "not-seen", "new"),
-        ("no-order", &[], "untried", "new"),
+        ("lost", &[][..], "not-seen", "new"),
+        ("lost", &[], "untried", "new"),
         ("missing", &[], "not-seen", "back again"),
-        ("no-order", &["crashes"], "not-seen", "back again"),
+        ("lost", &["crashes"], "not-seen", "back again"),
     ] {
-        let earlier = earlier(today, "linearizable", shape, needs, false);
-        let outline = format!("{news}: linearizable and [] in [104]");
+        let earlier = earlier(today, "reads-complete", shape, needs, false);
+        let outline = format!("{news}: reads-complete and [] in [104]");
         assert_eq!(found(rows, &[earlier]), [outline], "{shape} {needs:?} {today}");
     }
+}
+
+#[test]
+fn another_shape_of_a_violation_of_linearizability_is_no_new_failure() {
+    let rows: &[Row<'_>] = &[(104, "linearizable", &["linearizable"], &["crashes"])];
+    let earlier = earlier("not-seen", "linearizable", "no-order", &[], false);
+    assert_eq!(found(rows, &[earlier]), ["back again: linearizable and [] in [104]"]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
 use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
 use crate::store::folder::create_group;
-use crate::store::shrunk::Shrunk;
+use crate::store::shrunk::{Progress, Shrunk};
 
 /// Shrinks the plan of a run.
 pub(super) fn shrink(
@@ -43,12 +43,12 @@ pub(super) fn shrink(
     })?;
     let at_once = counted(search.width(), "run", "runs");
     note(&wrap(&format!("{}: {}; up to {at_once} in parallel", failure.property, size(&past.plan)), 0));
+    // An earlier proof is not taken over, because the program may have changed since.
+    let earlier = Shrunk::read(&past.folder, &failure.property).unwrap_or_default();
+    search.has_failed_with_fewer = earlier.has_failed_with_fewer;
     let first = match past.shrunk_plan(system) {
         Some(plan) if search.still_fails(&plan) => {
             note(GOING_ON);
-            if Shrunk::read(&past.folder, &failure.property).is_some_and(|shrunk| shrunk.is_proven) {
-                search.proven_plan = Some(plan.clone());
-            }
             plan
         }
         // It stays until there is something to replace it.
@@ -89,7 +89,9 @@ pub(super) fn shrink(
     if let Some((evidence, _)) = &evidence {
         let folder = create_group(&args.out, &system.base_name(), smallest.seed)?;
         move_run(evidence, &folder)?;
-        show(past, &folder, &Outcome { plan: &smallest, failure, end, is_proven })?;
+        let has_failed_with_fewer = search.has_failed_with_fewer;
+        let progress = Progress { is_finished: matches!(end, End::Done), is_proven, has_failed_with_fewer };
+        show(past, &folder, &Outcome { plan: &smallest, failure, progress })?;
     }
     search.error.take().iter().for_each(complain);
     Ok(Exit::Violation)

@@ -2,11 +2,13 @@
 //!
 //! 1. [`observations`] reads what the history shows beyond the witness.
 //! 2. [`window`] finds the wrong node, and the time between its last good observation and its first bad one.
-//! 3. [`ranking`] orders the faults by their distance from that node and that time. Proof from shrinking or a trace comes first.
+//! 3. [`ranking`] orders the faults by their distance from that node, and by their [`timing`]. Proof from shrinking or a trace comes first.
 //! 4. [`words`] says the result.
 
+mod copies;
 mod observations;
 mod ranking;
+mod timing;
 mod window;
 mod words;
 
@@ -32,18 +34,39 @@ pub(crate) struct Diagnosis {
     window: Window,
     /// The likeliest cause comes first.
     pub suspects: Vec<Suspect>,
+    /// How many suspects are likelier than a bug that needs no fault.
+    no_fault_rank: usize,
     shrunk: Option<Shrunk>,
+    /// Whether the smallest plan has a fault that began after this violation. It may then show a later one.
+    is_shrunk_to_later: bool,
 }
 
 impl Diagnosis {
     pub fn new(material: Material<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
         let shrunk = shrunk.filter(|shrunk| {
             let count = shrunk.faults.len();
-            count <= SHRUNK_MAX && (shrunk.is_proven || count <= 1 || count < material.evidence.faults.len())
+            count <= SHRUNK_MAX
+                && (shrunk.is_proven
+                    || shrunk.has_failed_with_fewer
+                    || count <= 1
+                    || count < material.evidence.faults.len())
         });
         let window = Window::find(material, observations);
-        let suspects = ranking::rank(material, observations, &window, shrunk.as_ref());
-        Self { window, suspects, shrunk }
+        let mut late_faults = material.evidence.faults.iter().filter(|fault| fault.began.1 > window.certain_ns);
+        let is_shrunk_to_later =
+            shrunk.as_ref().is_some_and(|shrunk| late_faults.any(|fault| shrunk.has(fault.id, &fault.f)));
+
+        let proof = shrunk.as_ref().filter(|_| !is_shrunk_to_later);
+        let (suspects, mut no_fault_rank) = ranking::rank(material, observations, &window, proof);
+        if proof.is_some_and(|shrunk| shrunk.faults.is_empty() && !shrunk.leaves_node_out) {
+            no_fault_rank = 0;
+        }
+        Self { window, suspects, no_fault_rank, shrunk, is_shrunk_to_later }
+    }
+
+    /// Whether no fault explains the time of the violation better than chance does.
+    pub fn may_need_no_fault(&self) -> bool {
+        self.no_fault_rank == 0
     }
 
     /// When something was first seen to be wrong, in ns.
@@ -79,6 +102,7 @@ impl Diagnosis {
             "node": self.window.node.map(|node| node_name(evidence, node)),
             "last_good": self.window.last_good.as_ref().map(Sighting::to_json),
             "first_bad": self.window.first_bad.to_json(),
+            "no_fault_rank": self.no_fault_rank,
             "suspects": Vec::from_iter(suspects),
         })
     }

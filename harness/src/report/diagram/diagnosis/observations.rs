@@ -1,7 +1,7 @@
 //! What a history shows about a violation beyond its witness. A witness is the shortest proof, so it may jump from an add to the
 //! final read. The reads in between show when the element was lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
 
 use serde_json::Value;
@@ -10,13 +10,17 @@ use temblor_checkers::faults::{FaultKind, FaultOp};
 use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_checkers::verdict::Witness;
+use temblor_workloads::chance::of_bytes;
 
+use super::copies::Copies;
 use super::window::Sighting;
 
 /// The number of ops to read after the last step, in which faults may still complete.
 const SLACK: u64 = 100_000;
 /// The most elections and faults to keep. The oldest are dropped.
 const KEPT: usize = 4_096;
+/// The most outputs to keep.
+const OUTPUTS_KEPT: usize = 200_000;
 
 /// The observations for one witness. Nodes are positions in the history's names.
 #[derive(Debug, Default)]
@@ -29,12 +33,21 @@ pub(crate) struct Observations {
     pub(super) element: Option<Element>,
     /// For each node, the messages of the witness in the order of their first deliveries.
     pub(super) deliveries: BTreeMap<usize, Vec<u64>>,
-    /// The latest state of each part, by node.
-    pub(super) copies: BTreeMap<String, BTreeMap<usize, Value>>,
-    /// The part whose copies are steps of the witness.
-    pub(super) part: Option<String>,
+    pub(super) copies: Copies,
+    /// The latest outputs up to the last step.
+    outputs: VecDeque<Output>,
     /// The open request of each client.
     requests: BTreeMap<u32, Request>,
+}
+
+/// A successful reply or a delivery.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Output {
+    pub index: u64,
+    pub time: u64,
+    pub node: usize,
+    /// A hash of its `f`.
+    pub kind: u64,
 }
 
 /// What all ops of one fault add up to, including its restarts.
@@ -87,6 +100,10 @@ impl Observations {
 
         while let Some(op) = reader.next()? {
             let is_step = steps.contains(&op.index);
+            if op.index <= last_step {
+                observations.note_output(&op, is_step, reader.names());
+            }
+
             match (op.process, &op.event) {
                 _ if op.index > last_step.saturating_add(SLACK) => break,
                 (_, Event::Other(other)) if other.f == "part" => observations.note_part(&other.value),
@@ -104,6 +121,37 @@ impl Observations {
             }
         }
         Ok(observations)
+    }
+
+    /// The outputs of one node, or else of all.
+    pub(super) fn outputs_of(&self, node: Option<usize>) -> impl DoubleEndedIterator<Item = &Output> {
+        self.outputs.iter().filter(move |output| node.is_none_or(|node| node == output.node))
+    }
+
+    fn note_output(&mut self, op: &Op, is_step: bool, names: &Names) {
+        // A refusal can be the wrong reply, but otherwise shows nothing.
+        let is_reply =
+            matches!(op.process, Process::Client(_)) && (op.kind == Kind::Ok || op.kind == Kind::Fail && is_step);
+        let (node, f) = match (op.process, &op.event) {
+            (Process::Node(node), Event::Deliver { .. }) => (Some(node), "deliver"),
+            (Process::Node(node), Event::Other(other)) if other.f == "deliver" => (Some(node), "deliver"),
+            _ if !is_reply => return,
+            (_, Event::Read { node, .. }) => (Some(*node), "read"),
+            (_, Event::Write { node, .. } | Event::Cas { node, .. }) => (Some(*node), "write"),
+            (_, Event::Other(other)) => (other.value["node"].as_str().and_then(|name| names.find(name)), &*other.f),
+            _ => return,
+        };
+        let Some(node) = node else { return };
+
+        self.outputs.push_back(Output {
+            index: op.index,
+            time: op.time,
+            node: node.at(),
+            kind: of_bytes(f.as_bytes()),
+        });
+        if self.outputs.len() > OUTPUTS_KEPT {
+            self.outputs.pop_front();
+        }
     }
 
     fn note_fault(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
@@ -142,11 +190,7 @@ impl Observations {
             Event::Leader { .. } => self.note_leader(op.time, node),
             Event::Other(other) if other.f == "leader" => self.note_leader(op.time, node),
             Event::Other(other) if other.f == COPY => {
-                let part = other.value["part"].to_string();
-                if steps.contains(&op.index) {
-                    self.part = Some(part.clone());
-                }
-                self.copies.entry(part).or_default().insert(node, other.value["state"].clone());
+                self.copies.note(op, node, &other.value, steps.contains(&op.index));
             }
             _ => {}
         }

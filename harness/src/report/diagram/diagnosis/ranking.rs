@@ -1,9 +1,9 @@
 //! Orders the faults of a run by how likely each is to have caused a violation.
 //!
-//! A fault gets a penalty for its distance in time, one for its distance from the wrong node, and one for being mild. They add up
-//! like negative logarithms of odds: one point means about a third as likely.
+//! The score of a fault is the product of weights for its place and its kind, and the likelihood of its [`Timing`]. The weights are
+//! relative to a kill or a pause of the wrong node. `ground_truth -- diagnosis` measures the result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use temblor_workloads::faults;
@@ -11,21 +11,32 @@ use temblor_workloads::faults;
 use super::super::faults::FaultSpan;
 use super::super::{Material, lanes, passage};
 use super::observations::Observations;
-use super::window::{Focus, Window};
+use super::timing::Timing;
+use super::window::{Window, is_about_watches, is_self_reported};
 use crate::store::shrunk::Shrunk;
 
-/// The penalties for a fault at the leader or another node of the witness, and for one at any other node.
-const INVOLVED_NODE: f64 = 1.25;
-const OTHER_NODE: f64 = 2.0;
-/// The penalty for a fault of links if a node has gone wrong by itself, with no write or message that had to reach it.
-const ONLY_LINKS: f64 = 0.5;
-/// The penalty for a fault that only slows things down.
-const MILD: f64 = 1.0;
-/// The penalty for a fault that began after the first bad observation.
-const TOO_LATE: f64 = 2.0;
-/// The weight of time within the window, and for a fault whose damage stays.
-const SLOW_DECAY: f64 = 0.4;
-/// Distances in time count in usual lengths of the run's faults, within these bounds in ns.
+/// The weights of a fault at the leader or another node of the witness, and of one at any other node.
+const INVOLVED_NODE: f64 = 0.35;
+const OTHER_NODE: f64 = 0.15;
+/// The weight of a fault of links that leaves a node with a majority.
+const SOME_LINKS: f64 = 0.5;
+/// The weights of faults whose damage stays, of partitions and stutters, of admin actions, and of faults that only slow things down.
+const DAMAGING: f64 = 2.0;
+const DISRUPTIVE: f64 = 0.7;
+const ROUTINE: f64 = 0.3;
+const MILD: f64 = 0.2;
+/// Each earlier fault of the same class and place that did no harm makes a fault this much less likely, up to so many.
+const REPEATED: f64 = 0.6;
+const REPEATS_MAX: usize = 4;
+/// The weight of a fault that bears directly on what went wrong.
+const DIRECT: f64 = 10.0;
+/// The weight of a bug that needs no fault.
+const NO_FAULT: f64 = 0.4;
+/// The last words of a node may be read so long after its end, in ns.
+const DYING_NS: u64 = 100_000_000;
+/// Damage that stays may take so many times longer to show.
+const DAMAGE_DELAY: u64 = 10;
+/// Harm is expected within half the usual length of the run's faults. These are the bounds of that length, in ns.
 const UNIT_MIN_NS: u64 = 20_000_000;
 const UNIT_MAX_NS: u64 = 1_000_000_000;
 
@@ -61,16 +72,18 @@ struct Ranking<'a> {
     window: &'a Window,
     /// The nodes of the witness.
     concerned: Vec<usize>,
-    unit_ns: u64,
+    timing: Timing,
+    delay_ns: u64,
 }
 
-/// The faults that had an effect and began in time, with the likeliest cause first.
+/// The faults that had an effect and began in time, with the likeliest cause first. Also returns how many of them are likelier
+/// than a bug that needs no fault.
 pub(super) fn rank(
     material: Material<'_>,
     observations: &Observations,
     window: &Window,
     shrunk: Option<&Shrunk>,
-) -> Vec<Suspect> {
+) -> (Vec<Suspect>, usize) {
     let concerned = lanes::concerned(material.witness, material.evidence);
     let traced = traced_faults(material, &concerned);
 
@@ -88,11 +101,18 @@ pub(super) fn rank(
         }
     }
 
-    let ranking = Ranking { material, observations, window, concerned, unit_ns: median_length_ns(&suspects) };
-    // Of equals, the latest comes first: the damage of an earlier one has had more time to show.
-    suspects.reverse();
-    suspects.sort_by_cached_key(|suspect| (suspect.basis, (ranking.penalty(suspect) * 1e6) as u64));
-    suspects
+    let delay_ns = median_length_ns(&suspects) / 2;
+    let timing = Timing::new(window, observations, delay_ns);
+    let ranking = Ranking { material, observations, window, concerned, timing, delay_ns };
+    let mut scored = Vec::from_iter(ranking.scores(&suspects).into_iter().zip(suspects));
+    scored.sort_by(|(score, suspect), (its_score, other)| {
+        suspect.basis.cmp(&other.basis).then(its_score.total_cmp(score))
+    });
+
+    let is_disturbed = scored.iter().any(|(_, suspect)| ranking.was_in_force(suspect));
+    let no_fault = ranking.timing.without_fault() * if is_disturbed { NO_FAULT / DIRECT } else { NO_FAULT };
+    let likelier = scored.partition_point(|(score, suspect)| suspect.basis < Basis::Guess || *score >= no_fault);
+    (scored.into_iter().map(|(_, suspect)| suspect).collect(), likelier)
 }
 
 /// The ids of the faults that dropped, delayed or duplicated a message of the witness.
@@ -142,63 +162,101 @@ impl Suspect {
         }
         Self { id: fault.id, position, begin_ns, end_ns, nodes, basis }
     }
-
-    /// The time from the fault to a moment, in ns; 0 if it was active then.
-    pub(super) fn distance_ns(&self, time: u64) -> u64 {
-        self.begin_ns.saturating_sub(time).max(time.saturating_sub(self.end_ns.unwrap_or(u64::MAX)))
-    }
 }
 
 impl Ranking<'_> {
-    fn penalty(&self, suspect: &Suspect) -> f64 {
-        let fault = &self.material.evidence.faults[suspect.position];
-        let is_mild = fault.f != "partition" && faults::find(&fault.f).is_some_and(|entry| entry.class == "link")
-            || ["stutter", "disk-slow"].contains(&fault.f.as_str());
-        let for_kind = match (is_mild, leaves_damage(fault)) {
-            (true, _) => 0.5 + MILD,
-            (false, false) => 0.5,
-            (false, true) => 0.0,
-        };
-        self.time_penalty(suspect, fault) + self.place_penalty(suspect, fault) + for_kind
+    /// The scores of suspects that are in the order in which they began.
+    fn scores(&self, suspects: &[Suspect]) -> Vec<f64> {
+        let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+        let mut scores = Vec::new();
+        for suspect in suspects {
+            let fault = &self.material.evidence.faults[suspect.position];
+            let for_place = self.place_weight(suspect, fault);
+
+            let class = faults::find(&fault.f).map_or(fault.f.as_str(), |entry| entry.class);
+            let earlier = counts.entry((class, &fault.action, for_place.to_bits())).or_default();
+            let for_repeats = REPEATED.powi((*earlier).min(REPEATS_MAX) as i32);
+            *earlier += 1;
+
+            let for_kind = kind_weight(fault) * if self.is_direct(suspect, fault) { DIRECT } else { 1.0 };
+            scores.push(for_place * for_kind * for_repeats * self.time_weight(suspect, fault));
+        }
+        scores
     }
 
-    fn time_penalty(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
-        let Window { last_good, first_bad, focus, .. } = self.window;
-        let distance = |time: u64| (suspect.distance_ns(time) as f64 / self.unit_ns as f64).ln_1p();
-        let decay = if leaves_damage(fault) { SLOW_DECAY } else { 1.0 };
-        if suspect.begin_ns > first_bad.time {
-            return TOO_LATE + distance(first_bad.time);
+    /// Whether the wrong node crashed before it had recovered from this fault, or a watcher went wrong after this compaction.
+    fn is_direct(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+        if is_about_watches(self.material.property) {
+            return fault.action.contains("compact");
         }
 
-        let Some(last_good) = last_good else {
-            return if *focus == Focus::End { decay * distance(first_bad.time) } else { 0.0 };
-        };
-        let focus_ns = if *focus == Focus::Start { last_good.time } else { first_bad.time };
-        let before_window = if suspect.begin_ns < last_good.time { distance(last_good.time) } else { 0.0 };
-        SLOW_DECAY * distance(focus_ns) + decay * before_window
+        let Window { node, first_bad, .. } = self.window;
+        let is_ongoing = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(DYING_NS) >= first_bad.time);
+        // A second crash may have interrupted the recovery that would have met the damage.
+        let has_served =
+            self.observations.outputs_of(*node).next_back().is_none_or(|last| Some(last.time) > suspect.end_ns);
+        let is_unrecovered = is_ongoing || leaves_damage(fault) && !has_served;
+        let hits_node = node.is_some_and(|node| suspect.nodes.contains(&node));
+        is_self_reported(self.material.property) && hits_node && is_unrecovered && fault.f != "stutter"
     }
 
-    fn place_penalty(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
-        let Material { evidence, roster, .. } = self.material;
-        let leader = self.observations.leaders.range(..=suspect.begin_ns).next_back().map(|(_, node)| *node);
-        let of_node = |node: usize| match self.window.node {
-            Some(wrong) if node == wrong => 0.0,
-            None if leader == Some(node) => 0.0,
-            _ if leader == Some(node) || self.concerned.contains(&node) || roster.is_backend(node) => INVOLVED_NODE,
-            _ => OTHER_NODE,
-        };
+    /// Whether a fault was disturbing the wrong node at the moment when that went wrong.
+    fn was_in_force(&self, suspect: &Suspect) -> bool {
+        let fault = &self.material.evidence.faults[suspect.position];
+        let period = suspect.begin_ns..suspect.end_ns.unwrap_or(u64::MAX).saturating_add(DYING_NS);
+        self.window.wrong_output.as_ref().is_some_and(|wrong| period.contains(&wrong.time))
+            && self.place_weight(suspect, fault) * kind_weight(fault) >= DISRUPTIVE
+    }
 
+    fn time_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
+        let end_ns = suspect.end_ns.unwrap_or(self.window.first_bad.time).max(suspect.begin_ns);
+        let period = suspect.begin_ns..end_ns;
+        let soon = self.timing.with_fault(&period, self.delay_ns);
+        if leaves_damage(fault) {
+            soon.max(self.timing.with_fault(&period, DAMAGE_DELAY * self.delay_ns))
+        } else {
+            soon
+        }
+    }
+
+    fn place_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
         // A call that was hit belongs to the application, wherever that shows.
         if fault.hit.is_some() {
-            return 0.0;
+            return 1.0;
         }
-        let of_victims = suspect.nodes.iter().map(|node| of_node(*node));
-        let ends = BTreeSet::from_iter(fault.links.iter().flat_map(|(from, to)| [*from, *to]));
-        let of_links = ends.into_iter().map(|node| {
-            of_node(node) + if is_cut_off(node, fault, evidence.nodes.len()) { 0.0 } else { INVOLVED_NODE }
-        });
-        let for_links = if self.window.last_good.is_none() { ONLY_LINKS } else { 0.0 };
-        of_victims.chain(of_links.map(|penalty| penalty + for_links)).fold(OTHER_NODE, f64::min)
+
+        let mut weight = OTHER_NODE;
+        for node in &suspect.nodes {
+            weight = weight.max(self.node_weight(*node, suspect));
+        }
+        for node in BTreeSet::from_iter(fault.links.iter().flat_map(|(from, to)| [*from, *to])) {
+            let share = if is_cut_off(node, fault, self.material.evidence.nodes.len()) { 1.0 } else { SOME_LINKS };
+            weight = weight.max(share * self.node_weight(node, suspect));
+        }
+        weight
+    }
+
+    fn node_weight(&self, node: usize, suspect: &Suspect) -> f64 {
+        let leader = self.observations.leaders.range(..=suspect.begin_ns).next_back().map(|(_, node)| *node);
+        let is_involved =
+            leader == Some(node) || self.concerned.contains(&node) || self.material.roster.is_backend(node);
+        match self.window.node.or(leader) {
+            Some(wrong) if node == wrong => 1.0,
+            None if is_involved || self.concerned.is_empty() => 1.0,
+            _ if is_involved => INVOLVED_NODE,
+            _ => OTHER_NODE,
+        }
+    }
+}
+
+fn kind_weight(fault: &FaultSpan) -> f64 {
+    match fault.f.as_str() {
+        _ if leaves_damage(fault) => DAMAGING,
+        _ if fault.is_action() => ROUTINE,
+        "fsync-error" | "read-error" | "disk-full" => DAMAGING,
+        "partition" | "flap" | "stutter" => DISRUPTIVE,
+        name if name == "disk-slow" || faults::find(name).is_some_and(|entry| entry.class == "link") => MILD,
+        _ => 1.0,
     }
 }
 

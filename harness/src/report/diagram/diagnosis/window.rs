@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use temblor_checkers::steps::Action;
-use temblor_checkers::verdict::{Bar, Step};
+use temblor_checkers::verdict::{Bar, Step, Witness};
 
 use super::super::evidence::OpMeaning;
 use super::super::{Material, is_fault};
+use super::copies::Copies;
 use super::observations::{Element, Observations};
 use crate::host::text::{clipped, harmless};
 
@@ -21,6 +22,8 @@ pub(super) struct Window {
     pub last_good: Option<Sighting>,
     pub first_bad: Sighting,
     pub focus: Focus,
+    /// The reply, delivery or exit with which the node may have gone wrong on the spot. For a loss, that is the acknowledgement.
+    pub wrong_output: Option<Sighting>,
     /// No fault that began after this time can be the cause, in ns. It is later than `first_bad` if that might have been mere lag.
     pub certain_ns: u64,
 }
@@ -72,22 +75,22 @@ impl Window {
                     window.follow_element(element);
                 }
             }
-            "replicas-agree" => {
-                let copies = observations.part.as_ref().and_then(|part| observations.copies.get(part));
-                window.node = copies.and_then(odd_one_out);
-                window.first_bad.node = window.node;
-                window.first_bad.fact = Some("had another copy than its peers".to_owned());
-            }
+            "replicas-agree" => window.follow_copies(material.witness, &observations.copies),
             "total-order" | "uniform-total-order" | "gap-free-order" | "one-order" => {
                 window.node = odd_one_out(&observations.deliveries);
                 window.begin_at_broadcast(material);
+                window.end_at_odd_delivery(material);
             }
             "fifo-order" | "causal-order" => window.end_at_overtaking(material),
-            "agreement" | "uniform-agreement" | "validity" => window.begin_at_broadcast(material),
+            "agreement" | "uniform-agreement" | "validity" => {
+                window.begin_at_broadcast(material);
+                window.wrong_output = window.first_output(observations).or(window.last_good.clone());
+            }
             // The steps of these show what went wrong, and none shows what was right.
-            "survives" | "recovers" | "assertions-hold" => {
+            property if is_self_reported(property) => {
                 window.last_good = None;
                 window.focus = Focus::End;
+                window.wrong_output = Some(window.first_bad.clone());
             }
             "tests-pass" => window.node = None,
             _ => window.follow_bars(material),
@@ -103,10 +106,15 @@ impl Window {
     }
 
     /// The window from the first step of the witness to its last.
-    fn between_steps(Material { witness, evidence, .. }: Material<'_>, observations: &Observations) -> Self {
+    fn between_steps(Material { property, witness, evidence, .. }: Material<'_>, observations: &Observations) -> Self {
         let steps = witness.steps.iter().filter(|step| !is_fault(step, &evidence.steps));
-        let last = steps.clone().max_by_key(|step| step.index).or(witness.steps.last());
-        let first_bad = last.map(Sighting::of_step).unwrap_or_default();
+        // The proof that a watcher has skipped a change may come after the skip.
+        let last = if is_about_watches(property) {
+            steps.clone().next_back()
+        } else {
+            steps.clone().max_by_key(|step| step.index)
+        };
+        let first_bad = last.or(witness.steps.last()).map(Sighting::of_step).unwrap_or_default();
 
         let heal_ns = observations.heal_ns.unwrap_or(u64::MAX);
         let first = steps.min_by_key(|step| step.index);
@@ -118,7 +126,28 @@ impl Window {
         };
 
         let node = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
-        Self { node, certain_ns: first_bad.time, last_good, first_bad, focus }
+        let is_output = observations.outputs_of(None).any(|output| output.index == first_bad.index);
+        let wrong_output = (is_output || focus == Focus::End).then(|| first_bad.clone());
+        Self { node, certain_ns: first_bad.time, last_good, first_bad, focus, wrong_output }
+    }
+
+    /// The wrong node's first output in the window, which is where it should have delivered a message.
+    fn first_output(&self, observations: &Observations) -> Option<Sighting> {
+        let begin = self.last_good.as_ref()?.index;
+        let output = observations.outputs_of(self.node).find(|output| output.index > begin)?;
+        Some(Sighting { index: output.index, time: output.time, node: Some(output.node), fact: None })
+    }
+
+    /// The window of a divergence begins at the last comparison that the odd copy passed.
+    fn follow_copies(&mut self, witness: &Witness, copies: &Copies) {
+        if witness.shape == "diverged" {
+            self.node = copies.odd_node();
+            self.first_bad.node = self.node;
+            self.first_bad.fact = Some("had a different copy from its peers".to_owned());
+        }
+        self.last_good = self.node.and_then(|node| copies.last_agreement(node));
+        self.focus = Focus::Anywhere;
+        self.wrong_output = None;
     }
 
     /// Narrows the window to the request that does not fit, and the last one that had ended before it.
@@ -135,6 +164,7 @@ impl Window {
         self.last_good = earlier.max_by_key(|bar| bar.begin_ns).map(|bar| sighting(bar, bar.begin_ns));
         self.first_bad = sighting(wrong, end_ns);
         self.certain_ns = end_ns;
+        self.wrong_output = Some(self.first_bad.clone());
         self.node = evidence.nodes.iter().position(|name| *name == wrong.node);
         self.focus = if self.last_good.is_some() { Focus::Start } else { Focus::End };
     }
@@ -143,8 +173,9 @@ impl Window {
     fn follow_element(&mut self, element: &Element) {
         self.focus = Focus::Start;
         self.last_good = Some(element.acknowledged.showing("acknowledged", element));
+        self.wrong_output = self.last_good.clone();
+        self.node = element.acknowledged.node;
         if let Some(dequeue) = &element.overtaken {
-            self.node = element.acknowledged.node;
             self.first_bad = dequeue.showing("returned a later element than", element);
         }
 
@@ -158,13 +189,17 @@ impl Window {
         };
         self.first_bad = first_absent.showing("lacked", element);
 
-        // An element that never left its node was doomed from the start, however long that node still showed it.
-        if lacking.len() > 1 && presences.iter().all(|read| read.node == element.acknowledged.node) {
-            self.node = element.acknowledged.node;
+        // An element that never reached all nodes was at risk from the start, however long some of them still showed it.
+        let has_stayed_put = presences.iter().all(|read| read.node == element.acknowledged.node);
+        let has_missed_a_node = lacking.iter().any(|(_, reads)| {
+            reads.last_present.is_none() && reads.first_absent.as_ref().is_some_and(|read| read.time < since_ns)
+        });
+        if lacking.len() > 1 && (has_stayed_put || has_missed_a_node) {
             return;
         }
 
         self.node = if let [(node, _)] = lacking[..] { Some(*node) } else { None };
+        self.wrong_output = Some(first_absent.clone());
         if let Some(read) = last_present {
             self.last_good = Some(read.showing("had", element));
             self.certain_ns = first_absent.time;
@@ -184,6 +219,20 @@ impl Window {
         }
     }
 
+    /// The witness of a total order may end with a correct node, but the harm shows in the first delivery of the odd one.
+    fn end_at_odd_delivery(&mut self, Material { witness, evidence, .. }: Material<'_>) {
+        let name = self.node.and_then(|node| evidence.nodes.get(node));
+        let own = witness.steps.iter().filter(|step| Some(&step.process) == name);
+        let deliveries = own.filter(|step| matches!(evidence.steps.action(step.index), Action::Delivers(_)));
+        if let Some(step) = deliveries.min_by_key(|step| step.index) {
+            self.first_bad = Sighting::of_step(step);
+            self.wrong_output = Some(self.first_bad.clone());
+            if self.last_good.take_if(|good| good.index >= step.index).is_some() {
+                self.focus = Focus::End;
+            }
+        }
+    }
+
     /// The witness of an order goes on until the overtaken message arrives, but the harm shows when it is overtaken.
     fn end_at_overtaking(&mut self, Material { witness, evidence, .. }: Material<'_>) {
         let action = |step: &Step| evidence.steps.action(step.index);
@@ -194,13 +243,23 @@ impl Window {
             && self.last_good.as_ref().is_some_and(|good| good.index < step.index)
         {
             self.first_bad = Sighting::of_step(step);
+            self.wrong_output = Some(self.first_bad.clone());
             self.focus = Focus::Start;
         }
     }
 }
 
+pub(super) fn is_about_watches(property: &str) -> bool {
+    property.starts_with("watch-")
+}
+
+/// Whether a node reports a violation of this property by itself, without being asked.
+pub(super) fn is_self_reported(property: &str) -> bool {
+    ["survives", "recovers", "assertions-hold"].contains(&property)
+}
+
 /// The only node whose view no other node shares, if at least two others agree.
-fn odd_one_out<T: PartialEq>(views: &BTreeMap<usize, T>) -> Option<usize> {
+pub(super) fn odd_one_out<T: PartialEq>(views: &BTreeMap<usize, T>) -> Option<usize> {
     let mut alone = views.iter().filter(|(_, view)| views.values().filter(|other| other == view).count() == 1);
     let (node, _) = alone.next()?;
     (views.len() > 2 && alone.next().is_none()).then_some(*node)

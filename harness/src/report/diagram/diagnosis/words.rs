@@ -14,8 +14,6 @@ use crate::store::shrunk::Shrunk;
 const NAMED: usize = 3;
 /// The greatest width of a step in a sentence, in columns.
 const STEP_MAX: usize = 140;
-/// Nodes may still be catching up for so long after a fault, in ns.
-const AFTERMATH_NS: u64 = 2_000_000_000;
 
 /// The sentences with which an explanation opens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +28,8 @@ pub(crate) struct Opening {
     pub has_cleared_faults: bool,
     /// When the likeliest cause began and ended, in ns.
     pub fault_ns: Option<(u64, u64)>,
+    /// Its name, such as `partition #1`.
+    pub fault_name: Option<String>,
 }
 
 impl Diagnosis {
@@ -47,6 +47,12 @@ impl Diagnosis {
         });
         let window = good.chain([format!("First seen wrong {}", seen(&self.window.first_bad, material))]).collect();
         let (cause, others) = match &self.shrunk {
+            Some(shrunk) if self.is_shrunk_to_later => {
+                let names = Vec::from_iter(shrunk.faults.iter().map(|(id, kind)| format!("{kind} #{id}")));
+                let later =
+                    format!("A smaller plan fails too, with only {}", and_listed(names.iter().map(String::as_str)));
+                (self.likeliest_cause(evidence), Some(later))
+            }
             Some(shrunk) if self.left_by_shrinking().is_none() => {
                 (Some(self.result_of_shrinking(shrunk, evidence)), self.likeliest_cause(evidence))
             }
@@ -57,7 +63,8 @@ impl Diagnosis {
         let fault_ns =
             self.followed().first().map(|first| (first.begin_ns, first.end_ns.unwrap_or(self.first_bad_ns())));
         let has_cleared_faults = self.left_by_shrinking().is_some_and(|left| left.len() < evidence.faults.len());
-        Some(Opening { window, cause, others, has_cleared_faults, fault_ns })
+        let fault_name = self.followed().first().map(|first| evidence.faults[first.position].name());
+        Some(Opening { window, cause, others, has_cleared_faults, fault_ns, fault_name })
     }
 
     fn result_of_shrinking(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {
@@ -77,10 +84,13 @@ impl Diagnosis {
             (true, _) if shrunk.leaves_node_out => {
                 "The smallest failing plan only leaves a node out of the heal".to_owned()
             }
-            (false, true) if shrunk.leaves_node_out => format!("Shrinking shows that this failure needs {names}"),
+            (false, true) if shrunk.leaves_node_out => format!("The smallest failing plan needs {names}"),
             // One failing run proves this.
-            (true, _) => "Shrinking shows that this failure needs no fault".to_owned(),
-            (false, true) => format!("Shrinking shows that this failure needs {names}, and no other fault"),
+            (true, _) => "The smallest failing plan needs no fault".to_owned(),
+            (false, true) => format!("The smallest failing plan needs {names}, and no other fault"),
+            (false, false) if shrunk.has_failed_with_fewer => {
+                format!("The smallest reliable plan has {names}, but it sometimes fails with fewer faults")
+            }
             (false, false) => format!("The smallest failing plan so far has only {names}"),
         }
     }
@@ -92,27 +102,27 @@ impl Diagnosis {
         }
 
         let fault = format!("{}, {}", first.name(evidence), first.period());
-        let begin_ns = self.window.last_good.as_ref().unwrap_or(&self.window.first_bad).time;
-        let is_calm = self
-            .suspects
-            .iter()
-            .all(|suspect| suspect.distance_ns(begin_ns) > AFTERMATH_NS && suspect.begin_ns < begin_ns);
-        Some(if self.suspects.len() == 1 && first.begin_ns <= self.first_bad_ns() {
+        Some(if self.may_need_no_fault() {
+            format!("No fault stands out, so the bug may need none. The closest is {fault}")
+        } else if self.suspects.len() == 1 {
             format!("The only fault up to then was {fault}")
-        } else if is_calm {
-            format!("All faults came well before that, so the cause is unclear. Best guess: {fault}")
         } else {
             format!("Likeliest cause (a guess): {fault}")
         })
     }
 
     fn other_suspects(&self, evidence: &Evidence) -> Option<String> {
-        let names = Vec::from_iter(self.suspects.iter().take(NAMED).skip(1).map(|suspect| suspect.name(evidence)));
-        match (names.len(), self.suspects.len().saturating_sub(NAMED)) {
-            (0, _) => None,
-            (1, _) => Some(format!("The other suspect is {}", names[0])),
-            (_, 0) => Some(format!("Other suspects: {}", names.join("; "))),
-            (_, more) => Some(format!("Other suspects: {}; and {more} more", names.join("; "))),
+        let mut names = Vec::from_iter(self.suspects.iter().map(|suspect| suspect.name(evidence)).take(NAMED));
+        let is_guess = self.suspects.first()?.basis == Basis::Guess;
+        if is_guess && (1..names.len()).contains(&self.no_fault_rank) {
+            names.insert(self.no_fault_rank, "no fault at all".to_owned());
+        }
+
+        match (&names[1..], self.suspects.len().saturating_sub(NAMED)) {
+            ([], _) => None,
+            ([name], _) => Some(format!("The other suspect is {name}")),
+            (names, 0) => Some(format!("Other suspects: {}", names.join("; "))),
+            (names, more) => Some(format!("Other suspects: {}; and {more} more", names.join("; "))),
         }
     }
 }
@@ -123,6 +133,8 @@ fn seen(sighting: &Sighting, Material { witness, evidence, .. }: Material<'_>) -
     let what = match (&sighting.fact, step) {
         (Some(fact), _) => format!("{} {fact}", sighting.node.map_or("a node", |node| node_name(evidence, node))),
         (None, Some(step)) if step.actor() == Actor::Nemesis => "the final check".to_owned(),
+        // The headline has said it all.
+        (None, Some(step)) if witness.sentence.contains(&step.what) => return format!("at {}", time(sighting.time)),
         (None, Some(step)) => clipped(&harmless(&format!("{} {}", step.process, step.what)), STEP_MAX),
         (None, None) => return format!("at {}", time(sighting.time)),
     };

@@ -18,6 +18,8 @@ use crate::host::text::counted;
 const CONTROLLED_MAX: usize = 4;
 /// A fault is needed if chance alone would give the results with and without it at most this often.
 const SIGNIFICANCE: f64 = 0.02;
+/// The runs of the original plan without any fault.
+const CALM_RUNS: usize = 4;
 /// The most runs without one fault.
 const CONTROLS_MAX: u64 = 12;
 
@@ -105,7 +107,7 @@ impl RealSearch<'_> {
             let Some(passes) = current.confirmed.controls_needed() else { return };
 
             // A short plan may only be too short for a failure that needs no fault.
-            let mut controls = vec![self.calm.clone()];
+            let mut controls = vec![self.calm.clone(); CALM_RUNS];
             for _ in 0..passes {
                 let faults = current.plan.faults.iter();
                 controls.extend(faults.map(|fault| current.clues.suspects.without_fault(&current.plan, fault)));

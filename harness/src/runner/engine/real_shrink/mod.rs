@@ -252,6 +252,7 @@ impl Clues {
 
             let diagnosis = diagnosis(&history, *violation)?;
             suspects.first_bad_us = clock.plan_us(diagnosis.first_bad_ns() / 1_000);
+            suspects.may_need_no_fault = diagnosis.may_need_no_fault();
             for suspect in &diagnosis.suspects {
                 // The partition around a node that is left out has no entry in the plan.
                 let Some(fault) = plan.faults.iter().find(|fault| u64::from(fault.id) == suspect.id) else { continue };
