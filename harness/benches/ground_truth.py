@@ -3,7 +3,8 @@
 
     ground_truth.py FOLDER NAME PEERS FLAW AT ODDITY    runs a node, whose flaw strikes at log position AT or later
 
-AT may also be `NODE/SECONDS/FAULT@NODE+...`: the flaw strikes that node so long after those nodes have met those faults.
+AT may also be `NODE/SECONDS/CHANCE/FAULT@NODE+...`: the flaw strikes that node so long after those nodes have met those faults.
+Each fault counts with that chance, so the culprit need not be the first of its kind.
 
 The nodes append their requests to one shared file and apply it in order, which stands in for consensus. A node only does so
 while it hears from a peer. An oddity is unusual but correct behaviour. Each node keeps a summary of its state in `copy`.
@@ -35,16 +36,16 @@ def error(code: int, text: str) -> Body:
 
 
 def record(fault: str, when: float) -> None:
-    """Notes the time of the first fault of this kind at this node."""
+    """Notes the time of the first fault of this kind that counts at this node."""
     path = Path(FOLDER, f"{fault}@{NAME}")
-    if not path.exists():
+    if not AT.isdigit() and not path.exists() and random.random() < float(AT.split("/")[2]):
         path.write_text(str(int(when * 1000)))
 
 
 def is_due(position: int) -> bool:
     if AT.isdigit():
         return position >= int(AT)
-    victim, latency, faults = AT.split("/")
+    victim, latency, _, faults = AT.split("/")
     paths = [Path(FOLDER, fault) for fault in faults.split("+")]
     return victim == NAME and all(path.exists() and path.stat().st_mtime + float(latency) <= time.time() for path in paths)
 

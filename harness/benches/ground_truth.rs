@@ -18,6 +18,7 @@ use std::{env, fs, thread};
 use anyhow::Result;
 use temblor_workloads::chance::mix;
 
+const THIS_BUILD: &str = env!("CARGO_BIN_EXE_temblor");
 const STAND_IN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/order/bus.py");
 const VIEWS: [&str; 3] = ["adapter", "flushed", "buffered"];
 const FLAWS: [&str; 10] = ["none", "none", "none", "none", "lost", "swapped", "repeated", "invented", "deaf", "leader"];
@@ -163,15 +164,20 @@ impl Case {
     }
 }
 
-fn command(arguments: &str, folder: &Path) -> Command {
-    let mut command = Command::new(env::var("TEMBLOR_BASELINE").unwrap_or(env!("CARGO_BIN_EXE_temblor").to_owned()));
+fn command(program: &str, arguments: &str, folder: &Path) -> Command {
+    let mut command = Command::new(program);
     command.args(arguments.split(' ')).current_dir(folder);
     command
 }
 
-/// Runs temblor in a folder, and returns its exit code and its output.
+/// Runs the baseline, or else this build.
 fn temblor(arguments: &str, folder: &Path) -> Result<(i32, String)> {
-    let output = command(arguments, folder).output()?;
+    output(&env::var("TEMBLOR_BASELINE").unwrap_or(THIS_BUILD.to_owned()), arguments, folder)
+}
+
+/// Runs a build of temblor in a folder, and returns its exit code and its output.
+fn output(program: &str, arguments: &str, folder: &Path) -> Result<(i32, String)> {
+    let output = command(program, arguments, folder).output()?;
     match output.status.code() {
         Some(code @ (0 | 1 | 3 | 4)) => Ok((code, String::from_utf8(output.stdout)?)),
         _ => anyhow::bail!("temblor {arguments}: {}", String::from_utf8_lossy(&output.stderr)),

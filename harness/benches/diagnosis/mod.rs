@@ -1,10 +1,10 @@
 //! Does temblor name the fault that really did the harm? `cargo bench --workspace --bench ground_truth -- diagnosis [DRAWS [FIRST]]`
 //!
 //! Each draw gives the store one flaw, which a drawn kind of fault at a drawn node sets off. The store records when it met that
-//! fault. With `shrink` in place of `diagnosis`, each red run is also shrunk, one at a time. The measures use only what earlier
-//! releases have too, so `TEMBLOR_BASELINE` works. The ranking was developed on seeds below 1000.
+//! fault. With `shrink` in place of `diagnosis`, each red run is also shrunk. If `TEMBLOR_BASELINE` names an earlier release, that
+//! makes the runs, and both builds explain and shrink each one. The ranking was tuned on seeds below 1000.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Mutex;
@@ -12,12 +12,14 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use anyhow::Result;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use temblor_workloads::chance::mix;
 use temblor_workloads::faults;
 use temblor_workloads::plan::Plan;
 
-use super::{Case, JOBS, command, figures, temblor};
+use super::{Case, JOBS, THIS_BUILD, command, figures, output, temblor};
 
 const HARMS: [(&str, &str); 7] = [
     ("set", "lost"),
@@ -33,7 +35,11 @@ const CLASSES: [&str; 3] = ["kill", "pause", "partition"];
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 /// The time from a fault to its harm, in seconds.
 const LATENCIES: [f64; 4] = [0.0, 0.0, 0.2, 1.0];
-const SHRINK_BUDGET: Duration = Duration::from_secs(120);
+/// The chance that a fault of the right kind sets the flaw off.
+const CHANCES: [f64; 3] = [1.0, 1.0, 0.5];
+const SHRINK_BUDGET: Duration = Duration::from_secs(150);
+/// Each call of `shrink` makes several runs in parallel.
+const SHRINK_JOBS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
@@ -53,16 +59,16 @@ struct Draw {
     at: String,
 }
 
-/// The results of the red runs with one kind of cause.
-#[derive(Default)]
-struct Scores {
-    runs: u32,
-    first: u32,
-    among_three: u32,
-    /// The time until only the needed faults were left, or else the budget.
-    shrink_times: Vec<Duration>,
-    true_needs: u32,
-    untrue_needs: u32,
+/// How one build did on one red run.
+struct Score {
+    is_baseline: bool,
+    cause: Cause,
+    /// How many innocent suspects it named before the cause.
+    rank: Option<usize>,
+    /// The time until only the needed faults were left.
+    isolated_after: Option<Duration>,
+    /// Whether it was true, if it said that the failure needs some faults.
+    claim: Option<bool>,
 }
 
 pub fn main() {
@@ -74,25 +80,54 @@ pub fn main() {
 
     let seeds = Mutex::new(first..first + draws);
     let next_seed = || seeds.lock().unwrap().next();
-    let table = Mutex::new(BTreeMap::new());
+    let scores = Mutex::new(Vec::new());
     thread::scope(|scope| {
-        for _ in 0..if shrinks() { 1 } else { JOBS } {
+        for _ in 0..if shrinks() { SHRINK_JOBS } else { JOBS } {
             scope.spawn(|| {
                 while let Some(seed) = next_seed() {
-                    Draw::new(seed).measure(&table).expect("a run could not be made");
+                    let of_draw = Draw::new(seed).measure().expect("a run could not be made");
+                    scores.lock().unwrap().extend(of_draw);
                 }
             });
         }
     });
 
-    println!("| Cause | Red runs | Named first | Among three | Seconds to isolate | True needs | Untrue needs |");
-    println!("| --- | --- | --- | --- | --- | --- | --- |");
-    for (cause, scores) in table.into_inner().unwrap() {
-        let Scores { runs, first, among_three, mut shrink_times, true_needs, untrue_needs } = scores;
-        shrink_times.sort_unstable();
-        let median = shrink_times.get(shrink_times.len() / 2).map_or("-".to_owned(), |time| time.as_secs().to_string());
-        println!("| {cause:?} | {runs} | {first} | {among_three} | {median} | {true_needs} | {untrue_needs} |");
+    println!(
+        "| Build | Cause | Red runs | Named first | Among three | Isolated | Median seconds | True needs | Untrue |"
+    );
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- |");
+    let scores = scores.into_inner().unwrap();
+    for (build, is_baseline) in [("baseline", true), ("this", false)] {
+        let own = scores.iter().filter(|score| score.is_baseline == is_baseline);
+        for cause in BTreeSet::from(CAUSES) {
+            print_row(
+                &format!("{build} | {cause:?}"),
+                &Vec::from_iter(own.clone().filter(|score| score.cause == cause)),
+            );
+        }
+        print_row(&format!("{build} | all"), &Vec::from_iter(own));
     }
+}
+
+fn print_row(title: &str, scores: &[&Score]) {
+    let mut times = Vec::from_iter(scores.iter().map(|score| score.isolated_after.unwrap_or(Duration::MAX)));
+    times.sort_unstable();
+    let median = match times.get(times.len() / 2) {
+        None => return,
+        Some(&Duration::MAX) => "-".to_owned(),
+        Some(time) => time.as_secs().to_string(),
+    };
+
+    let count = |counts: fn(&Score) -> bool| scores.iter().filter(|score| counts(score)).count();
+    println!(
+        "| {title} | {} | {} | {} | {} | {median} | {} | {} |",
+        scores.len(),
+        count(|score| score.rank == Some(0)),
+        count(|score| score.rank.is_some_and(|rank| rank < 3)),
+        count(|score| score.isolated_after.is_some()),
+        count(|score| score.claim == Some(true)),
+        count(|score| score.claim == Some(false)),
+    );
 }
 
 fn shrinks() -> bool {
@@ -118,13 +153,15 @@ impl Draw {
         let faults = Vec::from_iter(triggers.iter().map(|(class, node)| format!("{class}@{node}"))).join("+");
         let at = match cause {
             Cause::NoFault => (10 + draw(5, 100)).to_string(),
-            _ => format!("{victim}/{}/{faults}", LATENCIES[draw(5, LATENCIES.len())]),
+            _ => {
+                format!("{victim}/{}/{}/{faults}", LATENCIES[draw(5, LATENCIES.len())], CHANCES[draw(6, CHANCES.len())])
+            }
         };
         Self { case: Case { seed, view, flaw }, cause, triggers, at }
     }
 
-    /// Makes the run and scores it, if it is red. Keeps its files if the cause was not named first.
-    fn measure(&self, table: &Mutex<BTreeMap<Cause, Scores>>) -> Result<()> {
+    /// Makes the run and scores it, if it is red. Keeps its files if this build made an untrue claim.
+    fn measure(&self) -> Result<Vec<Score>> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         // Shrinking makes several runs at once, so each needs its own shared files.
         fs::write(folder.path().join("system.toml"), self.case.describe_store("{data}/..", &self.at))?;
@@ -133,42 +170,59 @@ impl Draw {
 
         let run = folder.path().join("results/latest").canonicalize()?;
         let culprits: Option<Vec<u64>> = self.triggers.iter().map(|(class, node)| culprit(&run, class, node)).collect();
-        let Some(culprits) = culprits.filter(|_| code == 1 && run.join("nodes/harm").exists()) else { return Ok(()) };
+        let Some(culprits) = culprits.filter(|_| code == 1 && run.join("nodes/harm").exists()) else {
+            return Ok(Vec::new());
+        };
 
-        let named = named_faults(&opening(folder.path())?);
-        let is_first = named.first().map_or(culprits.is_empty(), |first| culprits.contains(first));
-        let is_among_three =
-            if culprits.is_empty() { is_first } else { named.iter().take(3).any(|id| culprits.contains(id)) };
-        if !is_first {
-            println!("{} {}: named {named:?} for {culprits:?} in {}", self.case.flaw, self.at, folder.path().display());
-            folder.disable_cleanup(true);
+        let mut scores = Vec::new();
+        for program in env::var("TEMBLOR_BASELINE").iter().map(String::as_str).chain([THIS_BUILD]) {
+            for name in ["shrunk.json", "shrink-result.json"] {
+                let _ = fs::remove_file(run.join(name));
+            }
+
+            let is_cause = |suspect: &Option<u64>| suspect.map_or(culprits.is_empty(), |id| culprits.contains(&id));
+            let rank = named_suspects(&opening(program, folder.path())?).iter().position(is_cause);
+            let mut score = Score {
+                is_baseline: program != THIS_BUILD,
+                cause: self.cause,
+                rank,
+                isolated_after: None,
+                claim: None,
+            };
+            if shrinks() {
+                score.isolated_after = self.shrink(program, folder.path(), &run)?;
+                let has_claim = opening(program, folder.path())?.contains(" needs ");
+                score.claim = has_claim.then(|| self.is_isolated(&run));
+                println!("{} {} {}: {program}: {:.0?}", self.case.seed, self.case.flaw, self.at, score.isolated_after);
+            }
+
+            if score.claim == Some(false) && !score.is_baseline {
+                println!("an untrue claim in {}", folder.path().display());
+                folder.disable_cleanup(true);
+            }
+            scores.push(score);
         }
-
-        let mut table = table.lock().unwrap();
-        let scores = table.entry(self.cause).or_default();
-        scores.runs += 1;
-        scores.first += u32::from(is_first);
-        scores.among_three += u32::from(is_among_three);
-        if shrinks() { self.shrink(folder.path(), &run, scores) } else { Ok(()) }
+        Ok(scores)
     }
 
-    fn shrink(&self, folder: &Path, run: &Path, scores: &mut Scores) -> Result<()> {
+    /// Returns the time until only the needed faults were left. The baseline is stopped then; this build goes on to its claim.
+    fn shrink(&self, program: &str, folder: &Path, run: &Path) -> Result<Option<Duration>> {
         let words = format!("shrink results/latest --out shrunk --budget {}s", SHRINK_BUDGET.as_secs());
         let begun = Instant::now();
-        let mut child = command(&words, folder).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let mut isolated = None;
+        let mut child = command(program, &words, folder).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+
+        let mut isolated_after = None;
         while child.try_wait()?.is_none() {
             thread::sleep(Duration::from_millis(200));
-            isolated = if self.is_isolated(run) { isolated.or(Some(begun.elapsed())) } else { None };
+            if isolated_after.is_none() && self.is_isolated(run) {
+                isolated_after = Some(begun.elapsed());
+                if program != THIS_BUILD {
+                    kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM)?;
+                }
+            }
         }
-        scores.shrink_times.push(isolated.unwrap_or(SHRINK_BUDGET));
-
-        match (opening(folder)?.contains("this failure needs"), self.is_isolated(run)) {
-            (true, true) => scores.true_needs += 1,
-            (true, false) => scores.untrue_needs += 1,
-            (false, _) => {}
-        }
-        Ok(())
+        // A result that was taken back does not count.
+        Ok(isolated_after.filter(|_| self.is_isolated(run)))
     }
 
     /// Whether the smallest plan so far has one fault of each needed class, and no other.
@@ -199,19 +253,20 @@ fn culprit(run: &Path, class: &str, node: &str) -> Option<u64> {
 }
 
 /// The first paragraph of the explanation, in one line.
-fn opening(folder: &Path) -> Result<String> {
-    let (_, text) = temblor("explain results/latest", folder)?;
+fn opening(program: &str, folder: &Path) -> Result<String> {
+    let (_, text) = output(program, "explain results/latest", folder)?;
     Ok(text.split("\n\n").next().unwrap_or_default().replace('\n', " "))
 }
 
-/// The numbers after each `#`, without repeats.
-fn named_faults(text: &str) -> Vec<u64> {
-    let mut ids = Vec::new();
-    for id in text.split('#').skip(1).filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
-    {
-        if !ids.contains(&id) {
-            ids.push(id);
+/// The ids of the faults in an opening, without repeats. `None` stands for no fault at all.
+fn named_suspects(opening: &str) -> Vec<Option<u64>> {
+    let text = opening.replace("may need none", "#").replace("no fault at all", "#");
+    let mut suspects = Vec::new();
+    for rest in text.split('#').skip(1) {
+        let id = rest.split(|c: char| !c.is_ascii_digit()).next().and_then(|digits| digits.parse().ok());
+        if !suspects.contains(&id) {
+            suspects.push(id);
         }
     }
-    ids
+    if suspects.is_empty() { vec![None] } else { suspects }
 }
