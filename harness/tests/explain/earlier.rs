@@ -47,7 +47,7 @@ fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
         (10_005, "nemesis", "ok", "partition", cut),
     ]);
     let text = explained(&temblor);
-    assert!(text.contains("The only fault up to then was partition #1 (n2 | n3), from 9.0 s to 10.0 s"), "{text}");
+    assert!(text.contains("The closest is partition #1 (n2 | n3), from 9.0 s to 10.0 s"), "{text}");
     assert!(text.contains("partition #1 is healed"), "{text}");
     temblor.run("report .").expect(0);
     assert!(temblor.read("report.html").contains("from 9.0 s to 10.0 s"));
@@ -59,7 +59,7 @@ fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
 fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
     let temblor = stale_read(&[crash(1, 3_000, "n3"), crash(2, 6_000, "n2"), crash(3, 9_000, "n2")].concat());
     let text = explained(&temblor);
-    assert!(text.contains("the cause is unclear. Best guess: kill #3 at n2"), "{text}");
+    assert!(text.contains("may need none. The closest is kill #3 at n2"), "{text}");
     let mut plan: Value = serde_json::from_str(&temblor.run("plan kv --nemesis none --seed 1").expect(0).out).unwrap();
     plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1 }, "fault": { "kill": { "node": "n3" } } }]);
     temblor.write("shrunk.json", plan.to_string());

@@ -3,63 +3,71 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use temblor_checkers::op::Op;
+use temblor_checkers::op::{Names, Op};
 
 use super::window::{Sighting, odd_one_out};
-
-/// The most positions of a part to keep before the witness begins.
-const POSITIONS_KEPT: usize = 64;
 
 /// The copies that the nodes have reported.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     parts: BTreeMap<String, Part>,
-    /// The part and the position of the last copy in the witness.
-    disputed: Option<(String, Option<u64>)>,
+    /// The part whose copies are steps of the witness.
+    disputed: Option<String>,
+    /// The nodes that answered in the latest round.
+    answered: Vec<usize>,
 }
 
 #[derive(Debug, Default)]
 struct Part {
-    /// By position and node. Only states at the same position can be compared.
-    states: BTreeMap<Option<u64>, BTreeMap<usize, Value>>,
-    /// When each node last had the same copy as another one, before the witness.
+    /// The latest state of each node. A history only has the changes.
+    states: BTreeMap<usize, Value>,
+    /// For each node, the last round in which it had the same copy as all others that answered.
     agreements: BTreeMap<usize, Sighting>,
 }
 
+impl Part {
+    fn states_of(&self, nodes: &[usize]) -> BTreeMap<usize, &Value> {
+        nodes.iter().filter_map(|node| Some((*node, self.states.get(node)?))).collect()
+    }
+}
+
 impl Copies {
-    pub fn note(&mut self, op: &Op, node: usize, copy: &Value, is_step: bool) {
+    pub fn note_copy(&mut self, node: usize, copy: &Value, is_step: bool) {
         let name = copy["part"].to_string();
-        let position = copy["position"].as_u64();
         if is_step {
-            self.disputed = Some((name.clone(), position));
+            self.disputed = Some(name.clone());
         }
+        self.parts.entry(name).or_default().states.insert(node, copy["state"].clone());
+    }
 
-        let part = self.parts.entry(name).or_default();
-        let states = part.states.entry(position).or_default();
-        states.insert(node, copy["state"].clone());
-        if self.disputed.is_some() {
-            return;
-        }
+    pub fn note_round(&mut self, op: &Op, round: &Value, names: &Names) {
+        let answered = round["answered"].as_array().into_iter().flatten();
+        self.answered = answered.filter_map(|name| Some(names.find(name.as_str()?)?.at())).collect();
 
-        if states.len() > 1 && states.values().all(|state| *state == copy["state"]) {
-            for node in states.keys() {
-                let fact = Some("had the same copy as a peer".to_owned());
-                part.agreements.insert(*node, Sighting { index: op.index, time: op.time, node: Some(*node), fact });
+        for part in self.parts.values_mut() {
+            let (nodes, states): (Vec<usize>, Vec<&Value>) = part.states_of(&self.answered).into_iter().unzip();
+            if states.len() < 2 || states.iter().any(|state| *state != states[0]) {
+                continue;
             }
-        }
-        if part.states.len() > POSITIONS_KEPT {
-            part.states.pop_first();
+            for node in nodes {
+                let fact = Some("had the same copy as its peers".to_owned());
+                part.agreements.insert(node, Sighting { index: op.index, time: op.time, node: Some(node), fact });
+            }
         }
     }
 
     /// The node whose copy differs from that of all others.
     pub fn odd_node(&self) -> Option<usize> {
-        let (part, position) = self.disputed.as_ref()?;
-        odd_one_out(self.parts.get(part)?.states.get(position)?)
+        odd_one_out(&self.parts.get(self.disputed.as_ref()?)?.states_of(&self.answered))
     }
 
-    pub fn last_agreement(&self, node: usize) -> Option<Sighting> {
-        let (part, _) = self.disputed.as_ref()?;
-        self.parts.get(part)?.agreements.get(&node).cloned()
+    /// The last agreement of this node, or else the oldest such of any node.
+    pub fn last_agreement(&self, node: Option<usize>) -> Option<Sighting> {
+        let part = self.disputed.as_ref()?;
+        let agreements = self.parts.get(part)?.agreements.values();
+        agreements
+            .filter(|agreement| node.is_none() || agreement.node == node)
+            .min_by_key(|agreement| agreement.time)
+            .cloned()
     }
 }

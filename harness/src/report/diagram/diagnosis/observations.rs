@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
 
 use serde_json::Value;
-use temblor_checkers::copies::COPY;
+use temblor_checkers::copies::{COPY, ROUND};
 use temblor_checkers::faults::{FaultKind, FaultOp};
 use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
@@ -107,6 +107,9 @@ impl Observations {
             match (op.process, &op.event) {
                 _ if op.index > last_step.saturating_add(SLACK) => break,
                 (_, Event::Other(other)) if other.f == "part" => observations.note_part(&other.value),
+                (Process::Nemesis, Event::Other(other)) if other.f == ROUND => {
+                    observations.copies.note_round(&op, &other.value, reader.names());
+                }
                 (Process::Nemesis, Event::Other(other)) => observations.note_fault(&op, other, reader.names()),
                 (Process::Node(node), _) => observations.note_report(&op, node.at(), witness, &steps),
                 (Process::Client(client), _) if op.kind == Kind::Invoke => {
@@ -190,7 +193,7 @@ impl Observations {
             Event::Leader { .. } => self.note_leader(op.time, node),
             Event::Other(other) if other.f == "leader" => self.note_leader(op.time, node),
             Event::Other(other) if other.f == COPY => {
-                self.copies.note(op, node, &other.value, steps.contains(&op.index));
+                self.copies.note_copy(node, &other.value, steps.contains(&op.index));
             }
             _ => {}
         }

@@ -176,7 +176,9 @@ impl Ranking<'_> {
             let class = faults::find(&fault.f).map_or(fault.f.as_str(), |entry| entry.class);
             let earlier = counts.entry((class, &fault.action, for_place.to_bits())).or_default();
             let for_repeats = REPEATED.powi((*earlier).min(REPEATS_MAX) as i32);
-            *earlier += 1;
+            if self.timing.has_outputs() {
+                *earlier += 1;
+            }
 
             let for_kind = kind_weight(fault) * if self.is_direct(suspect, fault) { DIRECT } else { 1.0 };
             scores.push(for_place * for_kind * for_repeats * self.time_weight(suspect, fault));
@@ -184,8 +186,12 @@ impl Ranking<'_> {
         scores
     }
 
-    /// Whether the wrong node crashed before it had recovered from this fault, or a watcher went wrong after this compaction.
+    /// Whether the wrong node crashed before it had recovered from this fault, claimed to lead while the fault cut it off, or went
+    /// wrong as a watcher after this compaction.
     fn is_direct(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+        if self.material.property == "one-leader-per-term" {
+            return self.was_in_force(suspect);
+        }
         if is_about_watches(self.material.property) {
             return fault.action.contains("compact");
         }

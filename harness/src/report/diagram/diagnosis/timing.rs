@@ -47,7 +47,7 @@ impl Timing {
         if *focus == Focus::Start {
             timing.aftermath = Some(whole);
         } else if last_good.is_some() || *focus == Focus::Anywhere {
-            let chance = 1.0 / timing.outputs_in(&whole);
+            let chance = 1.0 / if timing.has_outputs() { timing.outputs_in(&whole) } else { OUTPUTS_MIN };
             timing.periods.push((whole, chance));
         }
 
@@ -92,6 +92,11 @@ impl Timing {
     /// The likelihood of these times if the harm needs no fault, and so could have come with any output.
     pub fn without_fault(&self) -> f64 {
         1.0 / self.outputs_in(&(0..self.first_bad_ns)).max(OUTPUTS_MIN)
+    }
+
+    /// Whether the wrong node has outputs beyond the two of a witness. Without them, nothing shows that a fault was harmless.
+    pub fn has_outputs(&self) -> bool {
+        self.output_times.len() > 2
     }
 
     /// The number of outputs in a period, but at least one.

@@ -145,7 +145,8 @@ impl Window {
             self.first_bad.node = self.node;
             self.first_bad.fact = Some("had a different copy from its peers".to_owned());
         }
-        self.last_good = self.node.and_then(|node| copies.last_agreement(node));
+        // Copies with different members can have the same state to the end.
+        self.last_good = copies.last_agreement(self.node).filter(|_| witness.shape != "members");
         self.focus = Focus::Anywhere;
         self.wrong_output = None;
     }
