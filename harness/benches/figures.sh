@@ -14,6 +14,8 @@ measurements=(
   "storms storms"
   "sensitivity sensitivity"
   "ground-truth ground_truth"
+  "diagnosis ground_truth diagnosis"
+  "search-pace search"
   "executors lockstep"
   "machines machines"
   "long-campaigns campaigns growth"

@@ -7,10 +7,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::census::Census;
+use crate::figures::{TICKS, busy_s};
 
 const LOOK: Duration = Duration::from_millis(200);
-/// The kernel counts in so many ticks a second.
-const TICKS: f64 = 100.0;
 
 pub fn measure() {
     println!("\nprocessor time in a search of etcd for 3 minutes");
@@ -57,12 +56,4 @@ fn name(pid: u32) -> String {
     let script = words.split('\0').take(3).find(|word| word.rsplit('.').next() == Some("py"));
     let program = script.or(words.split('\0').next()).unwrap_or_default();
     program.rsplit('/').next().unwrap_or_default().to_owned()
-}
-
-/// The time for which the processors of this machine have worked.
-fn busy_s() -> f64 {
-    let text = fs::read_to_string("/proc/stat").expect("Linux has /proc/stat");
-    let ticks = text.split_whitespace().skip(1).take(7).map(|word| word.parse::<f64>().expect("a number of ticks"));
-    // The fourth and fifth numbers are idle time.
-    ticks.enumerate().filter(|(at, _)| !matches!(at, 3 | 4)).map(|(_, ticks)| ticks).sum::<f64>() / TICKS
 }

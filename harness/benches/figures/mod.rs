@@ -4,6 +4,9 @@
 
 use std::process::Command;
 
+/// The kernel counts CPU time in so many ticks a second.
+pub const TICKS: f64 = 100.0;
+
 /// Prints the machine, how busy it is with other things, the commit and the command.
 pub fn heading(command: &str) {
     println!("machine: {}", temblor::host::info::describe());
@@ -28,4 +31,12 @@ pub fn commit() -> String {
 fn load() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ').next().unwrap_or("unknown").to_owned()
+}
+
+/// The time for which the processors of this machine have worked.
+pub fn busy_s() -> f64 {
+    let text = std::fs::read_to_string("/proc/stat").expect("Linux has /proc/stat");
+    let ticks = text.split_whitespace().skip(1).take(7).map(|word| word.parse::<f64>().expect("a number of ticks"));
+    // The fourth and fifth numbers are idle time.
+    ticks.enumerate().filter(|(at, _)| !matches!(at, 3 | 4)).map(|(_, ticks)| ticks).sum::<f64>() / TICKS
 }

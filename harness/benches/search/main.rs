@@ -1,0 +1,71 @@
+//! How much does a search try for its CPU time? `cargo bench --workspace --bench search -- MINUTES SYSTEM [PROGRAM]`
+//!
+//! It counts the distinct faults that took effect and were judged, from the histories and plans, so it does not depend on what a release
+//! calls an item. All CPU time of the machine counts, which must be idle otherwise. `TEMBLOR_BASELINE` names a release to compare with.
+#![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
+
+mod faults;
+#[path = "../figures/mod.rs"]
+mod figures;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+
+fn main() -> Result<()> {
+    let words = Vec::from_iter(env::args().skip(1).filter(|word| word != "--bench"));
+    let (minutes, system, bin) = match &words[..] {
+        [] => ("10", "etcd", None),
+        [minutes, system, rest @ ..] => (minutes.as_str(), system.as_str(), rest.first()),
+        [_] => bail!("the arguments are MINUTES SYSTEM [PROGRAM]"),
+    };
+    figures::heading(&format!("cargo bench --workspace --bench search -- {minutes} {system}"));
+
+    let node = bin.map_or(String::new(), |bin| format!("node.bin = {bin:?}\n"));
+    let campaign = format!(
+        "time = '{minutes}m'\nseed = 1\nkeep = 'all'\ncanary = false\nsearch = {{}}\n\
+         [[scenario]]\nsystems = [{system:?}]\nfaults = ['all']\n{node}"
+    );
+    let baseline = env::var("TEMBLOR_BASELINE").ok().map(|program| measure(&program, &campaign)).transpose()?;
+    let rate = measure(env!("CARGO_BIN_EXE_temblor"), &campaign)?;
+    if let Some(baseline) = baseline {
+        println!("ratio: {:.2}", rate / baseline);
+    }
+    Ok(())
+}
+
+/// Makes one search, and returns its distinct faults per CPU minute.
+fn measure(program: &str, campaign: &str) -> Result<f64> {
+    // The failures of the search have to be traced, so its files stay.
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?.keep();
+    fs::write(folder.join("search.toml"), campaign)?;
+
+    let before_s = figures::busy_s();
+    let output = Command::new(program).args(["campaign", "search.toml"]).current_dir(&folder).output()?;
+    let cpu_minutes = (figures::busy_s() - before_s) / 60.0;
+    fs::write(folder.join("output.txt"), [output.stderr, output.stdout].concat())?;
+
+    let results = folder.join("results/latest");
+    let mut distinct = BTreeSet::new();
+    for line in json_lines(&results.join("runs.jsonl"))? {
+        let is_judged = line["line"] == "run" && (line["mark"] == "held" || line["mark"] == "violation");
+        if let Some(run) = line["folder"].as_str().filter(|_| is_judged) {
+            let plan = serde_json::from_str(&fs::read_to_string(results.join(run).join("plan.json"))?)?;
+            distinct.extend(faults::judged(&plan, &json_lines(&results.join(run).join("history.jsonl"))?));
+        }
+    }
+
+    let rate = distinct.len() as f64 / cpu_minutes;
+    println!("{program}: {} distinct faults in {cpu_minutes:.1} CPU minutes, {rate:.1} per minute", distinct.len());
+    println!("  files: {}", folder.display());
+    Ok(rate)
+}
+
+fn json_lines(path: &Path) -> Result<Vec<Value>> {
+    let text = fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
+    Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+}
