@@ -132,4 +132,4 @@ main(copy, connect, {
     "compact": lambda server: call(server, "kv/compaction", revision=revision(server), physical=random() < 0.3),
     "defragment": lambda server: call(server, "maintenance/defragment"),
     "move-leader": move_leader,
-}, rare=["large", "compact", "defragment", "move-leader"])
+}, rare=["large", "compact", "defragment", "move-leader"], resident=True)

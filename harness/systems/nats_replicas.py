@@ -146,4 +146,4 @@ main(copy, connect, {
     "limits": lambda client: update(client, max_msgs=choice([10, 200]), max_msgs_per_subject=choice([1, 5])),
     "consume": consume,
     "step-down": lambda client: client.ask(f"$JS.API.STREAM.LEADER.STEPDOWN.{stream()}"),
-}, rare=["large", "purge", "update", "limits", "step-down"])
+}, rare=["large", "purge", "update", "limits", "step-down"], resident=True)

@@ -81,4 +81,4 @@ main(copy, connect, {
     "refresh": one_of(lambda: ["REFRESH MATERIALIZED VIEW totals"]),
     "vacuum": one_of(lambda: [f"VACUUM {choice(['', 'FREEZE', 'FULL', 'ANALYZE'])} {choice(['items', 'events'])}"]),
     "checkpoint": one_of(lambda: ["CHECKPOINT", "SELECT pg_switch_wal()"]),
-}, rare=["large", "truncate", "index", "alter", "refresh", "vacuum", "checkpoint"])
+}, rare=["large", "truncate", "index", "alter", "refresh", "vacuum", "checkpoint"], resident=True)

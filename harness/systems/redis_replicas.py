@@ -168,4 +168,4 @@ main(copy, connect, {
     "keys": one_of(whole_keys),
     "transaction": transaction,
     "script": lambda server: server.call("EVAL", SCRIPT, 2, key("set"), key("string"), word()),
-})
+}, resident=True)

@@ -11,11 +11,13 @@ import hashlib
 import json
 import os
 import random
+import signal
+import socket
 import sys
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, redirect_stdout
 from typing import Any, TypeVar
 
 C = TypeVar("C")
@@ -92,15 +94,55 @@ def say(line: str) -> None:
         print(line[:300], flush=True)
 
 
+def exit_with(connection: socket.socket) -> None:
+    """Ends this process when temblor closes the connection, because the round has had its time."""
+    try:
+        connection.recv(1)
+    finally:
+        os._exit(0)
+
+
+def stay_resident(work: Callable[[], object]) -> None:
+    """Leaves a process behind that does the work for each later round, in a fork. It ends with its machine."""
+    server = socket.socket(socket.AF_UNIX)
+    try:
+        server.bind("\0" + os.environ["TEMBLOR_RESIDENT"])
+    except (KeyError, OSError):  # temblor did not ask for one, or one is there already
+        return
+    server.listen()
+    sys.stdout.flush()
+    if os.fork():
+        return
+
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    while True:
+        with server.accept()[0] as connection:
+            if os.fork():
+                continue
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            threading.Thread(target=exit_with, args=[connection], daemon=True).start()
+            try:
+                with connection.makefile("w") as answer, redirect_stdout(answer):
+                    work()
+                    answer.write("\0")
+            finally:
+                os._exit(0)
+
+
 def main(
     copy: Callable[[str], object],
     connect: Callable[[str], AbstractContextManager[Any]],
     requests: Mapping[str, Callable[[Any], object]],
     rare: Collection[str] = (),
+    resident: bool = False,
 ) -> None:
-    """The main function of `SCRIPT copy ADDRESS` and `SCRIPT requests`."""
+    """The main function of `SCRIPT copy ADDRESS` and `SCRIPT requests`.
+
+    `resident` saves Python's start in each round. `copy` must then keep no connection or data from one call to the next."""
     if sys.argv[1:2] == ["copy"] and len(sys.argv) == 3:
         copy(sys.argv[2])
+        if resident:
+            stay_resident(lambda: copy(sys.argv[2]))
     elif sys.argv[1:] == ["requests"]:
         send(connect, requests, rare)
     else:

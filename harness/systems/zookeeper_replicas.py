@@ -113,4 +113,4 @@ main(copy, connect, {
     "acl": set_rights,
     "sync": lambda session: session.sync(ROOT),
     "sessions": short_session,
-}, rare=["large", "sessions"])
+}, rare=["large", "sessions"], resident=True)

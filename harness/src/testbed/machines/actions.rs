@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 use super::control::{FAIL_ON_VARIABLE, FLOODED, JobId, Response, Successes};
 use super::init::{daemon, logged, spawn};
 use super::machine_spec::{MachineSpec, Program};
+use super::resident;
 use crate::host::containment::{begin_session, status_text};
 use crate::host::pattern::contains;
 use crate::store::event_logs::reader::without_colours;
@@ -25,7 +26,7 @@ const SEARCHED: u64 = 60_000;
 /// The most output of one command. Beyond that size a log only gets the evidence.
 const OUTPUT_MAX: u64 = 64 << 20;
 /// The most that a node may print as its copy, in bytes.
-const COPY_MAX: u64 = 1 << 20;
+pub(super) const COPY_MAX: u64 = 1 << 20;
 /// The most kinds of background requests that are counted, and the longest part of a line that is looked at, in bytes.
 const KINDS_MAX: usize = 1_000;
 const LINE_MAX: u64 = 4_000;
@@ -69,7 +70,10 @@ impl Action {
         }
         command.env_remove(FAIL_ON_VARIABLE);
         let fail_on = program.environment.get(FAIL_ON_VARIABLE).and_then(|texts| serde_json::from_str(texts).ok());
-        let pid = spawn(program, keep_true_clock(command))?;
+        let pid = match &data {
+            Some(data) => resident::ask_or_spawn(program, keep_true_clock(command), data)?,
+            None => spawn(program, keep_true_clock(command))?,
+        };
         Ok(Self {
             job,
             pid,

@@ -34,6 +34,7 @@ mod packet_socket;
 pub(crate) mod probe;
 mod provision;
 mod refusal;
+mod resident;
 pub(crate) mod restarts;
 pub(crate) mod reuse;
 mod router;
