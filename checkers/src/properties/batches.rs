@@ -45,6 +45,7 @@ struct Batch {
     writes: BTreeMap<String, Value>,
     /// The line by which it had taken effect: its acknowledgement, or the end of a scan that shows it.
     certain_at: Option<u64>,
+    is_acknowledged: bool,
 }
 
 struct Scan {
@@ -89,10 +90,17 @@ impl Property for Batches {
     fn requested(&mut self, _ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
         let (asked, line) = (request.asked.index, request.at.index);
         let is_read = match (f, request.kind) {
-            ("batch", Kind::Invoke) => {
-                writes(value).map(|writes| self.batches.insert(asked, Batch { writes, certain_at: None })).is_some()
-            }
-            ("batch", Kind::Ok) => self.batches.get_mut(&asked).map(|batch| batch.certain_at = Some(line)).is_some(),
+            ("batch", Kind::Invoke) => writes(value)
+                .map(|writes| self.batches.insert(asked, Batch { writes, certain_at: None, is_acknowledged: false }))
+                .is_some(),
+            ("batch", Kind::Ok) => self
+                .batches
+                .get_mut(&asked)
+                .map(|batch| {
+                    batch.certain_at = Some(line);
+                    batch.is_acknowledged = true;
+                })
+                .is_some(),
             ("batch", Kind::Fail) => self.batches.remove(&asked).is_some(),
             ("scan", Kind::Ok) => {
                 let entries = value["entries"].as_object().map(|all| all.clone().into_iter().collect());
@@ -262,11 +270,16 @@ impl Batches {
                     .extend(earlier.map(|older| Point::find(OpRef::Line(older), format!("the older write of {name}"))));
                 points.push(Point::find(OpRef::Line(line), format!("this batch {did}")));
                 let certain_at = batch.certain_at.filter(|at| *at < scan.request.at.index);
+                let effect = if batch.is_acknowledged {
+                    "so the batch has taken effect"
+                } else {
+                    "the batch was never acknowledged, but this scan has read it"
+                };
                 points.extend(match seen_at {
                     Some(at) => {
                         Some(Point::find(OpRef::Line(*at), format!("so that batch was the last to write {name}")))
                     }
-                    None => certain_at.map(|at| Point::find(OpRef::Line(at), "so the batch has taken effect")),
+                    None => certain_at.map(|at| Point::find(OpRef::Line(at), effect)),
                 });
                 let though = if scan.entries.contains_key(*key) { "though a later" } else { "though a" };
                 match shown_at {

@@ -15,6 +15,9 @@ fork_here()  # after the imports: each crash state starts from a fork of this pr
 db = sqlite3.connect(os.path.join(os.environ["TEMBLOR_DATA_DIR"], "store.db"), check_same_thread=False)
 db.execute("pragma synchronous = extra")
 db.execute("create table if not exists entries (key text primary key, value text)")
+# A killed process may have left a commit unsynced. Make it durable before any client can read it.
+db.execute("pragma wal_checkpoint").fetchall()
+os.fsync(os.open(os.environ["TEMBLOR_DATA_DIR"], os.O_RDONLY))
 one_at_a_time = threading.Lock()  # each request runs in its own thread
 
 

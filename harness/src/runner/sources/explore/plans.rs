@@ -10,7 +10,8 @@ use anyhow::Result;
 use temblor_workloads::chance::mix;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::{
-    Aim, Anchor, Ask, CloseBy, Crash, Fault, IoPoint, Kind, OPERATIONS_DONE, Plan, Profile, STARTS, Seen, When,
+    Aim, Anchor, Ask, CloseBy, Crash, Fault, IoPoint, Kind, OPERATIONS_DONE, Operation, Plan, Profile, STARTS, Seen,
+    When,
 };
 
 use crate::config::options::Executor;
@@ -52,6 +53,8 @@ pub(super) struct RecordingSize {
 pub(super) struct Lineage {
     /// A plan with more operations than any of its runs sends, and no faults.
     base: Arc<Plan>,
+    /// An operation that reads everything, if the workload has one.
+    full_read: Option<Operation>,
     /// The position of the store's node.
     pub node: usize,
     pub faults: Vec<Fault>,
@@ -73,6 +76,7 @@ impl Lineage {
             ..Wishes::default()
         };
         let mut plan = draw_for(Executor::Processes, system, system.node_names(1), &wishes, seed)?;
+        let full_read = plan.operations.iter().find(|operation| reads_all(&plan, operation)).cloned();
         drop_late_full_reads(&mut plan);
         plan.clients_max = Some(size.clients);
         plan.overdue_us = None;
@@ -84,7 +88,7 @@ impl Lineage {
         set_surroundings(&mut plan, system, profile, seed);
         let main = system.setting(plan.nodes.clone()).features.roles[0].nodes[0].clone();
         let node = plan.nodes.iter().position(|name| *name == main).expect("the main role has a node");
-        Ok(Self { base: Arc::new(plan), node, faults: Vec::new(), ordinals: Vec::new(), close_by: None })
+        Ok(Self { base: Arc::new(plan), full_read, node, faults: Vec::new(), ordinals: Vec::new(), close_by: None })
     }
 
     /// Draws a workload whose values are large, if the workload allows that.
@@ -106,6 +110,35 @@ impl Lineage {
             }
         }
         Ok(lineage)
+    }
+
+    /// The plan in which a read and a power failure follow the last crash, which came at this progress.
+    ///
+    /// A kill leaves unsynced writes in the page cache. A store that serves them has to keep them, but its next write would sync
+    /// them by accident.
+    pub fn plan_read_after(&mut self, progress: Progress) -> Plan {
+        self.insert_read(progress);
+        self.close_by = None;
+        let power_failure = Kind::PowerFailure { nodes: vec![self.name().to_owned()], keep_ppm: 0, wait_us: 0 };
+        self.plan_ending_with(progress.sent + 1, 0, power_failure)
+    }
+
+    /// Makes a read the next operation after this progress, if the workload has one that shows the last write.
+    fn insert_read(&mut self, progress: Progress) {
+        let plan = Arc::make_mut(&mut self.base);
+        let Some(last) = progress.sent.checked_sub(1).and_then(|at| plan.operations.get(at)).cloned() else { return };
+        let read = match &self.full_read {
+            Some(read) => read.clone(),
+            None if last.ask.belongs_to(Ask::Write) => Operation { ask: Ask::Read, ..last.clone() },
+            None => return,
+        };
+
+        let used = plan.operations.iter().map(|operation| operation.number).chain(plan.bodies.keys().copied());
+        let number = used.max().unwrap_or(0) + 1;
+        if let Some(body) = plan.bodies.get(&read.number).cloned() {
+            plan.bodies.insert(number, body);
+        }
+        plan.operations.insert(progress.sent, Operation { number, when: last.when, ..read });
     }
 
     pub fn has_operations(&self) -> bool {
@@ -239,6 +272,7 @@ impl Lineage {
         let faults = self.faults.iter().cloned().chain([Fault { id, when, for_us: None, on, fault }]);
         Self {
             base: Arc::clone(&self.base),
+            full_read: self.full_read.clone(),
             faults: faults.collect(),
             ordinals: [&self.ordinals[..], &[call.nth_of_all]].concat(),
             ..*self
@@ -249,13 +283,16 @@ impl Lineage {
 /// Removes the operations that read everything, except among the first [`READERS_MAX`].
 fn drop_late_full_reads(plan: &mut Plan) {
     for (position, operation) in std::mem::take(&mut plan.operations).into_iter().enumerate() {
-        let body = plan.bodies.get(&operation.number);
-        let reads_all = operation.ask == Ask::Look
-            || body.is_some_and(|body| body["type"] == "scan" || body["type"] == "read" && plan.requests.is_empty());
-        if position < READERS_MAX || !reads_all {
+        if position < READERS_MAX || !reads_all(plan, &operation) {
             plan.operations.push(operation);
         }
     }
+}
+
+fn reads_all(plan: &Plan, operation: &Operation) -> bool {
+    let body = plan.bodies.get(&operation.number);
+    operation.ask == Ask::Look
+        || body.is_some_and(|body| body["type"] == "scan" || body["type"] == "read" && plan.requests.is_empty())
 }
 
 /// Gives a plan its disk, and makes it a closed loop.

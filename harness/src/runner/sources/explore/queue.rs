@@ -4,16 +4,17 @@
 //! those calls. A *shortcut* reopens a state without an ordinary start. All times here are estimated costs, not clock
 //! times.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 
-use temblor_workloads::plan::Crash;
+use temblor_workloads::plan::{Call, Crash};
 
 use super::counts::Explored;
 use super::crash_kinds::CrashKinds;
 use super::errors::{Errors, Item};
 use super::frontier::{Draw, Frontier};
 use super::plans::DEPTH_MAX;
-use super::states::{State, StateKey};
+use super::states::{Recording, State, StateKey};
 use crate::testbed::disk::served::{Digest, Period};
 
 /// About how long an ordinary start of a store takes, in ms.
@@ -31,6 +32,9 @@ const RECOVERY_INTERVAL_MS: u64 = 4_000;
 const EARLY_RECOVERY_INTERVAL_MS: u64 = 600;
 const EARLY_DEEPER: u64 = 4;
 const EARLY_STATES: u64 = 20;
+/// The interval between reads of unsynced data, and how many each kind of sync gets.
+const UNSYNCED_INTERVAL_MS: u64 = 1_500;
+const UNSYNCED_MAX: u32 = 4;
 /// The interval between recordings with an error. Each tries only one error, so they have to be frequent.
 const ERROR_INTERVAL_MS: u64 = 400;
 /// The interval for errors covers this many requests before the call that fails.
@@ -59,6 +63,9 @@ pub(super) struct WorkQueue {
     interval_starts: HashMap<RecordingKind, u64>,
     /// The state from which the next recording of a recovery continues.
     base: Option<State>,
+    /// The kills before a sync that have yet to be followed by a read, and how many each kind of sync has had.
+    unsynced: VecDeque<State>,
+    unsynced_counts: HashMap<String, u32>,
     /// The calls that have yet to get an error.
     pub errors: Errors,
     /// How many recordings from the first start have had each kind of file.
@@ -87,6 +94,8 @@ pub(super) enum Source {
     First(u64),
     /// At the recovery from a state.
     After(Box<State>),
+    /// At the recovery from a kill before a sync. One read follows, and then a power failure.
+    Unsynced(Box<State>),
     /// Where an earlier recording began, but with an error at one call.
     Error(Box<Item>),
 }
@@ -95,6 +104,7 @@ pub(super) enum Source {
 enum RecordingKind {
     FirstStart,
     Recovery,
+    Unsynced,
     Error,
 }
 
@@ -117,7 +127,8 @@ impl WorkQueue {
     fn most_overdue(&self, crashes: CrashKinds) -> Option<RecordingKind> {
         let mut chosen = None;
         let mut most_intervals = if self.frontier.is_empty() { 0.0 } else { 1.0 };
-        for kind in [RecordingKind::FirstStart, RecordingKind::Recovery, RecordingKind::Error] {
+        for kind in [RecordingKind::FirstStart, RecordingKind::Recovery, RecordingKind::Unsynced, RecordingKind::Error]
+        {
             let Some(interval_ms) = self.interval_ms(kind, crashes) else { continue };
             let start_ms = self.interval_starts.get(&kind).copied().unwrap_or(0);
             let intervals = self.spent_ms.saturating_sub(start_ms) as f64 / interval_ms as f64;
@@ -135,6 +146,8 @@ impl WorkQueue {
         match kind {
             RecordingKind::FirstStart if self.firsts == 1 => Some(LONG_RECORDING_INTERVAL_MS),
             RecordingKind::FirstStart => Some(FIRST_START_INTERVAL_MS),
+            RecordingKind::Unsynced if self.unsynced.is_empty() => None,
+            RecordingKind::Unsynced => Some(UNSYNCED_INTERVAL_MS),
             RecordingKind::Recovery if self.base.is_none() => None,
             RecordingKind::Recovery if is_early => Some(EARLY_RECOVERY_INTERVAL_MS),
             RecordingKind::Recovery => Some(RECOVERY_INTERVAL_MS),
@@ -162,6 +175,9 @@ impl WorkQueue {
                 self.firsts += 1;
                 Source::First(self.firsts - 1)
             }
+            RecordingKind::Unsynced => {
+                Source::Unsynced(Box::new(self.unsynced.pop_front().expect("it is only due with one")))
+            }
             RecordingKind::Recovery => Source::After(Box::new(self.base.take().expect("it is only due with a base"))),
             RecordingKind::Error => {
                 let item = self.errors.next().expect("it is only due with an item");
@@ -174,6 +190,23 @@ impl WorkQueue {
         self.recordings_in_progress += 1;
         self.begun += 1;
         Task::Record(self.begun - 1, source)
+    }
+
+    /// Queues a kill before the first syncs of each kind. It leaves a whole write that is not durable, which the recovery may serve.
+    pub fn add_unsynced(&mut self, recording: &Arc<Recording>) {
+        let recorded = &recording.recorded.points;
+        for (at, point) in recorded.points.iter().enumerate() {
+            let call = &recorded.calls[point.call];
+            if call.call != Call::Sync || call.progress.period != Some(Period::Service) || call.progress.sent == 0 {
+                continue;
+            }
+
+            let count = self.unsynced_counts.entry(call.label()).or_default();
+            if *count < UNSYNCED_MAX {
+                *count += 1;
+                self.unsynced.push_back(State::new(recording, at, Crash::Kill, 0));
+            }
+        }
     }
 
     /// Claims a state for trying. Returns false for a state of the first start that was claimed before.

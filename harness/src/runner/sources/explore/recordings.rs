@@ -68,6 +68,11 @@ impl Explorer<'_> {
         match source {
             Source::First(nth) => self.plan_first_start(number, *nth),
             Source::Error(item) => Ok(self.plan_error(number, item)),
+            Source::Unsynced(state) => {
+                let mut lineage = state.lineage();
+                let plan = lineage.plan_read_after(state.call().progress);
+                Ok(PlannedRecording { plan, lineage, base: Some((**state).clone()) })
+            }
             Source::After(state) => {
                 let mut lineage = state.lineage();
                 let last = self.choose_ending(&mut lineage, number, number, self.kinds);
@@ -193,6 +198,9 @@ impl Worker<'_, '_> {
             counts.points = points.points.len() as u64;
             counts.kinds = counts.kind_hashes.len() as u64;
             counts.exhausted = u64::from(points.points.is_empty() && !points.is_thinned);
+            if recording.lineage.faults.is_empty() && explorer.kinds.kill && explorer.kinds.power {
+                queue.add_unsynced(recording);
+            }
             queue.errors.add(recording, base, explorer.kinds, &mut counts);
         } else if recording.number == 0 {
             queue.is_hopeless = true;
