@@ -57,6 +57,8 @@ pub enum Occasion {
     Start,
     /// While a fault was in force. Such a round proves nothing.
     Faults,
+    /// Before a scene. Such a round only decides whether the plan goes on.
+    Scene,
     /// After the heal, when all load had ended.
     #[default]
     End,
@@ -135,6 +137,17 @@ impl Comparison {
         self.rounds.last().is_some_and(|round| {
             let differs = |part: &str| round.holders(part).windows(2).any(|pair| pair[0].1.state != pair[1].1.state);
             round.parts().into_iter().any(differs)
+        })
+    }
+
+    /// Whether two nodes had different copies of a part at the same position in the latest round.
+    pub fn has_difference_without_lag(&self) -> bool {
+        let Some(round) = self.rounds.last() else { return false };
+        round.parts().into_iter().any(|part| {
+            let holders = round.holders(part);
+            holders.iter().filter(|(_, copy)| !copy.position.is_null()).any(|(_, copy)| {
+                holders.iter().any(|(_, other)| other.position == copy.position && other.state != copy.state)
+            })
         })
     }
 

@@ -29,7 +29,7 @@ pub(crate) use disk::check_pattern;
 pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
 pub(crate) use numbers::{check_time, round};
-pub use scene::{Condition, Scene};
+pub use scene::{Condition, Scene, SceneCheck};
 pub use selection::Selection;
 pub use surroundings::{CloseBy, Latency, Surroundings};
 pub use template::RequestTemplate;

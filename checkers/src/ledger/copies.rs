@@ -90,7 +90,7 @@ impl Copies {
         let rounds = match when {
             Occasion::Start => &mut self.start,
             Occasion::End => &mut self.end,
-            Occasion::Faults => return None,
+            Occasion::Faults | Occasion::Scene => return None,
         };
         rounds.closed.is_none().then_some(rounds)
     }

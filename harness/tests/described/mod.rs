@@ -4,6 +4,7 @@ mod admin;
 mod application;
 mod archives;
 mod calls;
+mod chains;
 mod crashes;
 mod endings;
 mod evidence;
@@ -50,7 +51,7 @@ pub fn trials() -> Vec<Trial> {
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
-        .chain([mornings::trials(), starts::trials()])
+        .chain([mornings::trials(), starts::trials(), chains::trials()])
         .flatten()
         .collect()
 }

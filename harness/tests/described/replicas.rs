@@ -122,7 +122,9 @@ fn first_failure(temblor: &Temblor) -> Value {
 
 /// Shrinks the first failure of a search, and returns the output and the selection of the smallest plan.
 fn shrunk(temblor: &Temblor) -> (Ended, Value) {
-    let failure = first_failure(temblor);
+    // Only random plans draw kinds and values together.
+    search(temblor, "runs = 60\nsearch = { fail-fast = true, feedback = false }", 1);
+    let failure = read(temblor, "campaign.json")["failures"][0].take();
     assert_eq!(failure["shape"], "diverged");
     let ended = temblor.run("shrink results/latest").expect(1);
     let small = read(temblor, &format!("{}/shrunk.json", failure["folder"].as_str().unwrap()));
@@ -198,8 +200,9 @@ fn drawn_kinds() {
 fn invalid_draw() {
     let temblor = followers("none");
     edit(&temblor, "values = [64, 1]", "values = [64, 0]");
+    edit(&temblor, "values = [50, 1]", "values = [50, 1]\nretired = true");
     assert_says(&temblor.run_in_time(&format!("{QUIET} --variant cache=0"), 4), "the cache can't be empty");
-    let ended = search(&temblor, "runs = 12\n[search]", 0);
+    let ended = search(&temblor, "runs = 8\n[search]", 0);
     assert_says(&ended, "does not start with cache=0, so the search avoided that draw");
     let draws = &read(&temblor, "search.json")["invalid_draws"];
     assert_eq!(draws[0]["choices"], json!({ "cache": "0" }));

@@ -91,8 +91,7 @@ fn without_peers() {
     let counts = screening(&temblor);
     assert_eq!(counts["suspects"], json!([]));
     assert!(counts["kinds"].as_u64() >= Some(2) && counts["states"].as_u64() > counts["kinds"].as_u64(), "{counts}");
-    assert_eq!(counts["kinds_tried"], items(&temblor, "screened state", "held").len());
-    assert_ne!(counts["kinds_tried"], 0);
+    assert_eq!(counts["kinds_tried"], 0, "only a recovery that fails gets a full run");
 }
 
 fn torn_record() {

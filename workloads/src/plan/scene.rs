@@ -1,6 +1,7 @@
 //! Scenes: the parts of a plan that each begin with a working system.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,20 @@ pub struct Scene {
     /// The ids of the faults that end when it begins. Those that have not begun by then are dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lifts: Vec<u32>,
+    /// The check of the replicas after the wait. If it fails, the rest of the plan is skipped, and the end of the run judges them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<SceneCheck>,
+}
+
+/// What has to be true of a real system for its plan to go on. Later load and faults could repair a wrong copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum SceneCheck {
+    /// No two replicas keep different states at the same position. They may lag.
+    NoDivergence,
+    /// The system works, and all replicas agree. Such a scene begins a new *episode*.
+    Recovered,
 }
 
 /// What a scene can wait for.
@@ -47,7 +62,7 @@ pub enum Condition {
 impl Scene {
     /// One that waits until the system works.
     pub(crate) fn new(at_us: u64, wait_us: u64, leader: Option<String>) -> Self {
-        Self { at_us, wait_us, leader, until: None, lifts: Vec::new() }
+        Self { at_us, wait_us, leader, until: None, lifts: Vec::new(), check: None }
     }
 
     /// The nodes that it names.
@@ -78,6 +93,14 @@ impl Scene {
 }
 
 impl Plan {
+    /// The times of its episodes, in us. A plan without [`SceneCheck::Recovered`] is one episode.
+    pub fn episodes(&self) -> Vec<Range<u64>> {
+        let checks = self.scenes.iter().filter(|scene| scene.check == Some(SceneCheck::Recovered));
+        let begins = checks.map(|scene| scene.at_us).filter(|at_us| (1..self.length_us).contains(at_us));
+        let bounds = Vec::from_iter([0].into_iter().chain(begins).chain([self.length_us]));
+        bounds.windows(2).map(|pair| pair[0]..pair[1]).collect()
+    }
+
     /// How many scenes have begun by this time.
     pub fn scenes_until(&self, at_us: u64) -> usize {
         self.scenes.partition_point(|scene| scene.at_us <= at_us)

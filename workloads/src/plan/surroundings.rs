@@ -61,6 +61,9 @@ pub struct Surroundings {
     /// Whether the plan's `faulty` nodes of a real system return once the others have been checked, and are then checked too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faulty_return: bool,
+    /// Whether the drain ends as soon as the system has owed nothing for a moment, and not for a tenth of its time to settle.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub short_drain: bool,
 }
 
 /// What tells an adapter to close its store.

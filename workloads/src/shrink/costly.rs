@@ -10,6 +10,7 @@ use super::Oracle;
 use super::candidates::{
     Candidate, a_tenth, fewer_faults, fewer_operations, fewer_scenes, retaining, smaller_bodies, sparser,
 };
+use super::episodes::{fewer_episodes, shorter_chains};
 use super::moments::without_waits;
 use super::time::ending_at;
 use crate::chance::of_bytes;
@@ -54,11 +55,13 @@ pub enum Step {
     Load,
     /// Fewer requests, and fewer operations in transactions.
     Requests,
+    /// For a chain, before all others: the failing episode alone, or with as few others as possible.
+    Episodes,
 }
 
 /// Makes a failing plan smaller in few runs.
 pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
-    let steps = [Step::Suspects, Step::Faults, Step::Load, Step::Requests];
+    let steps = [Step::Episodes, Step::Suspects, Step::Faults, Step::Load, Step::Requests];
     steps.into_iter().fold(plan, |plan, step| shrink_step(plan, step, oracle))
 }
 
@@ -66,6 +69,7 @@ pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
 pub fn shrink_step(plan: Plan, step: Step, oracle: &mut dyn Oracle) -> Plan {
     let mut search = Search { best: plan, oracle, held: BTreeMap::new() };
     match step {
+        Step::Episodes => search.remove_episodes(),
         Step::Suspects => search.isolate(),
         Step::Faults => {
             search.remove_faults(RUNS);
@@ -91,6 +95,15 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    fn remove_episodes(&mut self) {
+        let episode = self.oracle.suspects().and_then(|suspects| suspects.episode(&self.best));
+        let Some([alone, beginning]) = episode.and_then(|episode| shorter_chains(&self.best, episode)) else { return };
+        if !self.attempt(vec![alone], RUNS) {
+            self.attempt(vec![beginning], 1);
+            self.thin_out(|plan| plan.episodes().len(), fewer_episodes, 1);
+        }
+    }
+
     fn isolate(&mut self) {
         let Some(suspects) =
             self.oracle.suspects().filter(|suspects| suspects.first_bad_us > 0 || !suspects.ranking.is_empty())

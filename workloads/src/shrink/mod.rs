@@ -14,6 +14,7 @@
 mod aim;
 mod candidates;
 mod costly;
+mod episodes;
 mod isolation;
 mod leaps;
 mod list;
@@ -30,6 +31,7 @@ use crate::validity;
 
 pub use candidates::Candidate;
 pub use costly::{Mentioned, Step, shrink_costly, shrink_step};
+pub use episodes::shorter_chains;
 pub use isolation::RankedFault;
 pub use moments::Moments;
 pub use suspects::Suspects;

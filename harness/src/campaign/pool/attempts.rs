@@ -14,6 +14,7 @@ use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
+use crate::campaign::search::harm_ns;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::{Executor, Keep};
@@ -196,7 +197,13 @@ impl WorkerPool<'_> {
         let has_started = !RunOutcome::of(&record.judged).never_started();
         let is_final = matches!(record.facts().blame, Some(Blame::ExitsOf(_)))
             || has_started && record.judged.checker_error.is_some();
-        let observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
+        let mut observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
+        if let Some(observed) =
+            observed.as_mut().filter(|_| line.mark == RunMark::Violation && plan.episodes().len() > 1)
+        {
+            observed.harm_ns =
+                harm_ns(&history, record.verdict(), sort(&expected, &record.judged, record.path()).others);
+        }
         let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line);
         let is_wanted = is_kept(line.mark) && !is_repeat && !self.repeats_expected(&line);
         // A run that is only counted has no line that could name its folder.

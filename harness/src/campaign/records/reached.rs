@@ -154,6 +154,12 @@ pub(crate) struct RunItem {
     /// Whether the run had only known failures that also occur without that fault.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_blocked: bool,
+    /// For a chain: how many of its items it got to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub episodes: Option<usize>,
+    /// For a failed chain: the position of this item, in whose episode the violation showed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub episode: Option<usize>,
 }
 
 /// The items that showed one failure in one situation.

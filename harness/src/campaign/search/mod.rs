@@ -2,6 +2,7 @@
 //!
 //! What it learns is kept beside the campaign's folder, so the next search with the same name goes on from there.
 
+mod chains;
 mod draws;
 mod items;
 mod learned;
@@ -34,8 +35,9 @@ use crate::runner::sources::screening::Screener;
 use crate::campaign::settings::shard::Shard;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::generator;
+pub(super) use chains::harm_ns;
 pub(super) use draws::InvalidDraw;
-use items::{ValueLists, Worklist};
+use items::{Schedule, Worklist};
 pub(crate) use learned::read;
 pub(super) use source::{Chosen, Turn};
 use source::{Knowledge, Source};
@@ -94,10 +96,7 @@ impl Searcher {
                 own.push(Box::new(Unfinished::of(&definition.cells, at, shard)?));
             }
             if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
-                if let Some(values) = ValueLists::of(&worklist, cell)? {
-                    own.push(Box::new(values));
-                }
-                own.push(Box::new(worklist));
+                own.push(Box::new(Schedule::new(worklist, cell)?));
             }
             own.push(plans::source_for(cell, definition.budget));
             sources.insert(at, own);
@@ -143,7 +142,7 @@ impl Searcher {
         let asked = sources.iter().position(|source| source.holds_back(known)).map_or(sources.len(), |at| at + 1);
         for at in 0..asked {
             if let Some(chosen) = sources[at].next(known, turn)? {
-                sources.iter_mut().for_each(|source| source.begin(&chosen));
+                sources.iter_mut().for_each(|source| source.begin(known, &chosen));
                 return Ok(Some(chosen));
             }
         }
@@ -159,8 +158,8 @@ impl Searcher {
         line: &mut RunLine,
     ) -> Result<()> {
         let mut state = self.state();
-        if let Some(item) = chosen.item() {
-            let is_blocked = state.known.is_blocked(turn.cell, chosen, line);
+        if let Some(item) = chosen.item(observed.as_ref()) {
+            let is_blocked = state.known.is_blocked(turn.cell, chosen, item.episode.unwrap_or(0), line);
             line.reached.get_or_insert_default().item = Some(RunItem { is_blocked, ..item });
         }
         state.known.add_sighting(turn.cell, chosen, line);
@@ -186,7 +185,7 @@ impl Searcher {
         let mut state = self.state();
         state.end(turn, chosen, None);
         let what = chosen
-            .item()
+            .item(None)
             .map_or(format!("seed {}", chosen.choice.plan.seed), |item| format!("{}, {}", item.situation, item.text));
         state.cut.extend(awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", turn.cell.what())));
     }

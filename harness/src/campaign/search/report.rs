@@ -65,6 +65,8 @@ pub(crate) struct Exploration {
     faults_not_tried: BTreeSet<String>,
     /// The runs that tried an item.
     item_runs: u64,
+    /// The items that they tried.
+    item_tries: u64,
     screening: Screening,
     /// The runs that were cut short when the time was up, with what each waited for.
     cut: Vec<String>,
@@ -251,6 +253,8 @@ impl Exploration {
         for Runs { line: run, count } in entries.runs() {
             self.runs += count;
             self.item_runs += if run.item().is_some() { count } else { 0 };
+            let tries = run.item().map_or(0, |item| item.episodes.unwrap_or(1) as u64);
+            self.item_tries = self.item_tries.saturating_add(tries.saturating_mul(count));
             self.workloads_not_run.retain(|name| *name != run.workload || run.mark == RunMark::Idle);
         }
         self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
@@ -263,7 +267,11 @@ impl Exploration {
         let total = &self.worklist.total;
         let counts =
             (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()));
-        let rest_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(self.item_runs).filter(|ms| *ms > 0);
+        let rest_ms = self
+            .took_ms
+            .saturating_mul(total.not_tried)
+            .checked_div(self.item_tries.max(self.item_runs))
+            .filter(|ms| *ms > 0);
         let rest = rest_ms.map(|ms| format!("at this rate, the items not tried would take about {}", roughly(ms)));
         let unmet = self.worklist.unmet_situations();
         let unmet = (!unmet.is_empty()).then(|| {
@@ -273,6 +281,7 @@ impl Exploration {
         let invalid = self.invalid_draws.iter().map(InvalidDraw::in_words);
         counts
             .into_iter()
+            .chain(self.worklist.levels_in_words())
             .chain(rest)
             .chain(unmet)
             .chain(self.screening.sentences())

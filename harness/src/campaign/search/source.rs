@@ -1,7 +1,7 @@
 //! The interface of all sources of plans.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +9,15 @@ use anyhow::Result;
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
+use temblor_workloads::shrink::shorter_chains;
 
-use super::InvalidDraw;
 use super::learned::Learned;
 use super::sightings::{Faults, Sightings};
 use super::suspects::Goal;
+use super::{InvalidDraw, chains};
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
+use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::Capture;
@@ -43,7 +45,7 @@ pub(super) trait Source: Send {
     }
 
     /// A run begins.
-    fn begin(&mut self, _chosen: &Chosen) {}
+    fn begin(&mut self, _known: &mut Knowledge, _chosen: &Chosen) {}
 
     /// It has ended with this result, or was cut short.
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>);
@@ -63,8 +65,12 @@ pub(super) trait Source: Send {
 #[derive(Default)]
 pub(super) struct Knowledge {
     pub learned: Learned,
-    /// The items that are being tried, by worklist and key, each with its rank if it is a recording.
-    pub taken: BTreeMap<String, BTreeMap<String, Option<u32>>>,
+    /// The items that are being tried, by worklist and key, each with whether it is a recording.
+    pub taken: BTreeMap<String, BTreeMap<String, bool>>,
+    /// The time of the runs so far, by worklist.
+    pub spent: BTreeMap<(String, Work), Duration>,
+    /// By worklist, the keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
+    pub alone: BTreeMap<String, BTreeSet<String>>,
     /// How many recordings this session has made.
     pub recorded: u64,
     /// By worklist.
@@ -72,6 +78,16 @@ pub(super) struct Knowledge {
     /// The draws that this session avoids.
     pub invalid_draws: Vec<InvalidDraw>,
     pub sightings: Sightings,
+}
+
+/// The kinds of work that share the time of a search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Work {
+    Recordings,
+    Items,
+    RandomPlans,
+    /// The recordings and items of drawn variants.
+    Values,
 }
 
 /// The request for a plan.
@@ -89,6 +105,7 @@ pub(crate) struct Turn<'a> {
 /// The plan of a run.
 pub(crate) struct Chosen {
     pub choice: Choice,
+    pub work: Work,
     /// Whether the system is meant to get more requests than it can serve.
     pub saturates: bool,
     /// How long the run probably takes.
@@ -141,18 +158,20 @@ impl Knowledge {
     }
 
     /// Whether the run of an item failed for a known cause that needs no such fault. A suspect has evidence of its own.
-    pub fn is_blocked(&self, cell: &Cell, chosen: &Chosen, line: &RunLine) -> bool {
+    pub fn is_blocked(&self, cell: &Cell, chosen: &Chosen, episode: usize, line: &RunLine) -> bool {
         let Some((items, drawn)) = &chosen.items else { return false };
-        let faults = Faults::of(&chosen.choice.plan, items.first(), |id| drawn.faults.concat().contains(&id));
-        chosen.goal.as_ref().is_none_or(|goal| !goal.is_suspect)
-            && self.sightings.explain(&cell.system.name(), line, &faults)
+        let faults = Faults::of(&chosen.choice.plan, items.get(episode), |id| drawn.faults[episode].contains(&id));
+        chosen.goal.is_none() && self.sightings.explain(&cell.system.name(), line, &faults)
     }
 
     /// Notes under which faults a run of a real system has failed, if it has.
     pub fn add_sighting(&mut self, cell: &Cell, chosen: &Chosen, line: &RunLine) {
-        if cell.system.real().is_some() {
-            let item = chosen.items.as_ref().and_then(|(items, _)| items.first());
-            self.sightings.add(&cell.system.name(), line, &Faults::of(&chosen.choice.plan, item, |_| true));
+        if cell.system.real().is_some() && line.mark == RunMark::Violation {
+            let episode = line.item().and_then(|item| item.episode).unwrap_or(0);
+            let item = chosen.items.as_ref().and_then(|(items, _)| items.get(episode));
+            let shorter = shorter_chains(&chosen.choice.plan, episode);
+            let plan = shorter.as_ref().map_or(&*chosen.choice.plan, |[_, beginning]| &beginning.plan);
+            self.sightings.add(&cell.system.name(), line, &Faults::of(plan, item, |_| true));
         }
     }
 
@@ -166,6 +185,7 @@ impl Chosen {
         Self {
             expected: Duration::from_micros(choice.plan.length_us) + overhead,
             choice,
+            work: Work::RandomPlans,
             saturates: false,
             was_cut: false,
             items: None,
@@ -201,16 +221,24 @@ impl Chosen {
         self.goal.as_ref().is_some_and(Goal::is_owed)
     }
 
-    /// Its items, for the journal.
-    pub(super) fn item(&self) -> Option<RunItem> {
-        let (items, _) = self.items.as_ref()?;
-        let first = &items[0];
-        let step = first.step().map_or(&first.text, |step| &step.event).clone();
+    /// Its item, for the journal. That of a chain is the one in whose episode a violation showed, or else the first.
+    pub(super) fn item(&self, observed: Option<&Observed>) -> Option<RunItem> {
+        let (items, drawn) = self.items.as_ref()?;
+        let of_chain = observed.filter(|_| items.len() > 1);
+        let episode = of_chain.filter(|run| run.harm_ns.is_some()).map(|run| *chains::blamed(drawn, run).end());
+
+        let item = &items[episode.unwrap_or(0)];
+        let step = item.step().map_or(&item.text, |step| &step.event).clone();
         Some(RunItem {
-            step: (!first.is_sweep() && !first.is_recording()).then_some(step),
+            step: (!item.is_sweep() && !item.is_recording()).then_some(step),
             is_blocked: false,
-            situation: with_value(&items[0].situation, self.value.as_deref()),
-            text: Vec::from_iter(items.iter().map(|item| &*item.text)).join(", "),
+            situation: with_value(&item.situation, self.value.as_deref()),
+            text: match (episode, items.len() - 1) {
+                (None, more @ 1..) => format!("{}, and {more} more in a chain", item.text),
+                _ => item.text.clone(),
+            },
+            episodes: of_chain.map(|run| chains::played(drawn, run)),
+            episode,
         })
     }
 

@@ -1,4 +1,4 @@
-//! The items that bring each kind of recovery about in a cluster, and what a search says about its screening.
+//! The items that bring each failed recovery, or *suspect*, about in a cluster, and what a search says about its screening.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +9,11 @@ use crate::host::text::{clipped, counted};
 use crate::runner::sources::screening::{Findings, RecoveryKind};
 use crate::runner::sources::worklist::{Outcome, Results};
 
-/// The most runs to bring a kind about, if its recovery fails and if it does not.
-const SUSPECT_TRIES: u32 = 4;
-const TRIES: u32 = 2;
-/// The rank of a kind with a single state. Kinds have turns of their own, and leave the others to stalls, cuts and errors.
-const RAREST: u32 = 24;
-/// The penalty for each doubling of its states, and for each earlier kind of its situation.
-const PER_DOUBLING: u32 = 1;
-const PER_SIMILAR: u32 = 3;
-/// The penalty for a kind that was missed, that only combines the steps of earlier ones, or that only a first start has.
-const UNPROMISING: u32 = 8;
+/// The most runs to bring a suspect about, and how many of them come before all other items.
+const TRIES: u32 = 4;
+const URGENT_TRIES: u32 = 2;
+/// The rank of a suspect that is not urgent.
+const RANK: u32 = 24;
 /// The most suspects in a summary, and the longest words for one's failure.
 const NAMED: usize = 5;
 const FAILURE_MAX: usize = 200;
@@ -32,15 +27,13 @@ pub(crate) struct Goal {
     pub is_urgent: bool,
     /// Whether it needs another run.
     pub is_open: bool,
-    /// Whether the node has failed to start alone.
-    pub is_suspect: bool,
     is_untried: bool,
 }
 
 impl Goal {
     /// Whether it is a suspect that has had no full run. One that is not urgent gets it when the time is up, at the latest.
     pub fn is_owed(&self) -> bool {
-        self.is_suspect && self.is_open && self.is_untried
+        self.is_open && self.is_untried
     }
 }
 
@@ -72,36 +65,29 @@ fn outcome(kind: &RecoveryKind, findings: &Findings, results: &Results) -> Outco
     }
 }
 
-/// An item for each kind whose situation is among these recordings.
+/// An item for each suspect whose situation is among these recordings.
 pub(super) fn items(
     findings: &Findings,
     results: &Results,
     planner: &ItemPlanner,
     recordings: &[&Item],
 ) -> Vec<(Item, Goal)> {
-    let mut steps = BTreeSet::new();
-    let mut situations = Vec::new();
     let item = |kind: &RecoveryKind| {
         let example = kind.examples.first()?;
         let recording = recordings.iter().find(|item| item.situation == example.situation)?;
         let mut item = planner.item_for(recording, &example.state)?;
         // Few systems claim to survive a crash during their first start.
-        let is_urgent = kind.fails() && kind.tries < TRIES && !item.is_of_first_start();
+        let is_urgent = kind.tries < URGENT_TRIES && !item.is_of_first_start();
         item.fault = "screened state";
         item.text = format!("{} ({})", item.text, key(kind.id));
-        let has_new_step = kind.difference.added.iter().filter(|step| steps.insert((*step).clone())).count() > 0;
-        let doubts =
-            kind.tries.min(TRIES) + u32::from(!has_new_step && !kind.fails()) + u32::from(item.is_of_first_start());
-        let similar = situations.iter().filter(|situation| **situation == item.situation).count() as u32;
-        situations.extend(has_new_step.then(|| item.situation.clone()));
-        let rank = RAREST + PER_DOUBLING * kind.states.max(1).ilog2() + PER_SIMILAR * similar + UNPROMISING * doubts;
-        item.rank = if is_urgent { 0 } else { rank };
-        let tries_max = if kind.fails() { SUSPECT_TRIES } else { TRIES };
-        let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < tries_max;
-        let (is_suspect, is_untried) = (kind.fails(), kind.tries == 0);
-        Some((item, Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open, is_suspect, is_untried }))
+        item.rank = if is_urgent { 0 } else { RANK };
+        let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < TRIES;
+        Some((
+            item,
+            Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open, is_untried: kind.tries == 0 },
+        ))
     };
-    findings.kinds.all.iter().filter_map(item).collect()
+    findings.kinds.all.iter().filter(|kind| kind.fails()).filter_map(item).collect()
 }
 
 impl Screening {
@@ -188,8 +174,12 @@ mod tests {
             let kind = json!({ "id": 1, "role": 0, "difference": { "failure": failure }, "states": 1, "tries": tries,
                 "examples": [{ "situation": recording.situation, "state": state, "rank": 0 }] });
             let findings: Findings = serde_json::from_value(json!({ "kinds": { "all": [kind] } })).unwrap();
-            let (_, goal) = items(&findings, &Results::default(), &planner, &[recording]).remove(0);
-            assert_eq!((goal.is_urgent, goal.is_owed()), (false, is_owed), "{failure:?} after {tries} tries");
+            let goal = items(&findings, &Results::default(), &planner, &[recording]).pop();
+            assert_eq!(
+                goal.map(|(_, goal)| (goal.is_urgent, goal.is_owed())),
+                failure.map(|_| (false, is_owed)),
+                "{failure:?} after {tries} tries"
+            );
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use temblor_workloads::faults;
 use temblor_workloads::plan::Plan;
+use temblor_workloads::shrink::shorter_chains;
 
 use super::causes::{Example, examples, outliers};
 use super::checkpoint::Checkpoint;
@@ -194,17 +195,41 @@ impl Open<'_> {
 
     /// Learns how often it fails. Returns whether any try was judged.
     fn try_again(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
+        // The first run with this failure may not be the best example.
+        let is_example = self.regression.identity().symptom.cause().is(&self.cause);
+        let plan = self.past().ok().filter(|_| is_example).map(|past| past.plan);
+        let took = Duration::from_millis(self.run.took_ms);
+        let episode = self.run.item().and_then(|item| item.episode);
+        let Some([alone, beginning]) = plan.as_ref().zip(episode).and_then(|(plan, at)| shorter_chains(plan, at))
+        else {
+            return self.replay(plan, took, until, width);
+        };
+
+        let episodes = beginning.plan.episodes().len() as u32;
+        let mut is_judged = self.replay(Some(alone.plan), took / episodes, until, width)?;
+        // The failure stands even if its item passes alone. It may need the earlier episodes.
+        if episodes > 1 && is_judged && self.regression.percent() == 0 {
+            is_judged |= self.replay(Some(beginning.plan), took, until, width)?;
+        }
+
+        // Only a plan that has failed may take the place of the whole chain.
+        if let Some(plan) = plan.filter(|_| is_judged && self.regression.percent() == 0) {
+            self.regression.plan = self.regression.adopted(plan);
+        }
+        Ok(is_judged)
+    }
+
+    /// Replays the regression, with another plan if one is given. Returns whether any try was judged.
+    fn replay(&mut self, plan: Option<Plan>, took: Duration, until: Option<Instant>, width: usize) -> Result<bool> {
         let cell = cell_of(self.context.definition, self.run.k);
-        let time = TimeLeft::new(until, Duration::from_millis(self.run.took_ms))
-            .bounded(until.filter(|_| cell.system.search.is_some()), width);
+        let time = TimeLeft::new(until, took).bounded(until.filter(|_| cell.system.search.is_some()), width);
         if self.context.is_interrupted() || !time.is_enough() {
             return Ok(false);
         }
         progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
         let mut tried = self.regression.clone();
-        // The first run with this failure may not be the best example.
-        if let Some(past) = self.past().ok().filter(|_| tried.identity().symptom.cause().is(&self.cause)) {
-            tried.plan = tried.adopted(past.plan);
+        if let Some(plan) = plan {
+            tried.plan = tried.adopted(plan);
             tried.judged_by = options(cell);
         }
         // If real processes can't say anything about it, it is still a failure.

@@ -4,6 +4,7 @@
 //! shows the last three kinds of message, start or crash that it met.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::{Spot, Stage};
@@ -54,6 +55,15 @@ pub(crate) struct Observed {
     pub scenes: usize,
     /// The positions of the scenes that began although none of their conditions held.
     pub expired: Vec<usize>,
+    /// When each scene began, in ns.
+    #[serde(default)]
+    pub scenes_ns: Vec<u64>,
+    /// The nodes that got requests in a scene and served them all: how many scenes had begun, and the name in the plan.
+    #[serde(default)]
+    pub served: BTreeSet<(usize, String)>,
+    /// For a failed chain: the time from the likeliest cause of its earliest violation until that showed, in ns.
+    #[serde(skip)]
+    pub harm_ns: Option<RangeInclusive<u64>>,
     /// The remote calls of a run that records them.
     pub calls: super::calls::RemoteCalls,
     pub awaited: Option<Awaited>,
@@ -93,6 +103,9 @@ pub(in crate::run) struct Sightings {
     /// The name in the plan of the node that led when each fault began.
     pub leaders: BTreeMap<u32, String>,
     pub expired: Vec<usize>,
+    pub scenes_ns: Vec<u64>,
+    /// By scene and node: whether all requests were served.
+    pub served: BTreeMap<(usize, usize), bool>,
     pub crashes: Vec<u64>,
     pub awaited: Option<Awaited>,
     pub calls: super::calls::RemoteCalls,
@@ -156,8 +169,12 @@ impl Conductor<'_> {
 
     /// Records a step.
     pub(in crate::run) fn took_step(&mut self, node: usize, event: &str, times: u64) {
-        // A talkative log must leave room for the calls.
-        let most = if event.starts_with("log:") { STEPS_MAX / 2 } else { STEPS_MAX };
+        // A talkative log must leave room for the calls, and those for the events that prove a situation.
+        let most = match Behaviour::parse(event) {
+            Some(Behaviour::Logs(_)) => STEPS_MAX / 2,
+            Some(_) => STEPS_MAX,
+            None => 2 * STEPS_MAX,
+        };
         if self.records_steps() && self.sightings.steps.len() < most {
             let key = (self.phases.scenes_begun(), self.cluster().meant(self.name(node)), event.to_owned());
             self.sightings.steps.entry(key).or_insert((self.now_ns / 1_000, 0)).1 += times;
@@ -220,6 +237,7 @@ impl Conductor<'_> {
             at_us: *at_us,
             times: u32::try_from(*times).unwrap_or(u32::MAX),
         };
+        let served = self.sightings.served.iter().filter(|(_, is_served)| **is_served);
         Observed {
             sightings: sightings.into_values().collect(),
             effective: self
@@ -240,6 +258,9 @@ impl Conductor<'_> {
             steps: self.sightings.steps.iter().map(step).collect(),
             scenes: self.phases.scenes_begun(),
             expired: self.sightings.expired.clone(),
+            scenes_ns: self.sightings.scenes_ns.clone(),
+            served: served.map(|((scene, node), _)| (*scene, self.name(*node).to_owned())).collect(),
+            harm_ns: None,
             calls: self.sightings.calls.clone(),
             awaited: self.sightings.awaited.clone(),
         }

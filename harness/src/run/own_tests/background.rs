@@ -67,7 +67,8 @@ impl Conductor<'_> {
         });
         let now_ns = self.now_ns;
         self.cancel_background(|until_ns| until_ns <= now_ns);
-        if !self.is_in_main_phase() || self.own_tests.background.is_stopped || self.phases.is_in_first_start() {
+        let is_held = self.own_tests.background.is_stopped || self.is_checking_scene();
+        if !self.is_in_main_phase() || is_held || self.phases.is_in_first_start() {
             return;
         }
         for slot in self.slots_of(&self.layout.background, |_| true) {
@@ -109,6 +110,11 @@ impl Conductor<'_> {
     /// Ends the background requests for good.
     pub(in crate::run) fn stop_background(&mut self) {
         self.own_tests.background.is_stopped = true;
+        self.cancel_background(|_| true);
+    }
+
+    /// Ends the commands that are running. They start again once the replicas have been compared.
+    pub(in crate::run) fn interrupt_background(&mut self) {
         self.cancel_background(|_| true);
     }
 

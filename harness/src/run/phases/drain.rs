@@ -103,6 +103,7 @@ impl Conductor<'_> {
             _ if self.phases.is_hasty => 0,
             _ if self.settles_unseen() => bound_ns,
             _ if self.has_only_tests() && !self.awaits_settling() => CALM_NS.min(bound_ns),
+            None if !is_hidden && self.task.plan.surroundings.short_drain => CALM_NS.min(bound_ns / 10 + 50_000_000),
             None if !is_hidden => bound_ns / 10 + 50_000_000,
             Some(_) if !is_hidden && self.obligations.is_exact() => CALM_NS.min(bound_ns),
             _ => bound_ns,

@@ -1,7 +1,8 @@
-//! Compares the nodes' own copies in rounds: before any load, once before the heal, and before and after the final writes.
+//! Compares the nodes' own copies in rounds: before any load, between scenes, once before the heal, and before and after the final writes.
 
 mod answers;
 mod exact;
+pub(super) mod scenes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,8 @@ pub(in crate::run) struct Replicas {
     next_round_ns: u64,
     /// The end of the extra time that a busy machine has got, in ns.
     extra_until_ns: Option<u64>,
+    /// Since when two nodes have had different states at the same position before a scene, in ns.
+    diverged_since_ns: Option<u64>,
     is_told: bool,
     /// Whether the round before the heal is the second one.
     is_repeated: bool,
@@ -173,9 +176,12 @@ impl Conductor<'_> {
         replicas.begun_ns = self.now_ns;
         replicas.next_round_ns = self.now_ns;
         replicas.extra_until_ns = None;
+        replicas.diverged_since_ns = None;
         replicas.round = None;
         replicas.asked.clear();
-        self.orders.extend((occasion != Occasion::Faults).then_some(Order::Watch));
+        if matches!(occasion, Occasion::Start | Occasion::End) {
+            self.orders.push(Order::Watch);
+        }
     }
 
     /// Goes on with the rounds. At the end of a run, `conclusion` has the result of its drain.
@@ -350,7 +356,7 @@ impl Conductor<'_> {
         round.answered.sort();
         self.recorder.nemesis(Type::Info, copies::ROUND, &round);
         replicas.comparison.add(self.now_ns, &round, &replicas.latest);
-        if !replicas.needs_second_round() {
+        if !replicas.needs_second_round() && round.when != Occasion::Scene {
             replicas.facts.rounds_under_faults += u64::from(round.when == Occasion::Faults && round.answered.len() > 1);
             replicas.facts.differing_rounds += u64::from(replicas.comparison.has_difference());
         }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use temblor_workloads::plan::Condition;
+use temblor_workloads::plan::{Condition, SceneCheck};
 
 use super::Phase;
 use super::conditions::Progress;
+use super::replicas::scenes::CheckState;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
@@ -50,6 +51,8 @@ pub(in crate::run) struct Wait {
     since: u64,
     /// Whether they were from its beginning on.
     was_ready: bool,
+    /// The check of the replicas, once all other waiting is over.
+    check: Option<SceneCheck>,
 }
 
 impl Conductor<'_> {
@@ -94,6 +97,7 @@ impl Conductor<'_> {
             begun_ns: self.now_ns,
             since,
             was_ready: true,
+            check: None,
         })
     }
 
@@ -129,6 +133,9 @@ impl Conductor<'_> {
     /// Begins the next scene if the system works, or has had its time.
     pub(super) fn look_at_scene(&mut self, mut wait: Wait) {
         let plan = self.task.plan;
+        if let Some(check) = wait.check {
+            return self.look_at_check(wait, check);
+        }
         if let Some(until) = &plan.scenes[self.phases.scenes.begun].until {
             return self.look_at_conditions(wait, until);
         }
@@ -168,9 +175,12 @@ impl Conductor<'_> {
             if self.task.is_real && !works && (is_gone || has_had_its_time && self.nemesis.is_undisturbed()) {
                 return self.cut_short("the system was unavailable although no fault was active");
             }
+            if self.task.is_real && !works && scene.check == Some(SceneCheck::Recovered) {
+                return self.cut_short("the system had not recovered from the last episode");
+            }
             self.phases.scenes.was_forced = !works;
             self.phases.scenes.forced += usize::from(!works);
-            return self.begin_scene();
+            return self.end_wait(wait);
         }
         if is_ready && self.now_ns >= wait.probe_ns {
             wait.probe_ns = self.now_ns + PROBE_NS;
@@ -202,7 +212,7 @@ impl Conductor<'_> {
                 );
                 self.report.notes.push(note);
             }
-            return self.begin_scene();
+            return self.end_wait(wait);
         }
         // The heal gives a node that hangs the rest of its time, once.
         if is_due
@@ -215,7 +225,7 @@ impl Conductor<'_> {
         }
         if is_due {
             self.sightings.expired.extend((!until.is_empty()).then_some(self.phases.scenes.begun));
-            return self.begin_scene();
+            return self.end_wait(wait);
         }
         if self.now_ns >= wait.probe_ns {
             wait.probe_ns = self.now_ns + (scene.wait_us * 1_000 / PROBES_MAX).max(LOOK_NS);
@@ -225,7 +235,42 @@ impl Conductor<'_> {
         self.phases.current = Phase::Waiting(wait);
     }
 
+    /// Begins the next scene, or first the check of the replicas that it asks for.
+    fn end_wait(&mut self, wait: Wait) {
+        match self.task.plan.scenes[self.phases.scenes.begun].check {
+            Some(check) if self.is_check_due(check) => {
+                self.begin_scene_check();
+                self.look_at_check(wait, check);
+            }
+            _ => self.begin_scene(),
+        }
+    }
+
+    fn look_at_check(&mut self, wait: Wait, check: SceneCheck) {
+        match self.advance_scene_check(check) {
+            CheckState::Passed => self.begin_scene(),
+            CheckState::Failed => self.cut_short("the replicas did not agree, and more load could have hidden that"),
+            CheckState::Pending => {
+                self.phases.current =
+                    Phase::Waiting(Wait { check: Some(check), look_ns: self.now_ns + LOOK_NS, ..wait });
+            }
+        }
+    }
+
+    pub(in crate::run) fn is_checking_scene(&self) -> bool {
+        matches!(self.phases.current, Phase::Waiting(Wait { check: Some(_), .. }))
+    }
+
+    /// Notes whether a node has served the request with this number, if the present scene has sent it.
+    pub(in crate::run) fn note_service(&mut self, node: usize, request: u64, is_served: bool) {
+        if self.task.is_real && request > self.phases.scenes.first_request {
+            let key = (self.phases.scenes.begun, self.cluster().meant(self.name(node)));
+            *self.sightings.served.entry(key).or_insert(true) &= is_served;
+        }
+    }
+
     fn begin_scene(&mut self) {
+        self.sightings.scenes_ns.push(self.now_ns);
         let (plan, scene) = (self.task.plan, &self.task.plan.scenes[self.phases.scenes.begun]);
         if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
             let role = self.layout.role_of(node);

@@ -63,6 +63,8 @@ impl Conductor<'_> {
         if let Some(evidence) = &mut self.requests.evidence {
             evidence.ended(pending.msg_id, end);
         }
+
+        self.note_service(pending.node, pending.msg_id, end == RequestEnd::Served);
         if matches!(end, RequestEnd::Unavailable | RequestEnd::Unknown) {
             self.note_outage(pending);
         }

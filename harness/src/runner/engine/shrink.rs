@@ -86,6 +86,7 @@ pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan, depth: Depth
     let is_resumed = search.is_smaller(&plan);
     let mut current = search.first_milestone(plan);
     if depth != Depth::Rest && !current.is_proven {
+        take_step(search, &mut current, Step::Episodes);
         take_step(search, &mut current, Step::Suspects);
         search.control(&mut current);
     }

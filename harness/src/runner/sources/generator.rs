@@ -18,7 +18,7 @@ use temblor_workloads::draw::{
 };
 use temblor_workloads::faults::{FAULTS, class_of};
 use temblor_workloads::lectures;
-use temblor_workloads::plan::{Aim, Ask, Plan};
+use temblor_workloads::plan::{Aim, Ask, Plan, SceneCheck};
 use temblor_workloads::setting::Setting;
 
 use crate::config::options::{Executor, WishArgs};
@@ -117,6 +117,11 @@ fn fitted(mut plan: Plan, executor: Executor, system: &System) -> Plan {
     plan.settle_us = system.settle_us();
     if let Some(real) = system.real() {
         plan.over = real.description.selection_of_seed(plan.seed).to_text();
+        if real.compares_replicas(&plan) {
+            for scene in plan.scenes.iter_mut().skip(1).filter(|scene| scene.until.is_none()) {
+                scene.check = Some(SceneCheck::NoDivergence);
+            }
+        }
     }
     plan
 }

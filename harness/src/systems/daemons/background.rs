@@ -112,12 +112,6 @@ impl Description {
         self.adapters().next().is_none() && !self.has_tests()
     }
 
-    /// Whether the random plans of a search send background requests, and its items don't.
-    pub(crate) fn sends_background_in_searches(&self) -> bool {
-        let is_open = |test: &Test| !self.selection.choices.contains_key(test.name.get_ref());
-        self.background_tests().any(is_open) && !self.has_only_background()
-    }
-
     /// The selection for the random plan of a seed. Tests that the user has not pinned draw their kinds, unless they are opt-in.
     pub(crate) fn selection_of_seed(&self, seed: u64) -> Selection {
         self.with_listed_kinds(seed, |test| if test.opt_in { NONE } else { SOME })

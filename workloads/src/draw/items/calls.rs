@@ -231,7 +231,7 @@ fn occurrences(step: &Step, call: &RemoteCall) -> Vec<Occurrence> {
 }
 
 fn item(situation: String, fault: &'static str, text: String, rank: u32, task: Task) -> Item {
-    Item { situation, fault, text, rank, place: Situation::plain(0, State::Follows), task }
+    Item::new(situation, fault, text, rank, Situation::plain(0, State::Follows), task)
 }
 
 /// Each recorded call, with the requests that make it. One that every write makes occurs at least twice among the later ones.
@@ -246,7 +246,7 @@ fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
 
 impl Script<'_> {
     /// Writes the plan of the recording, or of this fault. Returns its id, and the scenes whose calls count.
-    pub fn play_calls(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<Vec<u32>>, Range<usize>) {
+    pub fn play_calls(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
         let (nodes, has_requests) = (self.planner.setting.serving(), !self.draft.has_no_requests());
         let answered =
             |script: &mut Self| script.wait_for(vec![Condition::Answered(nodes.clone())], 4 * script.settle_us());
@@ -279,7 +279,7 @@ impl Script<'_> {
             answered(self);
         }
         self.send_each_kind();
-        (vec![Vec::from_iter(id)], scenes)
+        (Vec::from_iter(id), scenes)
     }
 }
 

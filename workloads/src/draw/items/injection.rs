@@ -85,11 +85,6 @@ impl Injection {
         Some(self.step.as_ref()?.call()?.0)
     }
 
-    /// Whether it is about the files that a crash at a call leaves. A power failure at a sync is also about early replies.
-    pub fn only_leaves_a_state(&self) -> bool {
-        self.mode.crashes() && self.call().is_some_and(|call| call != Call::Sync || self.mode != Mode::PowerLoss)
-    }
-
     pub fn is_at_end(&self) -> bool {
         self.step.is_none() && self.ends_the_wait()
     }

@@ -23,8 +23,9 @@ const WRITING_MAX: u64 = 60;
 const PER_SECOND: u32 = 1;
 /// The user tests the main role. The others are mostly what it depends on.
 const OTHER_ROLE: u32 = 8;
-/// In the sweep, variants of a fault wait for the basic faults and for those that the description claims to survive.
-const VARIANT: u32 = 2;
+/// The ranks in the sweep: of the basic faults and those that the description claims to survive, and of their variants.
+const BASIC_FAULT: u32 = 10;
+const VARIANT: u32 = 20;
 /// Few clusters claim to survive a crash while they form.
 const FORMING_CLUSTER: u32 = 24;
 /// Breaks ties in favour of situations with calls of their own.
@@ -86,7 +87,7 @@ impl ItemPlanner {
             items.extend(listing.sweep(State::Follows));
             items.extend(listing.recordings_and_injections());
         }
-        priority::spread(&mut items);
+        items.sort_by_key(|item| item.rank);
         items
     }
 
@@ -135,9 +136,9 @@ impl Listing<'_> {
             if items.iter().any(|item| item.text == text) {
                 continue;
             }
-            let rank = if fault.name == fault.class || fault.is_of_machines() { 0 } else { VARIANT };
-            let task = Task::Sweep { target: at, is_alone: script.needs_own_plan(target) };
-            items.push(self.item(&situation, "plain fault", text, rank, task));
+            let rank = if fault.name == fault.class || fault.is_of_machines() { BASIC_FAULT } else { VARIANT };
+            let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { target: at });
+            items.push(Item { position: script.plain_position(target), ..item });
         }
         items
     }
@@ -162,10 +163,10 @@ impl Listing<'_> {
                 !step.is_line() && step.event != LEADER && !shorter.iter().any(|other| other.has(&step.event))
             };
             if shorter.is_empty() || steps.iter().any(is_new) {
-                items.extend(self.permitted(situation, self.injections(situation, steps)));
+                items.extend(self.permitted(candidate, self.injections(situation, steps)));
             }
-            items.extend(self.permitted(situation, self.tears(candidate, &shorter)));
-            items.extend(self.permitted(situation, self.damages(candidate, &shorter, at as u32)));
+            items.extend(self.permitted(candidate, self.tears(candidate, &shorter)));
+            items.extend(self.permitted(candidate, self.damages(candidate, &shorter, at as u32)));
         }
         items
     }
@@ -225,10 +226,9 @@ impl Listing<'_> {
     }
 
     /// The items for those of these faults that the user allows.
-    fn permitted(&self, situation: &Situation, faults: Vec<RankedInjection>) -> Vec<Item> {
+    fn permitted(&self, candidate: &Candidate<'_>, faults: Vec<RankedInjection>) -> Vec<Item> {
+        let situation = &candidate.situation;
         let script = Script::new(self.planner, situation, 0, 0);
-        // A run of a single node costs little more than screening, and shows more.
-        let is_screened = script.nodes().len() > 1 && self.planner.screened.contains(&situation.name(self.planner));
         let mut items = Vec::new();
         for RankedInjection { mut rank, injection } in faults {
             if script.permit(&injection).is_none() {
@@ -243,18 +243,36 @@ impl Listing<'_> {
             if situation.state == State::BacksUp && injection.mode == Mode::PowerLoss && injection.is_at_end() {
                 rank = priority::OF_DECIDING_COPY;
             }
-            if is_screened && injection.only_leaves_a_state() {
-                rank += priority::SCREENED;
-            }
-            items.push(self.item(
-                situation,
-                injection.mode.name(),
-                injection.in_words(),
-                rank,
-                Task::Inject(injection),
-            ));
+
+            items.push(Item {
+                position: script.chain_position(&injection),
+                proofs: self.proofs(candidate, &injection),
+                classes: priority::classes(situation, &injection),
+                ..self.item(situation, injection.mode.name(), injection.in_words(), rank, Task::Inject(injection))
+            });
         }
         items
+    }
+
+    /// The declared events that came before a fault's step in the recording. Those that mere requests bring about prove nothing.
+    fn proofs(&self, candidate: &Candidate<'_>, injection: &Injection) -> Vec<String> {
+        let declared = &self.planner.roles[self.role].features.events;
+        let is_routine =
+            |event: &str| self.situations_with(event).any(|other| matches!(other.state, State::Follows | State::Leads));
+        // The step of a held action is not one of the situation, and the hold may keep any event away.
+        let steps = candidate.steps.filter(|_| injection.ends_the_wait()).unwrap_or_default();
+        let count = match &injection.step {
+            Some(own) => steps.iter().position(|step| step.event == own.event).unwrap_or(0),
+            None => steps.len(),
+        };
+
+        let events = steps[..count].iter().map(|step| &step.event);
+        events
+            .filter(|event| {
+                candidate.situation.proof() == Some(event) || declared.contains(event) && !is_routine(event)
+            })
+            .cloned()
+            .collect()
     }
 
     /// Each kind of fault at the chosen occurrences of a step.
@@ -320,7 +338,7 @@ impl Listing<'_> {
         if self.role > 0 {
             rank += OTHER_ROLE;
         }
-        Item { situation: situation.name(self.planner), fault, text, rank, place: situation.clone(), task }
+        Item::new(situation.name(self.planner), fault, text, rank, situation.clone(), task)
     }
 
     /// The penalty for a step that is not peculiar to its situation.

@@ -9,6 +9,7 @@
 
 mod aims;
 mod calls;
+mod chain;
 mod ending;
 mod injection;
 mod listing;
@@ -32,6 +33,7 @@ use crate::plan::Plan;
 use crate::setting::Setting;
 use crate::validity;
 use crate::workloads::Workload;
+pub use chain::{ChainPosition, Episode};
 use injection::{Injection, Mode};
 pub use remote::{Access, Occurrence, RemoteCall};
 use script::Script;
@@ -56,7 +58,11 @@ pub struct ItemPlanner {
     pub has_first_start: bool,
     /// What recordings have shown about the victim's files, by situation.
     pub disks: BTreeMap<String, DiskSummary>,
-    /// The situations whose crash states are screened, so that their crashes can wait.
+    /// Whether runs compare the nodes' own copies.
+    pub compares_replicas: bool,
+    /// Whether a promise is broken by any read that misses an acknowledged write, and not only by a final one.
+    pub judges_each_read: bool,
+    /// The situations whose crash states are screened. This has no effect on the list.
     pub screened: BTreeSet<String>,
 }
 
@@ -72,6 +78,13 @@ pub struct Item {
     pub text: String,
     /// Lower ranks are more likely to find something.
     pub rank: u32,
+    /// Where it may stand in a chain.
+    pub position: ChainPosition,
+    /// The events without which its situation has not come about.
+    pub proofs: Vec<String>,
+    /// The ids of the ever narrower classes that it covers: its fault and step, also its victim's role, also its state, and also
+    /// whether it is the step's first occurrence or its last. Empty for other occurrences, and if it is not aimed at a step.
+    pub classes: Vec<u32>,
     place: Situation,
     task: Task,
 }
@@ -85,7 +98,6 @@ enum Task {
     /// The fault at this position among the targets, at no particular step.
     Sweep {
         target: usize,
-        is_alone: bool,
     },
 }
 
@@ -97,6 +109,8 @@ pub struct ItemPlan {
     pub plan: Plan,
     /// For each item, the ids of the faults that have to take effect.
     pub faults: Vec<Vec<u32>>,
+    /// For each item, its part of the plan. The following fields are those of the first item.
+    pub episodes: Vec<Episode>,
     /// The name of the victim in the plan.
     pub victim: String,
     /// How many scenes have begun while it is in its situation.
@@ -112,6 +126,16 @@ pub struct ItemPlan {
 }
 
 impl Item {
+    fn new(situation: String, fault: &'static str, text: String, rank: u32, place: Situation, task: Task) -> Self {
+        let position = ChainPosition::Alone;
+        Self { situation, fault, text, rank, position, proofs: Vec::new(), classes: Vec::new(), place, task }
+    }
+
+    /// Whether its prelude has at most a few hundred writes.
+    pub fn is_short(&self) -> bool {
+        self.place.prelude.is_short()
+    }
+
     /// Whether its run shows the steps of its situation.
     pub fn is_recording(&self) -> bool {
         matches!(self.task, Task::Record | Task::Call(None, _))
@@ -155,10 +179,9 @@ impl Item {
         }
     }
 
-    /// Whether one plan can try both.
+    /// Whether one plan can try both, in either order.
     pub fn combines_with(&self, other: &Self) -> bool {
-        self.situation == other.situation
-            && [self, other].iter().all(|item| matches!(item.task, Task::Sweep { is_alone: false, .. }))
+        self.role() == other.role() && [self, other].iter().all(|item| item.position == ChainPosition::Anywhere)
     }
 }
 
@@ -179,6 +202,8 @@ impl ItemPlanner {
             targets,
             has_disks: false,
             has_first_start: false,
+            compares_replicas: false,
+            judges_each_read: false,
             disks: BTreeMap::new(),
             screened: BTreeSet::new(),
         })
@@ -196,32 +221,27 @@ impl ItemPlanner {
         matches!(item.task, Task::Record) && is_short
     }
 
-    /// The plan for one item, or for several that combine; `None` if the model does not allow it. In round 0 it has the same
+    /// The plan for one item, or for a chain of items of one role; `None` if the model does not allow it. In round 0 it has the same
     /// requests as the recording.
     pub fn draw(&self, items: &[Item], round: u32, seed: u64) -> Option<ItemPlan> {
         let first = items.first()?;
         let is_approximate = matches!(first.task, Task::Call(Some(_), _)) && round == calls::BY_POSITION;
         // Calls are counted, so their requests stay the same.
         let mut script = Script::new(self, &first.place, if first.is_of_calls() { 0 } else { round }, seed);
-        let (faults, scenes) = match &first.task {
-            Task::Record => script.play(None),
-            Task::Inject(injection) => script.play(Some(injection)),
-            Task::Call(fault, requests) => {
-                script.play_calls(fault.as_ref().map(|fault| fault.kind(is_approximate)), *requests)
-            }
-            Task::Sweep { .. } => (script.sweep(items), 0..0),
-        };
+        let episodes = script.play_all(items, round);
         let counts_from_start = script.counts_from_start;
-        let ending = if first.is_recording() { Vec::new() } else { script.ending.clone() };
-        let (victim, mut plan) = (script.victim.clone(), script.finish());
+        let mut plan = script.finish();
         if first.is_of_calls() {
             plan.surroundings.disk = None;
             calls::add_each_request(&mut plan);
         }
         validity::check(&plan).and_then(|()| validity::check_against(&plan, &self.setting)).ok()?;
+
+        let Episode { victim, situation: scenes, ending, .. } = episodes[0].clone();
         Some(ItemPlan {
             plan,
-            faults,
+            faults: episodes.iter().map(|episode| episode.faults.clone()).collect(),
+            episodes,
             victim,
             scenes,
             ending,

@@ -1,12 +1,12 @@
 //! The rank of an item: how likely its fault is to show something that no earlier item has shown. Lower is better.
 //!
 //! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are common, late or slow
-//! to reach, and for items that resemble better ones. Don't add a rule for one particular bug: it pushes others back.
+//! to reach. Don't add a rule for one particular bug: it pushes others back.
 
-use std::collections::BTreeMap;
-
+use super::Step;
 use super::injection::{Injection, Mode};
-use super::{Item, Step, Task};
+use super::situations::{Situation, State};
+use crate::chance::{mix, of_bytes};
 use crate::plan::Call;
 
 /// Stores commit by a rename. Right after it, one file is new while all others are still old.
@@ -36,14 +36,10 @@ const AT_OTHER_EVENT: u32 = 40;
 pub(super) const ORDINARY: u32 = 16;
 /// The penalty for a step that other situations have too.
 pub(super) const SHARED: u32 = 2;
-/// The penalty for a crash whose state is screened on a single node, which picks the states that deserve a cluster.
-pub(super) const SCREENED: u32 = 16;
 /// The second occurrence of a step mostly leaves the same kind of state as the first.
 const SECOND_OCCURRENCE: u32 = 8;
 /// Further occurrences differ less from each other than the first two.
 const PER_LATER_OCCURRENCE: u32 = 3;
-/// The penalty for similar items grows with their square up to this many, so that no situation takes all the time.
-const SIMILAR_MAX: u32 = 8;
 
 /// The most basic test of durability: the power fails just after a write that no other follower has.
 pub(super) const OF_DECIDING_COPY: u32 = BETWEEN_PARTS;
@@ -82,27 +78,23 @@ fn base(injection: &Injection) -> u32 {
     }
 }
 
-/// Sorts items, breadth before depth: an aimed fault falls back for each better item that resembles it.
-pub(super) fn spread(items: &mut [Item]) {
-    items.sort_by_key(|item| item.rank);
-    let mut by_situation_and_fault = BTreeMap::new();
-    let mut by_step = BTreeMap::new();
-    let mut by_state_and_step = BTreeMap::new();
-    for item in items.iter_mut().filter(|item| matches!(item.task, Task::Inject(_))) {
-        let similar = count(&mut by_situation_and_fault, (item.situation.clone(), item.fault));
-        let elsewhere = count(&mut by_step, item.text.clone());
-        let state = format!("{:?}", item.place.state);
-        let after_other_prelude = count(&mut by_state_and_step, (state, item.text.clone()));
-        item.rank += similar + similar.min(SIMILAR_MAX).pow(2) / 4;
-        item.rank += elsewhere;
-        item.rank += SHARED * after_other_prelude;
+/// See [`super::Item::classes`].
+pub(super) fn classes(situation: &Situation, injection: &Injection) -> Vec<u32> {
+    if injection.nth > 1 && injection.step.as_ref().is_some_and(|step| injection.nth < step.times) {
+        return Vec::new();
     }
-    items.sort_by_key(|item| item.rank);
-}
 
-/// Counts a key, and returns how often it was counted before.
-fn count<K: Ord>(counts: &mut BTreeMap<K, u32>, key: K) -> u32 {
-    let count = counts.entry(key).or_default();
-    *count += 1;
-    *count - 1
+    let mut first = Injection { nth: 1, ..injection.clone() };
+    // A kill leaves the same files on both sides of a sync.
+    if first.mode == Mode::CrashAfter && first.call() == Some(Call::Sync) {
+        first.mode = Mode::CrashBefore;
+    }
+
+    let Situation { role, state, .. } = situation;
+    let leads = matches!(state, State::Leads | State::IsElected);
+    let by_step = mix(of_bytes(first.in_words().as_bytes()), &[*role as u64]);
+    let by_role = mix(by_step, &[leads, situation.is_start(), situation.allows_damage()].map(u64::from));
+    let by_state = mix(by_role, &[of_bytes(format!("{state:?}").as_bytes())]);
+    let by_occurrence = mix(by_state, &[u64::from(injection.nth > 1)]);
+    [by_step, by_role, by_state, by_occurrence].map(|id| id as u32).into()
 }

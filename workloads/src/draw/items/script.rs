@@ -45,6 +45,11 @@ pub(super) struct Script<'a> {
     pub ending: Vec<usize>,
     /// Whether the victim's calls are counted from its start, and not from the beginning of its situation.
     pub counts_from_start: bool,
+    /// How many episodes came before the present one.
+    pub episode: usize,
+    /// The first key and the position of the first operation of that episode.
+    first_key: u64,
+    first_operation: usize,
     /// The first key that no request has used.
     next_key: u64,
 }
@@ -58,8 +63,7 @@ impl<'a> Script<'a> {
         draft.allow_open_requests();
         let role = &roles[situation.role];
         (draft.setting, draft.plan.nodes, draft.actions) = (role, role.nodes.clone(), selection::actions(role, wishes));
-        draft.chance = Generator::new(mix(0, &[round.into()]));
-        let victim = role.nodes[if situation.is_of_leader() { 0 } else { role.nodes.len() - 1 }].clone();
+        let victim = situation.victim(&role.nodes);
         Self {
             planner,
             situation,
@@ -70,8 +74,21 @@ impl<'a> Script<'a> {
             round,
             ending: Vec::new(),
             counts_from_start: false,
+            episode: 0,
+            first_key: 0,
+            first_operation: 0,
             next_key: 0,
         }
+    }
+
+    /// Begins the episode with this number. It has the same requests wherever it stands, apart from their keys.
+    pub fn begin_episode(&mut self, situation: &'a Situation, number: usize) {
+        self.situation = situation;
+        self.victim = situation.victim(self.nodes());
+        self.episode = number;
+        self.first_key = self.next_key;
+        self.first_operation = self.draft.plan.operations.len();
+        self.draft.chance = Generator::new(mix(0, &[self.round.into()]));
     }
 
     /// The first of these faults that the user allows for this role.
@@ -249,7 +266,7 @@ impl<'a> Script<'a> {
     }
 
     /// The nodes that take the requests for these.
-    fn addressees(&self, nodes: &[String]) -> Vec<String> {
+    pub fn addressees(&self, nodes: &[String]) -> Vec<String> {
         let serving = self.planner.setting.serving();
         let own = Vec::from_iter(nodes.iter().filter(|node| serving.contains(node)).cloned());
         if own.is_empty() { serving } else { own }
@@ -282,6 +299,21 @@ impl<'a> Script<'a> {
         self.next_key += if write == Ask::Write { keys } else { 0 };
     }
 
+    /// Makes so many writes as fast as these nodes serve them. A system that batches them needs fewer syncs and packets.
+    pub fn write_in_burst(&mut self, nodes: &[String], count: u64) {
+        let begin_us = self.now_us;
+        let first = self.draft.plan.operations.len();
+        self.send(nodes, count, None, true);
+        let paced_us = self.now_us - begin_us;
+
+        self.now_us = begin_us;
+        for operation in &mut self.draft.plan.operations[first..] {
+            self.now_us += 1;
+            operation.when = When::AtUs(self.now_us);
+        }
+        self.wait_for(vec![Condition::Answered(self.addressees(nodes))], 2 * paced_us + self.settle_us());
+    }
+
     /// Sends each kind of request to some nodes. A promise is only judged if the history has its requests.
     pub fn send_each_kind(&mut self) {
         let setting = self.draft.setting;
@@ -293,7 +325,7 @@ impl<'a> Script<'a> {
         {
             for node in self.addressees(self.nodes()).into_iter().take(2) {
                 // What follows an acquisition needs a lock that is free.
-                let key = if setting.asks == Ask::Acquire { LOCKS + self.draft.broadcasts } else { 0 };
+                let key = if setting.asks == Ask::Acquire { LOCKS + self.draft.broadcasts } else { self.first_key };
                 self.draft.add_request(self.now(), node, *ask, key);
             }
         }
@@ -301,7 +333,7 @@ impl<'a> Script<'a> {
 
     /// Sends so many writes for the keys that are in use.
     pub fn overwrite(&mut self, nodes: &[String], count: u64) {
-        let next_key = std::mem::take(&mut self.next_key);
+        let next_key = std::mem::replace(&mut self.next_key, self.first_key);
         self.send(nodes, count, None, true);
         self.next_key = self.next_key.max(next_key);
     }
@@ -361,10 +393,17 @@ impl<'a> Script<'a> {
         self.wait(Condition::Answered(leader), None);
     }
 
-    /// Reads every key at these nodes, and waits for the replies.
+    /// Reads the keys of the episode and the oldest ones of the run at these nodes, and waits for the replies.
     pub fn read(&mut self, nodes: &[String]) {
+        self.read_from(self.first_operation, nodes);
+    }
+
+    /// Like [`Self::read`], for the keys of all operations from this position on.
+    pub fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
         let read = self.draft.read();
-        let keys = self.draft.plan.operations.iter().map(|operation| if read.is_keyed() { operation.key } else { 0 });
+        let operations = &self.draft.plan.operations;
+        let meant = operations.iter().take(KEYS as usize).chain(&operations[first_operation..]);
+        let keys = meant.map(|operation| if read.is_keyed() { operation.key } else { 0 });
         for key in BTreeSet::from_iter(keys) {
             self.addressees(nodes).into_iter().for_each(|node| self.draft.add_request(self.now(), node, read, key));
         }
@@ -390,6 +429,7 @@ impl<'a> Script<'a> {
         draft.sort();
         draft.enlarge_scenes();
         draft.add_details();
+        draft.plan.surroundings.short_drain = true;
         draft.plan.surroundings.disk = planner.has_disks.then(Disk::default).or(draft.plan.surroundings.disk);
         draft.plan
     }

@@ -6,7 +6,7 @@ use super::ItemPlanner;
 use super::injection::Injection;
 use super::script::{ABSENCE, Script};
 use crate::draw::scenes::moments::next;
-use crate::plan::{Condition, Kind, LEADER, PartitionMode, STARTS, When};
+use crate::plan::{Ask, Condition, Kind, LEADER, PartitionMode, STARTS, SceneCheck, When};
 use crate::setting::{Action, Role};
 
 /// So many writes are a few.
@@ -76,6 +76,11 @@ impl Situation {
             &self.state,
             State::Leads | State::IsDeposed | State::FirstStart | State::Acts(Action { on: Role::Leader, .. })
         )
+    }
+
+    /// The victim among the nodes of its role, whose first one stands for the leader.
+    pub fn victim(&self, nodes: &[String]) -> String {
+        nodes[if self.is_of_leader() { 0 } else { nodes.len() - 1 }].clone()
     }
 
     /// Whether it begins with a start of the victim.
@@ -182,7 +187,7 @@ impl Script<'_> {
     }
 
     /// Writes the plan of a recording, or of this fault. Returns the faults that need an effect, and the scenes of the situation.
-    pub fn play(&mut self, injection: Option<&Injection>) -> (Vec<Vec<u32>>, Range<usize>) {
+    pub fn play(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
         let down = self.prepare();
         let is_killed =
             self.isolation().is_some_and(|target| target.fault.ends_lives()) && !self.present().contains(&self.victim);
@@ -201,14 +206,23 @@ impl Script<'_> {
             self.wait(Condition::Fault(fault.expect("it was just set")), None);
         }
         self.end(injection.zip(fault));
-        (vec![Vec::from_iter(fault.or(cause))], scenes)
+        (Vec::from_iter(fault.or(cause)), scenes)
     }
 
     /// Waits for the system, and gives it some data.
     pub fn open(&mut self) {
         self.wait_until_it_works(self.situation.state != State::FirstStart);
+        if self.episode == 0 {
+            self.hold_locks();
+        } else {
+            self.draft.plan.scenes.last_mut().expect("one has begun").check = Some(SceneCheck::Recovered);
+            if self.situation.needs_fresh_nodes() {
+                self.nodes().iter().for_each(|node| self.restart(node));
+                self.wait_until_it_works(true);
+            }
+        }
+
         let count = OPENING.min(u64::from(self.draft.wishes.rate) / 2).max(FEW);
-        self.hold_locks();
         self.send(self.nodes(), count, None, false);
         self.send_each_kind();
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
@@ -263,9 +277,15 @@ impl Script<'_> {
     }
 
     fn play_prelude(&mut self, writers: &[String]) {
-        let Prelude { restarts, actions, is_long, .. } = self.situation.prelude;
-        self.send_prelude(writers);
-        self.wait(Condition::Answered(writers.to_vec()), None);
+        let Prelude { writes, restarts, actions, is_long, .. } = self.situation.prelude;
+        // Transactions and locks would only conflict with each other in a burst.
+        if writes > 0 && !is_long && [Ask::Write, Ask::Add, Ask::Put].contains(&self.draft.setting.asks) {
+            self.write_in_burst(writers, writes);
+        } else {
+            self.send_prelude(writers);
+            self.wait(Condition::Answered(writers.to_vec()), None);
+        }
+
         if is_long {
             self.wait_for(Vec::new(), self.draft.percent(LONG));
         }

@@ -1,9 +1,10 @@
-//! The sweep: each allowed fault once on each kind of node, at no particular step. A plan tries several, one after the other.
+//! The sweep: each allowed fault once on each kind of node, at no particular step.
 
+use super::ChainPosition;
 use super::ending::PAGE_OF_WRITES;
 use super::script::{ABSENCE, Script};
 use super::situations::FEW;
-use super::{Item, Task};
+use crate::chance::mix;
 use crate::draw::faults::links::Sure;
 use crate::draw::requested::targets::Target;
 use crate::draw::scenes::links::links;
@@ -12,30 +13,30 @@ use crate::generator::Generator;
 use crate::plan::{Condition, Direction, Kind, PartitionMode};
 
 impl Script<'_> {
-    /// Whether a fault uses up what the model allows, so that it needs a plan of its own.
-    pub fn needs_own_plan(&self, Target { fault, .. }: &Target) -> bool {
-        let crashes = fault.ends_lives() || ["read-error", "fsync-error", "disk-full"].contains(&fault.name);
-        fault.damages() || fault.has(ON_MEMBERS) || crashes && (self.draft.limits_crashes() || !self.draft.recovers())
+    /// Where a plain fault may stand in a chain. One that uses up what the model allows needs a plan of its own.
+    pub fn plain_position(&self, Target { fault, .. }: &Target) -> ChainPosition {
+        let is_error = ["read-error", "fsync-error", "disk-full"].contains(&fault.name);
+        let is_counted = (fault.ends_lives() || is_error) && (self.draft.limits_crashes() || !self.draft.recovers());
+        if fault.damages() || fault.has(ON_MEMBERS) || is_counted {
+            ChainPosition::Alone
+        } else if is_error {
+            ChainPosition::Last
+        } else {
+            ChainPosition::Anywhere
+        }
     }
 
-    /// Writes the plan for these items. Returns the fault of each.
-    pub fn sweep(&mut self, items: &[Item]) -> Vec<Vec<u32>> {
-        self.draft.chance = Generator::new(self.draft.plan.seed);
+    /// Writes the episode of the fault at this position among the targets, and returns its id.
+    pub fn play_plain(&mut self, target: usize) -> u32 {
+        self.draft.chance = Generator::new(mix(self.draft.plan.seed, &[self.episode as u64]));
         self.open();
-        let mut ids = Vec::new();
-        for item in items {
-            let Task::Sweep { target, .. } = item.task else { unreachable!("only these combine") };
-            if !ids.is_empty() {
-                self.wait_until_it_works(true);
-                self.write(&self.nodes()[..1], FEW);
-            }
-            ids.push(vec![self.add_plain(&self.planner.targets[target])]);
-        }
+        let id = self.add_plain(&self.planner.targets[target]);
+
         self.contend();
         self.wait_until_it_works(false);
         self.send(self.nodes(), 3 * FEW, None, false);
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
-        ids
+        id
     }
 
     fn add_plain(&mut self, target: &Target) -> u32 {

@@ -2,6 +2,7 @@
 
 mod queue;
 mod results;
+mod schedule;
 mod values;
 
 use std::collections::BTreeSet;
@@ -9,31 +10,38 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
+use temblor_checkers::copies;
+use temblor_workloads::draw::items::{ChainPosition, Item, ItemPlan, ItemPlanner};
 
 use self::results::Miss;
+use super::chains;
 use super::learned::Progress;
-use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name, with_value};
+use super::source::{Chosen, Knowledge, Part, Turn, Work, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
+use crate::campaign::settings::search_settings::options;
 use crate::campaign::settings::shard::Shard;
-use crate::executor::processes::{Capture, Wanted};
+use crate::executor::processes::{self, Capture};
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
 use crate::runner::sources::screening::{Findings, Screener};
 use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Row, Urgency};
 use crate::systems::needs::{can_serve_disks, leave_out_impossible};
-use queue::Queued;
+use queue::{Queue, Queued};
+pub(super) use schedule::Schedule;
 use values::DrawnValue;
-pub(super) use values::ValueLists;
 
-/// The most faults in one plan of the sweep.
-const BATCH: usize = 6;
-/// What a recording adds to its rank under a workload that is not the first. The steps are much the same.
-const OTHER_WORKLOAD: u32 = 16;
+/// The most items of a chain: at first, and once chains have worked. A longer one saves little more, and reports a failure later.
+const CHAIN_FIRST: usize = 4;
+const CHAIN_MAX: usize = 16;
+const CHAIN_TIME_MAX: Duration = Duration::from_secs(120);
+/// How many plans are drawn for one turn, if they are invalid or too long.
+const DRAWS: usize = 6;
+/// The promises that any stale read breaks.
+const OF_EACH_READ: [&str; 2] = ["linearizable", "strict-serializable"];
 /// Until a run has been timed, its waits are taken to last so many times the patience. Those of a cluster include elections.
 const WAITS_OF_CLUSTER: u32 = 12;
 const WAITS_OF_ONE_NODE: u32 = 3;
@@ -43,8 +51,6 @@ pub(super) struct Worklist {
     name: String,
     /// The value of a drawn variant that its items have; `None` for the defaults.
     value: Option<DrawnValue>,
-    /// Whether the random plans of its combination send background requests.
-    has_background: bool,
     context: Context,
     planner: ItemPlanner,
     part: Part,
@@ -54,14 +60,28 @@ pub(super) struct Worklist {
     goals: Vec<Goal>,
     /// What they were listed from: the number of recordings, and whether a first start had succeeded.
     listed: Option<(u64, bool)>,
-    /// The items that need a plan of their own, because one with several has failed.
-    alone: BTreeSet<String>,
     /// The keys of the items whose cluster has failed to start.
     unstarted: BTreeSet<String>,
-    turns: u64,
-    spent_on_items: Duration,
-    spent_on_others: Duration,
+    picks: u64,
+    /// The most items of the next chain. It falls if items miss their evidence in chains.
+    chain_length: usize,
+    /// How much longer than its plan the run of one item takes, and how long an episode of a chain takes in all.
     overhead: Option<Duration>,
+    episode_time: Option<Duration>,
+}
+
+/// The items that a turn may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wanted {
+    /// Those that were cut short, and suspects of screening.
+    Urgent,
+    /// The suspects without which a search must not end.
+    Owed,
+    Recordings,
+    /// Faults, and then repetitions.
+    Items,
+    /// Recordings and faults, but no repetitions.
+    Open,
 }
 
 /// The planner for a combination with a real system.
@@ -75,7 +95,15 @@ pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     if cell.system.search.as_ref().is_some_and(|search| search.varies_rate) {
         wishes.rate = wishes.rate.saturating_mul(2);
     }
-    Ok(ItemPlanner::new(setting, wishes)?)
+
+    let mut planner = ItemPlanner::new(setting, wishes)?;
+    let required = options(cell).require;
+    let is_judged = |name: &str| {
+        cell.system.promises(name) && required.as_ref().is_none_or(|names| names.iter().any(|its| its == name))
+    };
+    planner.compares_replicas = is_judged(copies::PROPERTY);
+    planner.judges_each_read = OF_EACH_READ.into_iter().any(is_judged);
+    Ok(planner)
 }
 
 fn key(item: &Item) -> String {
@@ -122,16 +150,14 @@ impl Worklist {
             search: search.to_owned(),
             is_first_workload: is_apart || definition.workloads_beside(at, shard).first() == Some(&at),
         };
-        let has_background = real.description.sends_background_in_searches();
         let part = Part::of(shard, at, cells.len());
-        Ok(Some(Self { has_background, ..Self::new(name, context, planner, part, Arc::clone(screener)) }))
+        Ok(Some(Self::new(name, context, planner, part, Arc::clone(screener))))
     }
 
     fn new(name: String, context: Context, planner: ItemPlanner, part: Part, screener: Arc<Screener>) -> Self {
         Self {
             name,
             value: None,
-            has_background: false,
             context,
             planner,
             part,
@@ -139,11 +165,10 @@ impl Worklist {
             goals: Vec::new(),
             items: Vec::new(),
             listed: None,
-            alone: BTreeSet::new(),
             unstarted: BTreeSet::new(),
-            turns: 0,
-            spent_on_items: Duration::ZERO,
-            spent_on_others: Duration::ZERO,
+            picks: 0,
+            chain_length: CHAIN_FIRST,
+            episode_time: None,
             overhead: None,
         }
     }
@@ -155,7 +180,7 @@ impl Worklist {
         let screener = Arc::new(Screener::new(&Findings::default(), &self.context.build, now()));
         let list =
             Self::new(with_value(&self.name, Some(&value.label)), self.context.clone(), planner, self.part, screener);
-        Ok(Self { value: Some(value), has_background: self.has_background, ..list })
+        Ok(Self { value: Some(value), ..list })
     }
 
     fn label(&self) -> Option<&str> {
@@ -171,11 +196,11 @@ impl Worklist {
         self.planner.has_first_start = known.memory(cell).start_us().is_some();
         let state = (known.recorded, self.planner.has_first_start);
         self.progress(known);
+        known.taken.entry(self.name.clone()).or_default();
         let progress = &known.learned.worklists[&self.name];
         self.items.truncate(self.items.len() - std::mem::take(&mut self.goals).len());
         Arc::clone(&self.screener).with_findings(|findings| {
-            if self.listed.replace(state) != Some(state) || self.planner.screened != findings.screened() {
-                self.planner.screened = findings.screened();
+            if self.listed.replace(state) != Some(state) {
                 // The files of an earlier build keep their items until they are recorded again.
                 self.planner.disks = progress.screening.disks.clone();
                 self.planner.disks.extend(findings.disks.clone());
@@ -187,8 +212,7 @@ impl Worklist {
             }
             let recordings = Vec::from_iter(self.items.iter().map(|(_, item)| item).filter(|item| item.is_recording()));
             for (item, goal) in suspects::items(findings, &progress.results, &self.planner, &recordings) {
-                let entry =
-                    Entry { key: suspects::key(goal.id), rank: item.rank, expiry: Expiry::NewBuild, is_own: true };
+                let entry = Entry { key: suspects::key(goal.id), expiry: Expiry::NewBuild, is_own: true };
                 self.items.push((entry, item));
                 self.goals.push(goal);
             }
@@ -204,9 +228,9 @@ impl Worklist {
     fn capture(&self, at: usize, drawn: &ItemPlan) -> Option<Capture> {
         let (_, item) = &self.items[at];
         if self.goal(at).is_some() {
-            return Some(Capture::new(Wanted::AfterFault(drawn.faults[0][0])));
+            return Some(Capture::new(processes::Wanted::AfterFault(drawn.faults[0][0])));
         }
-        let wanted = Wanted::Points {
+        let wanted = processes::Wanted::Points {
             victim: drawn.victim.clone(),
             scenes: drawn.scenes.clone(),
             from_start: drawn.counts_from_start,
@@ -216,147 +240,142 @@ impl Worklist {
     }
 
     fn entry(&self, item: &Item, progress: &Progress, findings: &Findings) -> Entry {
-        let records_steps = item.is_recording() && !item.is_of_calls();
         let lacks_states = self.planner.has_disks
             && self.value.is_none()
             && progress.recordings.contains_key(&item.situation)
             && findings.lacks(&item.situation);
-        let expiry = if records_steps && !lacks_states {
-            Expiry::NewBuild
-        } else if item.is_sweep() || item.is_recording() {
-            // Tests and clients change more often than their build shows, and crash states are not saved.
-            Expiry::NewSearch
-        } else {
-            Expiry::Never
-        };
-        let mut rank = item.rank;
-        if records_steps && !self.context.is_first_workload {
-            rank += OTHER_WORKLOAD;
-        }
+        // Tests and clients change more often than their build shows, and crash states are not saved.
+        let is_fleeting = item.is_sweep() || item.is_recording() && (item.is_of_calls() || lacks_states);
+        let expiry = if is_fleeting { Expiry::NewSearch } else { Expiry::NewBuild };
         let key = key(item);
         // Every shard needs the recordings.
         let is_own = item.is_recording() || self.part.has(&key);
-        Entry { key, rank, expiry, is_own }
+        Entry { key, expiry, is_own }
     }
 
-    /// The item at this position, and the queued ones that can share its plan.
-    fn batch(&self, at: usize, queue: &[Queued]) -> Vec<Item> {
-        let (first_entry, first) = &self.items[at];
-        let mut batch = vec![first.clone()];
-        if self.alone.contains(&first_entry.key) {
-            return batch;
-        }
-        for queued in queue {
-            let (entry, item) = &self.items[queued.at];
-            let fits = entry.key != first_entry.key && first.combines_with(item) && !self.alone.contains(&entry.key);
-            if fits && batch.len() < BATCH {
-                batch.push(item.clone());
-            }
-        }
-        batch
-    }
-
-    fn spent_on(&mut self, chosen: &Chosen) -> &mut Duration {
-        if chosen.items.is_some() { &mut self.spent_on_items } else { &mut self.spent_on_others }
-    }
-}
-
-impl Source for Worklist {
     fn shortest(&self, cell: &Cell) -> Duration {
         let patience = Duration::from_micros(cell.system.real().map_or(0, |real| real.description.model.patience));
         let waits = if *cell.nodes.start() > 1 { WAITS_OF_CLUSTER } else { WAITS_OF_ONE_NODE };
         self.overhead.unwrap_or(Duration::from_secs(1) + patience * waits)
     }
 
-    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
-        // A short random plan gives the first verdict.
-        if turn.is_first && !self.planner.has_only_calls() {
-            return Ok(None);
-        }
-        self.refresh(known, turn.cell);
-        known.taken.entry(self.name.clone()).or_default();
-        let queue = self.queue(known);
-        // The items before a suspect may not fit any more.
-        let suspects = queue.iter().skip(BATCH).filter(|queued| self.goal(queued.at).is_some_and(Goal::is_owed));
-        for queued in Vec::from_iter(queue.iter().take(BATCH).chain(suspects)) {
-            if self.yields(queued, turn) {
-                break;
+    fn is_recording(&self, known: &Knowledge) -> bool {
+        known.taken.get(&self.name).is_some_and(|taken| taken.values().any(|is_recording| *is_recording))
+    }
+
+    /// The wanted items that may run now.
+    fn queue(&self, known: &Knowledge, wanted: Wanted, seed: u64) -> Queue<'_> {
+        let results = &known.learned.worklists[&self.name].results;
+        let mut queue = Queue::new(self.picks, seed);
+        for (at, (entry, item)) in self.items.iter().enumerate() {
+            let is_taken = known.taken[&self.name].contains_key(&entry.key);
+            let urgency = results.urgency(entry, &self.context).filter(|_| !is_taken);
+            match urgency {
+                None | Some(Urgency::Repeated) => queue.cover(item),
+                Some(Urgency::Missed) => queue.count_miss(item),
+                Some(_) => {}
             }
-            let Queued { urgency, at, .. } = *queued;
-            let (entry, _) = &self.items[at];
-            let items = self.batch(at, &queue);
-            let goal = self.goal(at).cloned();
-            let results = &self.progress(known).results;
-            let round = if urgency == Urgency::Untried && !items[0].is_of_calls() || goal.is_some() {
-                0
-            } else {
-                results.tries(&entry.key, &self.context)
+
+            let urgency = match (urgency, self.goal(at)) {
+                (Some(urgency), Some(goal)) if goal.is_open => urgency.min(Urgency::Untried),
+                // Random plans repeat the plain faults.
+                (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
+                _ => continue,
             };
-            let Some(mut drawn) = self.planner.draw(&items, round, turn.seed) else {
-                self.record_miss(known, &items[0], goal.as_ref(), Miss::NoPlan);
+            let is_alone =
+                urgency == Urgency::Missed || known.alone.get(&self.name).is_some_and(|keys| keys.contains(&entry.key));
+            let position = if is_alone { ChainPosition::Alone } else { item.position };
+            let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
+            queue.waiting.push(Queued { at, item, urgency, tries, position });
+        }
+
+        // A recording brings new items, which are better than any repetition.
+        let is_open = |queued: &Queued<'_>| queued.urgency <= Urgency::Missed;
+        let may_repeat = !self.is_recording(known) && !queue.waiting.iter().any(is_open);
+        queue.waiting.retain(|queued| match wanted {
+            Wanted::Urgent => {
+                queued.urgency == Urgency::Unfinished || self.goal(queued.at).is_some_and(|goal| goal.is_urgent)
+            }
+            Wanted::Owed => self.goal(queued.at).is_some_and(Goal::is_owed),
+            Wanted::Recordings => is_open(queued) && queued.item.is_recording(),
+            Wanted::Items => is_open(queued) && !queued.item.is_recording() || may_repeat,
+            Wanted::Open => is_open(queued),
+        });
+        queue
+    }
+
+    /// The plan for the next of the wanted items that fit the time.
+    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>, wanted: Wanted) -> Option<Chosen> {
+        self.refresh(known, turn.cell);
+        let episode_time = self.episode_time.unwrap_or(self.shortest(turn.cell));
+        // A chain that the deadline cuts short has no verdict on any of its items.
+        let fitting = (turn.left / 2).min(CHAIN_TIME_MAX).div_duration_f64(episode_time) as usize;
+
+        let mut queue = self.queue(known, wanted, turn.seed);
+        for _ in 0..DRAWS {
+            let chain = queue.take_chain(self.chain_length.min(fitting));
+            let first = chain.first()?;
+            let Some(mut chosen) = self.draw(known, turn, &chain).or_else(|| self.draw(known, turn, &chain[..1]))
+            else {
+                self.record_miss(known, first.item, self.goal(first.at), Miss::NoPlan);
                 continue;
             };
-            let mut plan = std::mem::take(&mut drawn.plan);
-            plan.surroundings.disk = plan.surroundings.disk.map(|disk| turn.cell.system.described_disk(disk));
-            let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
-            plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
-            let chosen = Chosen::new(Choice::new(finished(cell, plan), Vec::new()), self.shortest(cell));
+            let (items, _) = chosen.items.as_ref().expect("it was drawn for items");
+            chosen.expected = chosen.expected.max(episode_time * (items.len() as u32 - 1) + self.shortest(turn.cell));
+
             // A suspect fails early if it does. Its first run may also end after the deadline.
-            let may_overrun =
-                goal.as_ref().is_some_and(|goal| goal.is_owed() || goal.is_urgent && !turn.left.is_zero());
+            let goal = chosen.goal.as_ref();
+            let may_overrun = goal.is_some_and(|goal| goal.is_owed() || goal.is_urgent && !turn.left.is_zero());
             if chosen.expected * 5 / 4 <= turn.left || turn.is_first || may_overrun {
-                let taken =
-                    items.iter().map(|item| (key_for(item, goal.as_ref()), item.is_recording().then_some(entry.rank)));
+                let taken = items.iter().map(|item| (key_for(item, goal), item.is_recording()));
                 known.taken.entry(self.name.clone()).or_default().extend(taken);
-                self.turns += 1;
-                return Ok(Some(Chosen {
-                    capture: self.capture(at, &drawn).into(),
-                    goal,
-                    items: Some((items, drawn)),
-                    value: self.label().map(str::to_owned),
-                    was_cut: urgency == Urgency::Unfinished,
-                    ..chosen
-                }));
+                self.picks = queue.picks;
+                return Some(chosen);
             }
         }
-        Ok(None)
+        None
     }
 
-    fn screener(&self) -> Option<Arc<Screener>> {
-        Some(Arc::clone(&self.screener))
+    /// The plan of a chain; `None` if the model does not allow it.
+    fn draw(&self, known: &mut Knowledge, turn: &Turn<'_>, chain: &[Queued<'_>]) -> Option<Chosen> {
+        let Queued { at, item, urgency, .. } = chain[0];
+        let goal = self.goal(at).cloned();
+        // Only a repetition gets other requests than the recording had.
+        let is_varied = urgency >= Urgency::Repeated || item.is_of_calls();
+        let round = if is_varied { self.progress(known).results.tries(&key(item), &self.context) } else { 0 };
+        let items = Vec::from_iter(chain.iter().map(|queued| queued.item.clone()));
+        let mut drawn = self.planner.draw(&items, round, turn.seed)?;
+
+        let mut plan = std::mem::take(&mut drawn.plan);
+        plan.surroundings.disk = plan.surroundings.disk.map(|disk| turn.cell.system.described_disk(disk));
+        let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
+        plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
+        Some(Chosen {
+            work: match self.value {
+                Some(_) => Work::Values,
+                None if item.is_recording() && urgency < Urgency::Repeated => Work::Recordings,
+                None => Work::Items,
+            },
+            capture: self.capture(at, &drawn).into(),
+            goal,
+            items: Some((items, drawn)),
+            value: self.label().map(str::to_owned),
+            was_cut: urgency == Urgency::Unfinished,
+            ..Chosen::new(Choice::new(finished(cell, plan), Vec::new()), self.shortest(cell))
+        })
     }
 
-    fn holds_back(&self, known: &Knowledge) -> bool {
-        self.planner.has_only_calls()
-            && known.taken.get(&self.name).is_some_and(|taken| taken.values().any(Option::is_some))
-    }
-
-    fn owes_run(&mut self, known: &mut Knowledge, cell: &Cell) -> bool {
-        self.refresh(known, cell);
-        known.taken.entry(self.name.clone()).or_default();
-        self.queue(known).iter().any(|queued| self.goal(queued.at).is_some_and(Goal::is_owed))
-    }
-
-    fn begin(&mut self, chosen: &Chosen) {
-        *self.spent_on(chosen) += chosen.expected;
-    }
-
+    /// Takes the end of a run, which has no result if it was cut short.
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        *self.spent_on(chosen) -= chosen.expected;
-        let took = Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
-        *self.spent_on(chosen) += took;
-        self.screener.count_run(took);
+        let Some((items, drawn)) = &chosen.items else { return };
         let goal = chosen.goal.as_ref();
-        let Some((items, _)) = chosen.items.as_ref().filter(|_| chosen.value.as_deref() == self.label()) else {
-            return;
-        };
         let has_failed_start = result.is_some_and(|(line, _)| line.outcome().never_started());
-        for item in items {
+        for (at, item) in items.iter().enumerate() {
             let (taken, key) = (known.taken.entry(self.name.clone()).or_default(), key_for(item, goal));
             taken.remove(&key);
             // After its second failed start, an item stays taken for the rest of this search. Its own plan may be the cause.
-            if has_failed_start && !self.unstarted.insert(key.clone()) {
-                taken.insert(key, None);
+            if has_failed_start && at == 0 && !self.unstarted.insert(key.clone()) {
+                taken.insert(key, false);
             }
         }
         let Some((line, observed)) = result.filter(|_| !has_failed_start) else {
@@ -365,21 +384,20 @@ impl Source for Worklist {
             }
             return;
         };
-        if line.mark != RunMark::Violation {
-            self.overhead = Some(chosen.overhead(self.overhead, line));
-        } else if items.len() > 1 {
-            // Nobody knows which of its faults is to blame.
-            self.alone.extend(items.iter().map(key));
-            return;
+
+        match chains::played(drawn, observed) {
+            _ if line.mark == RunMark::Violation => {}
+            _ if items.len() == 1 => self.overhead = Some(chosen.overhead(self.overhead, line)),
+            played => {
+                let own = Duration::from_millis(line.took_ms) / played as u32;
+                self.episode_time =
+                    Some(self.episode_time.map_or(own, |so_far| (3 * so_far + own.min(2 * so_far)) / 4));
+            }
         }
         self.record_run(known, cell, chosen, line, observed);
     }
 
     fn rows(&mut self, known: &mut Knowledge, cell: &Cell) -> Vec<Row> {
-        // The workloads share their items, so one of them has all.
-        if !self.context.is_first_workload {
-            return Vec::new();
-        }
         self.refresh(known, cell);
         let results = &self.progress(known).results;
         // The items of a value are listed with those of the defaults.
@@ -393,6 +411,7 @@ impl Source for Worklist {
                 item: item.text.clone(),
                 outcome,
                 old,
+                classes: if self.value.is_none() { item.classes.clone() } else { Vec::new() },
                 reason: results.reason(&entry.key).filter(|_| outcome == Outcome::NotMet),
             }
         };

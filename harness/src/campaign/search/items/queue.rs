@@ -1,129 +1,183 @@
-//! Which item of a worklist is next, and when a random plan gets the turn.
+//! Which items of a worklist are next.
+//!
+//! An item's *level* is the widest of its classes that no item has covered yet. Every other pick takes the best rank. The others are
+//! drawn from the lowest level, because any ranking buries some bugs.
 
-use super::Worklist;
-use crate::campaign::search::learned::Progress;
-use crate::campaign::search::source::{Knowledge, Source as _, Turn};
-use crate::host::sort::SortCold;
-use crate::runner::sources::worklist::{Outcome, Urgency};
+use std::collections::{BTreeSet, HashMap};
 
-/// Items get so many times the time of random plans, until all have been tried. Then both get the same.
-const SHARE: u32 = 3;
-/// Of so many turns, one is for the sweep and one for a result of an earlier build, while there are any. Once the basic and the
-/// claimed faults are done, the sweep takes only half of its turns.
-const TURNS: u64 = 8;
-const OLD_RESULT_TURN: u64 = 2;
-const SWEEP_TURN: u64 = 4;
-/// These turns are for the situations that have no recording yet, and for the kinds of recovery.
-const RECORDING_TURNS: [u64; 2] = [0, 3];
-const RECOVERY_TURNS: [u64; 2] = [1, 5];
-/// Items up to this rank don't wait for random plans, which get their share later.
-const FIRST: u32 = 7;
-/// While a recording is under way, items wait that are so much less promising: it will bring better ones.
-const LOOKAHEAD: u32 = 14;
-/// With less time left than so many short runs take, a random plan may not fit any more.
-const RUNS_FOR_RANDOM_PLAN: u32 = 3;
+use temblor_workloads::draw::items::{ChainPosition, Item};
+use temblor_workloads::generator::Generator;
 
-/// The groups of the queue, in the order in which they are taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Group {
-    /// Its last run was cut short, which happens most to runs that fail.
-    Unfinished,
-    /// Its node has failed to start alone.
-    Suspect,
-    /// This turn is reserved for items of its sort. A long list would starve them otherwise.
-    Reserved,
-    Untried,
-    /// Outside its turns, the sweep runs only if no aimed fault is left.
-    Sweep,
-    /// It has a result, or belongs to another shard.
-    Rest,
-}
+use crate::runner::sources::worklist::Urgency;
 
-/// An item that may run now. The fields are compared from top to bottom, and the least comes first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Queued {
-    group: Group,
-    pub urgency: Urgency,
-    rank: u32,
+/// What each level adds to a rank. The last is for items without a new class.
+const LEVEL_PENALTIES: [u32; 5] = [0, 1, 2, 6, 10];
+/// What each earlier try adds, so that repetitions go round the whole list.
+const PER_TRY: u32 = 8;
+/// A class is covered by one verdict, or by so many tries that were not met.
+const MISSES_MAX: u32 = 2;
+
+/// An item that may run now.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Queued<'a> {
     /// Its position in the list.
     pub at: usize,
+    pub item: &'a Item,
+    pub urgency: Urgency,
+    /// How often it has been tried in vain, or repeated.
+    pub tries: u32,
+    pub position: ChainPosition,
 }
 
-impl Worklist {
-    /// The items that may run now, the next one first.
-    pub(super) fn queue(&self, known: &Knowledge) -> Vec<Queued> {
-        let progress = &known.learned.worklists[&self.name];
-        let running = &known.taken[&self.name];
-        let best_running_recording = running.values().flatten().min();
-        let mut queue = Vec::new();
-        for (at, (entry, _)) in self.items.iter().enumerate() {
-            if running.contains_key(&entry.key) {
-                continue;
-            }
-            let place = progress.results.place(entry, &self.context);
-            let place = match self.goal(at) {
-                // Any workload can try a kind of recovery, and one is enough.
-                Some(goal) => {
-                    place.filter(|_| goal.is_open).map(|(urgency, _)| (urgency.min(Urgency::Untried), entry.rank))
-                }
-                None => place,
+#[derive(Debug)]
+pub(super) struct Queue<'a> {
+    pub waiting: Vec<Queued<'a>>,
+    /// How many picks the search has made.
+    pub picks: u64,
+    /// The misses of each class.
+    coverage: HashMap<u32, u32>,
+    chance: Generator,
+}
+
+impl<'a> Queue<'a> {
+    pub fn new(picks: u64, seed: u64) -> Self {
+        Self { waiting: Vec::new(), picks, coverage: HashMap::new(), chance: Generator::new(seed) }
+    }
+
+    pub fn cover(&mut self, item: &Item) {
+        self.coverage.extend(item.classes.iter().map(|class| (*class, MISSES_MAX)));
+    }
+
+    pub fn count_miss(&mut self, item: &Item) {
+        item.classes.iter().for_each(|class| *self.coverage.entry(*class).or_default() += 1);
+    }
+
+    /// Takes the items of the next plan, in their order.
+    pub fn take_chain(&mut self, length_max: usize) -> Vec<Queued<'a>> {
+        let Some(first) = self.take(|_| true) else { return Vec::new() };
+        let mut chain = vec![first];
+        while first.position != ChainPosition::Alone && chain.len() < length_max {
+            let is_free = |position| match position {
+                ChainPosition::First | ChainPosition::Last => chain.iter().all(|taken| taken.position != position),
+                _ => position == ChainPosition::Anywhere,
             };
-            let Some((urgency, rank)) = place else { continue };
-            let Some(group) = self.group(at, urgency, progress) else { continue };
-            let waits_for_recording = match group {
-                Group::Untried => best_running_recording.is_some_and(|best| rank > best + LOOKAHEAD),
-                Group::Rest => best_running_recording.is_some(),
-                _ => false,
-            };
-            if !waits_for_recording {
-                queue.push(Queued { group, urgency, rank, at });
+            let least = first.urgency.max(Urgency::Missed);
+            match self
+                .take(|next| next.item.role() == first.item.role() && next.urgency <= least && is_free(next.position))
+            {
+                Some(next) => chain.push(next),
+                None => break,
             }
         }
-        queue.sort_cold_by_key(|queued| *queued);
+        chain.sort_by_key(|queued| queued.position);
+        chain
+    }
+
+    fn take(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
+        let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
+        let mut chosen = *pool.iter().min_by_key(|queued| self.order(queued))?;
+        // Urgent items and recordings keep their order.
+        if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() {
+            self.picks += 1;
+            if self.picks.is_multiple_of(2) {
+                chosen = self.draw(pool).unwrap_or(chosen);
+            }
+        }
+
+        self.waiting.retain(|queued| queued.at != chosen.at);
+        self.cover(chosen.item);
+        Some(chosen)
+    }
+
+    fn order(&self, queued: &Queued<'_>) -> (Urgency, u32) {
+        let urgency =
+            if matches!(queued.urgency, Urgency::Old | Urgency::Missed) { Urgency::Untried } else { queued.urgency };
+        let rank = queued.item.rank + LEVEL_PENALTIES[self.level(queued.item)];
+        (urgency, rank.saturating_add(queued.tries.saturating_mul(PER_TRY)))
+    }
+
+    /// Draws a situation, and one of its items of the lowest level. Those that no build has tried come first.
+    fn draw(&mut self, mut pool: Vec<Queued<'a>>) -> Option<Queued<'a>> {
+        pool.retain(|queued| queued.urgency <= Urgency::Missed && !queued.item.is_of_calls());
+        let tier = |queued: &Queued<'_>| (self.level(queued.item), !queued.item.is_short(), queued.urgency);
+        let lowest = pool.iter().map(tier).min()?;
+        pool.retain(|queued| tier(queued) == lowest);
+
+        let situations = Vec::from_iter(BTreeSet::from_iter(pool.iter().map(|queued| &queued.item.situation)));
+        let situation = situations[self.chance.random_range(0..situations.len())];
+        pool.retain(|queued| queued.item.situation == *situation);
+        Some(pool[self.chance.random_range(0..pool.len())])
+    }
+
+    fn level(&self, item: &Item) -> usize {
+        if item.classes.is_empty() && item.step().is_none() {
+            return 0;
+        }
+        let is_open = |class: &u32| self.coverage.get(class).is_none_or(|misses| *misses < MISSES_MAX);
+        item.classes.iter().position(is_open).unwrap_or(LEVEL_PENALTIES.len() - 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use temblor_workloads::draw::Wishes;
+    use temblor_workloads::draw::items::{ItemPlanner, Recordings, Step};
+
+    use super::{BTreeSet, ChainPosition, Item, Queue, Queued, Urgency};
+    use crate::config::options::SystemArgs;
+    use crate::systems::System;
+
+    /// The aimed items of a system that takes the same steps in all situations.
+    fn list() -> (ItemPlanner, Vec<Item>) {
+        let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
+        let mut planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        planner.has_disks = true;
+        planner.compares_replicas = true;
+
+        let steps = Step::of_events(
+            [(0, "disk:write log", 9), (1, "disk:sync log", 9), (2, "disk:rename head", 1)].into_iter(),
+        );
+        let recordings = planner.list(&Recordings::new()).into_iter().map(|item| (item.situation, steps.clone()));
+        let items = planner.list(&recordings.collect()).into_iter().filter(|item| item.step().is_some()).collect();
+        (planner, items)
+    }
+
+    fn queue(items: &[Item]) -> Queue<'_> {
+        let mut queue = Queue::new(0, 1);
+        for (at, item) in items.iter().enumerate() {
+            queue.waiting.push(Queued { at, item, urgency: Urgency::Untried, tries: 0, position: item.position });
+        }
         queue
     }
 
-    /// The group of an item in this turn; `None` for a plain fault that has been tried, since random plans repeat those.
-    fn group(&self, at: usize, urgency: Urgency, progress: &Progress) -> Option<Group> {
-        let (entry, item) = &self.items[at];
-        let is_unrecorded = || {
-            let (outcome, is_old) = progress.results.outcome(&entry.key, &self.context.build);
-            self.planner.records_early(item) && (is_old || outcome == Outcome::NotTried)
-        };
-        let turn = self.turns % TURNS;
-        let is_even_round = (self.turns / TURNS).is_multiple_of(2);
-        let is_sweep_due = turn == SWEEP_TURN && (item.rank == 0 || is_even_round);
-        match urgency {
-            Urgency::Unfinished => Some(Group::Unfinished),
-            Urgency::Untried if self.goal(at).is_some_and(|goal| goal.is_urgent) => Some(Group::Suspect),
-            Urgency::Untried if RECOVERY_TURNS.contains(&turn) && self.goal(at).is_some() => Some(Group::Reserved),
-            Urgency::Untried if RECORDING_TURNS.contains(&turn) && is_unrecorded() => Some(Group::Reserved),
-            Urgency::Untried if item.is_sweep() && is_sweep_due => Some(Group::Reserved),
-            Urgency::Untried if item.is_sweep() => Some(Group::Sweep),
-            Urgency::Untried => Some(Group::Untried),
-            _ if item.is_sweep() => None,
-            Urgency::Old if turn == OLD_RESULT_TURN => Some(Group::Reserved),
-            _ => Some(Group::Rest),
+    #[test]
+    fn a_level_is_covered_after_twice_as_many_picks_as_it_has_classes() {
+        let (_, items) = list();
+        for level in 0..2 {
+            let classes = BTreeSet::from_iter(items.iter().filter_map(|item| item.classes.get(level)));
+            assert!(2 * classes.len() < items.len());
+
+            let mut queue = queue(&items);
+            let picks = (0..2 * classes.len()).map(|_| queue.take_chain(1)[0].item);
+            assert_eq!(BTreeSet::from_iter(picks.filter_map(|item| item.classes.get(level))), classes);
         }
     }
 
-    /// Whether an item leaves this turn to a random plan, because items have had their share of the time.
-    pub(super) fn yields(&self, queued: &Queued, turn: &Turn<'_>) -> bool {
-        let (entry, _) = &self.items[queued.at];
-        let is_near_end = turn.left <= RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell);
-        // Items send no background requests, so random plans get two fifths from the start, which leaves them a third in the end.
-        let lacks_background = self.has_background && 2 * self.spent_on_items > 3 * self.spent_on_others;
-        if lacks_background && !is_near_end && queued.urgency != Urgency::Unfinished {
-            return true;
+    #[test]
+    fn each_chain_has_a_valid_plan_and_nothing_follows_an_io_error() {
+        let (planner, items) = list();
+        let mut queue = queue(&items);
+        let mut errors = 0;
+        for _ in 0..10 {
+            let chain = Vec::from_iter(queue.take_chain(16).iter().map(|queued| queued.item.clone()));
+            assert_eq!(planner.draw(&chain, 0, 1).unwrap().plan.episodes().len(), chain.len());
+
+            let (last, others) = chain.split_last().unwrap();
+            assert!(others.iter().all(|item| item.fault != "disk error" && item.position < ChainPosition::Last));
+            errors += u32::from(last.fault == "disk error");
         }
-        if entry.rank <= FIRST || is_near_end {
-            return false;
-        }
-        match queued.urgency {
-            Urgency::Unfinished => false,
-            Urgency::Untried | Urgency::Old if self.planner.has_only_calls() => false,
-            Urgency::Untried | Urgency::Old => self.spent_on_items > SHARE * self.spent_on_others,
-            Urgency::Repeated | Urgency::OfOtherShard => self.spent_on_items > self.spent_on_others,
-        }
+        assert_ne!(errors, 0);
     }
 }

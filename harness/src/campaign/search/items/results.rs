@@ -1,16 +1,20 @@
 //! What a run says about the items that it tried.
 
-use temblor_workloads::draw::items::{Item, ItemPlan, Step};
+use temblor_workloads::draw::items::{Episode, Item, ItemPlan, Step};
 
-use super::{Worklist, key_for, now};
+use super::{CHAIN_MAX, Worklist, key, key_for, now};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
+use crate::campaign::search::chains;
 use crate::campaign::search::learned::Recording;
 use crate::campaign::search::source::{Chosen, Knowledge};
 use crate::campaign::search::suspects::Goal;
 use crate::campaign::settings::cells::Cell;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::worklist::Outcome;
+
+/// So many scenes after a situation may still show its events. The victim has restarted by then.
+const LATE_SCENES: usize = 3;
 
 /// Why an item was not met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +28,7 @@ pub(super) enum Miss {
     NoVerdict,
     OtherCall,
     UnreadWrites,
+    UnreadEpisode,
 }
 
 impl Miss {
@@ -37,6 +42,7 @@ impl Miss {
             Self::HardlyTested => "its run tested too little",
             Self::NoVerdict => "its run had no verdict",
             Self::OtherCall => "its fault may have hit another call",
+            Self::UnreadEpisode => "its node did not serve the reads before the next item of its chain",
             Self::UnreadWrites => "some writes from before its fault were never read",
         }
     }
@@ -45,7 +51,7 @@ impl Miss {
 impl Worklist {
     /// Records what became of each item of a run, and keeps its recording.
     pub(super) fn record_run(
-        &self,
+        &mut self,
         known: &mut Knowledge,
         cell: &Cell,
         chosen: &Chosen,
@@ -54,8 +60,26 @@ impl Worklist {
     ) {
         let (items, drawn) = chosen.items.as_ref().expect("the run has items");
         let goal = chosen.goal.as_ref();
-        for (at, item) in items.iter().enumerate() {
-            let mut outcome = Self::outcome(chosen, at, line.mark, observed);
+        let blamed = (line.mark == RunMark::Violation).then(|| chains::blamed(drawn, observed));
+        for (at, item) in items.iter().enumerate().take(chains::played(drawn, observed)) {
+            let has_own_reads = self.planner.judges_each_read && !drawn.episodes[at].readers.is_empty();
+            let lacks_reads = observed.has_unread_writes && !has_own_reads;
+            let mark = match &blamed {
+                // The items after a violation stay in the queue, and so do earlier ones if it has cost them their reads.
+                Some(blamed) if at > *blamed.end() || at < *blamed.start() && lacks_reads => continue,
+                Some(blamed) if at < *blamed.start() => RunMark::Held,
+                Some(blamed) if blamed.start() < blamed.end() => {
+                    known.alone.entry(self.name.clone()).or_default().insert(key(item));
+                    continue;
+                }
+                _ => line.mark,
+            };
+
+            let mut outcome = Self::outcome(chosen, at, mark, observed);
+            if blamed.is_some() && outcome == Err(Miss::UnreadWrites) && has_own_reads {
+                outcome = Ok(Outcome::Held);
+            }
+            self.adapt_chains(outcome);
             let shows_steps = outcome.is_ok() || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(known, item, drawn, observed);
@@ -72,7 +96,7 @@ impl Worklist {
             if let Some(step) = item.step() {
                 known.memory(cell).count_aim(&step.event, outcome.is_ok_and(|of| of >= Outcome::Held));
             }
-            let is_blocked = line.item().is_some_and(|item| item.is_blocked);
+            let is_blocked = mark == RunMark::Violation && line.item().is_some_and(|item| item.is_blocked);
             match outcome {
                 _ if is_blocked => self.record(known, item, goal, Outcome::Blocked),
                 Ok(outcome) => self.record(known, item, goal, outcome),
@@ -81,19 +105,46 @@ impl Worklist {
         }
     }
 
+    /// Lets chains grow while items hold. On a system whose episodes lack their evidence, each item would need a second run.
+    fn adapt_chains(&mut self, outcome: Result<Outcome, Miss>) {
+        self.chain_length = match outcome {
+            Ok(Outcome::Held) => CHAIN_MAX.min(self.chain_length + 1),
+            Err(Miss::UnreadEpisode | Miss::UnreadWrites | Miss::NoVerdict) => self.chain_length.saturating_sub(3),
+            _ => self.chain_length,
+        };
+    }
+
     /// What became of the item at this position in a run.
     fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Result<Outcome, Miss> {
         let (items, drawn) = chosen.items.as_ref().expect("the run has items");
         let has_effect = |id: &u32| {
             observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
-        let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
+        let Episode { victim, scenes, situation, ending, readers, .. } = &drawn.episodes[at];
+        let has_ending = ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
+        // Logs are read at intervals, so an event just before the fault may count for one of the next scenes.
+        let recent = situation.start..=scenes.end.min(situation.end + LATE_SCENES);
+        let has_situation = items[at].proofs.iter().all(|event| {
+            observed
+                .steps
+                .iter()
+                .any(|step| step.event == *event && step.node == *victim && recent.contains(&step.scene))
+        });
+        // The final reads judge the last episode of a run.
+        let was_read = at + 1 == chains::played(drawn, observed)
+            || readers.iter().all(|node| {
+                !observed.expired.contains(&(scenes.end - 1))
+                    && observed.served.contains(&(scenes.end - 1, node.clone()))
+            });
+
         match mark {
             _ if !drawn.faults[at].iter().all(has_effect) => Err(Miss::NoEffect),
             _ if chosen.has_met_goal == Some(false) => Err(Miss::OtherState),
             RunMark::Violation => Ok(Outcome::Failed),
             _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Ok(Outcome::NotTried),
+            RunMark::Held if !has_situation => Err(Miss::NoSituation),
             RunMark::Held if !has_ending => Err(Miss::NoEnding),
+            RunMark::Held if !was_read => Err(Miss::UnreadEpisode),
             RunMark::Held if drawn.is_approximate => Err(Miss::OtherCall),
             RunMark::Held if observed.has_unread_writes => Err(Miss::UnreadWrites),
             RunMark::Held => Ok(Outcome::Held),

@@ -25,6 +25,8 @@ const NEW_PREDECESSOR: u32 = 2;
 const MINOR_PERIOD: u32 = 2;
 /// Disks report most I/O errors at a sync.
 const RARE_ERROR: u32 = 1;
+/// What each earlier try adds to a rank, so that repetitions go round the whole list.
+const PER_TRY: u32 = 8;
 /// An item repeats all requests before its call, so this many of them add 1 to its rank.
 const REQUESTS_PER_RANK: usize = 100;
 /// Each recording lists about this many of the later calls of a kind, for each doubling of their number.
@@ -52,6 +54,7 @@ pub(super) struct Errors {
 #[derive(Clone, Debug)]
 pub(super) struct Item {
     entry: Entry,
+    rank: u32,
     /// The workload and the faults, of which the error is the last.
     pub lineage: Lineage,
     pub progress: Progress,
@@ -62,7 +65,7 @@ pub(super) struct Item {
 impl Item {
     /// Whether the call is among the first of its kind.
     pub fn is_urgent(&self) -> bool {
-        self.entry.rank < URGENT
+        self.rank < URGENT
     }
 }
 
@@ -110,17 +113,18 @@ impl Errors {
                 }
                 let is_rare = matches!(error, Kind::FsyncError { .. }) && call.call != Call::Sync;
                 let rank = if is_rare { call_rank + RARE_ERROR } else { call_rank };
-                let entry = Entry { key, rank, expiry: Expiry::Never, is_own: true };
+                let entry = Entry { key, expiry: Expiry::NewBuild, is_own: true };
                 let lineage = lineage.with_error(call, error);
-                self.push(Item { entry, lineage, progress: call.progress, base: base.clone() });
+                self.push(Item { entry, rank, lineage, progress: call.progress, base: base.clone() });
             }
         }
     }
 
     fn push(&mut self, item: Item) {
         self.arrivals += 1;
-        if let Some(place) = self.results.place(&item.entry, &self.context) {
-            self.queue.insert((place, self.arrivals), item);
+        if let Some(urgency) = self.results.urgency(&item.entry, &self.context) {
+            let rank = item.rank + PER_TRY * self.results.tries(&item.entry.key, &self.context);
+            self.queue.insert(((urgency, rank), self.arrivals), item);
         }
     }
 
@@ -146,7 +150,7 @@ impl Errors {
         if is_first && outcome == Outcome::NotMet {
             item.lineage = item.lineage.without_names();
             self.arrivals += 1;
-            self.queue.insert(((Urgency::Untried, item.entry.rank + 1), self.arrivals), item);
+            self.queue.insert(((Urgency::Untried, item.rank + 1), self.arrivals), item);
         } else {
             self.open.remove(&item.entry.key);
         }

@@ -22,13 +22,15 @@ pub(crate) use queue::Recording;
 pub(crate) use recoveries::Site;
 
 /// Screening gets this part of the time of runs for the first state of each class, and this part for the others.
-const URGENT_PART: u32 = 2;
-const OTHER_PART: u32 = 5;
+const URGENT_PART: u32 = 10;
+const OTHER_PART: u32 = 50;
+/// Up to this much, the first states get half the time of runs. A short search would hardly screen any otherwise.
+const HEAD_START: Duration = Duration::from_secs(30);
 /// The most states for one setup of a machine.
 const BATCH: usize = 10;
 /// The longest time for a batch. It is charged in advance, so that not all threads take one at once.
 const ADVANCE: Duration = Duration::from_secs(4);
-/// If so many states have all recovered alike, the crashes of the worklist wait no longer.
+/// If so many states have all recovered alike, the summary says that screening did not help.
 const ALIKE_MAX: u64 = 60;
 
 /// What screening has learned about one build.
@@ -92,13 +94,6 @@ impl Findings {
         let own = Vec::from_iter(self.kinds.all.iter().filter(|kind| kind.role == role));
         matches!(own[..], [only] if only.states >= ALIKE_MAX)
     }
-
-    /// The situations whose crashes screening puts in order.
-    pub fn screened(&self) -> BTreeSet<String> {
-        let useful =
-            self.roles.iter().filter(|(_, role)| !self.skipped.contains_key(role) && !self.tells_nothing(**role));
-        useful.map(|(situation, _)| situation.clone()).collect()
-    }
 }
 
 impl Screener {
@@ -150,7 +145,11 @@ impl Screener {
     pub fn work(&self, site: &Site<'_>) -> bool {
         let mut state = self.state();
         let Some(is_urgent) = state.queue.is_urgent() else { return false };
-        if state.spent * if is_urgent { URGENT_PART } else { OTHER_PART } > state.spent_on_runs {
+        let share = match is_urgent {
+            true => (state.spent_on_runs / URGENT_PART).max(HEAD_START.min(state.spent_on_runs / 2)),
+            false => state.spent_on_runs / OTHER_PART,
+        };
+        if state.spent > share {
             return false;
         }
         let recording = state.queue.front().expect("it has a state");

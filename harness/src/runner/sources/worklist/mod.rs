@@ -1,4 +1,4 @@
-//! A worklist: what became of each item so far, and which one is next. It does not know what its items are.
+//! A worklist: what became of each item so far. It does not know what its items are.
 
 mod table;
 #[cfg(test)]
@@ -10,12 +10,6 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use table::{Counts, Row, Table};
 
-/// The penalty for each other workload that has tried an item. Most recoveries don't depend on the workload.
-const ELSEWHERE: u32 = 16;
-/// An item that has missed its step once gets a second try, but may well miss it again.
-const MISSED: u32 = 12;
-/// The penalty for each earlier try, so that repetitions go round the whole list.
-const PER_TRY: u32 = 8;
 /// The most items with a result. The oldest go first.
 const RESULTS_MAX: usize = 100_000;
 
@@ -24,17 +18,14 @@ const RESULTS_MAX: usize = 100_000;
 pub(crate) struct Entry {
     /// Its name, which is the same in every search.
     pub key: String,
-    /// Lower ranks come first.
-    pub rank: u32,
     pub expiry: Expiry,
     /// Whether it belongs to this shard.
     pub is_own: bool,
 }
 
-/// When an item is as urgent again as if it had never been tried.
+/// When an item has to be tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expiry {
-    Never,
     NewBuild,
     NewSearch,
 }
@@ -54,12 +45,18 @@ pub(crate) enum Outcome {
     Failed,
 }
 
-/// The groups of items, in the order in which they are taken.
+/// How much an item needs a run, from most to least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
+    /// Its last run was cut short, which happens most to runs that fail.
     Unfinished,
+    /// It has failed on an earlier build, and has not run on this one.
+    OnceFailed,
     Untried,
+    /// It has only run on earlier builds.
     Old,
+    /// Its only try was not met, or blocked.
+    Missed,
     Repeated,
     OfOtherShard,
 }
@@ -68,7 +65,7 @@ pub(crate) enum Urgency {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Context {
     pub workload: String,
-    /// Whether that is the first workload, which repeats the items of the others sooner.
+    /// Whether that is the first workload, which reports the items of all.
     pub is_first_workload: bool,
     /// A hash of the programs under test.
     pub build: String,
@@ -90,6 +87,9 @@ struct Tried {
     /// How many tries in a row were blocked. Their outcome is stored as `NotMet`, which earlier releases know.
     #[serde(default, skip_serializing_if = "is_zero")]
     blocked: u32,
+    /// Whether it has failed in an earlier try, on any build.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_failed: bool,
     /// Why the item was not met, for the user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
@@ -110,8 +110,8 @@ impl Tried {
 pub(crate) struct Results(BTreeMap<String, BTreeMap<String, Tried>>);
 
 impl Results {
-    /// The place of an item in the queue; `None` if this search should leave it alone.
-    pub fn place(&self, entry: &Entry, context: &Context) -> Option<(Urgency, u32)> {
+    /// How much an item needs a run; `None` if this search should leave it alone.
+    pub fn urgency(&self, entry: &Entry, context: &Context) -> Option<Urgency> {
         let all = || self.0.get(&entry.key).into_iter().flatten().map(|(_, tried)| tried);
         let is_done = |tried: &Tried| {
             tried.outcome == Outcome::Failed
@@ -121,27 +121,31 @@ impl Results {
         if all().any(|tried| tried.search == context.search && is_done(tried)) {
             return None;
         }
-        let counts = |tried: &&Tried| match entry.expiry {
-            Expiry::Never => true,
+
+        let is_current = |tried: &&Tried| match entry.expiry {
             Expiry::NewBuild => tried.build == context.build,
             Expiry::NewSearch => tried.search == context.search,
         };
-        let elsewhere = if context.is_first_workload { ELSEWHERE / 4 } else { ELSEWHERE };
-        let (urgency, extra) = match self.own(&entry.key, context) {
-            Some(Tried { outcome: Outcome::NotTried, .. } | Tried { cut: true, .. }) => (Urgency::Unfinished, 0),
-            Some(tried) if counts(&tried) => match tried {
-                _ if tried.build != context.build => (Urgency::Old, tried.tries.saturating_mul(PER_TRY)),
-                Tried { outcome: Outcome::NotMet, tries: ..2, .. } | Tried { blocked: 1, .. } => {
-                    (Urgency::Untried, MISSED)
-                }
-                _ => (Urgency::Repeated, tried.tries.saturating_mul(PER_TRY)),
-            },
-            _ => (
-                Urgency::Untried,
-                elsewhere * all().filter(counts).filter(|of| of.outcome != Outcome::NotTried).count() as u32,
-            ),
-        };
-        Some((if entry.is_own { urgency } else { Urgency::OfOtherShard }, entry.rank.saturating_add(extra)))
+        let mut finished = all().filter(|tried| tried.outcome != Outcome::NotTried);
+        let mut current = finished.clone().filter(is_current);
+        let own = self.own(&entry.key, context);
+        Some(match (current.next(), current.next()) {
+            _ if !entry.is_own => Urgency::OfOtherShard,
+            _ if own.is_some_and(|own| own.cut || own.outcome == Outcome::NotTried) => Urgency::Unfinished,
+            // Only the workload that showed the failure may be able to show it again.
+            _ if own.is_some_and(|own| {
+                own.build != context.build && (own.has_failed || own.outcome == Outcome::Failed)
+            }) =>
+            {
+                Urgency::OnceFailed
+            }
+            (None, _) if entry.expiry == Expiry::NewBuild && finished.next().is_some() => Urgency::Old,
+            (None, _) => Urgency::Untried,
+            (Some(Tried { outcome: Outcome::NotMet, tries: ..2, .. } | Tried { blocked: 1, .. }), None) => {
+                Urgency::Missed
+            }
+            (Some(_), _) => Urgency::Repeated,
+        })
     }
 
     fn own(&self, key: &str, context: &Context) -> Option<&Tried> {
@@ -169,7 +173,8 @@ impl Results {
         };
         let (build, search) = (context.build.clone(), context.search.clone());
         let reason = tried.reason.take().filter(|_| is_weaker);
-        *tried = Tried { outcome, build, search, tries, at, cut, blocked, reason };
+        let has_failed = tried.has_failed || tried.outcome == Outcome::Failed;
+        *tried = Tried { outcome, build, search, tries, at, cut, blocked, has_failed, reason };
     }
 
     /// Adds to the latest result of an item why it was not met.

@@ -15,6 +15,9 @@ const NAME_WIDTH: usize = 44;
 /// So many outcomes have a column even if no item has them.
 const USUAL_COLUMNS: usize = 4;
 
+/// The levels that the summary reports.
+const LEVELS: [&str; 3] = ["at each step", "in each role", "in each state"];
+
 /// One item with its outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Row {
@@ -28,6 +31,18 @@ pub(crate) struct Row {
     /// Why it was not met.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// The id of its class at each level.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub classes: Vec<u32>,
+}
+
+/// How many classes a level has, and in how many of them this build has tried an item, and has got a verdict on one.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Level {
+    classes: usize,
+    tried: usize,
+    judged: usize,
 }
 
 /// How many items have each outcome. Results of other builds count only as `old`.
@@ -47,6 +62,8 @@ pub(crate) struct Counts {
 pub(crate) struct Table {
     #[serde(flatten)]
     pub total: Counts,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    levels: Vec<Level>,
     /// By system, situation and fault.
     systems: BTreeMap<String, Cells>,
 }
@@ -83,6 +100,20 @@ impl Counts {
     }
 }
 
+impl Level {
+    fn count(rows: &[Row], level: usize) -> Self {
+        let with_at_least = |least: Outcome| {
+            let rows = rows.iter().filter(|row| least == Outcome::NotTried || !row.old && row.outcome >= least);
+            BTreeSet::from_iter(rows.filter_map(|row| Some((&row.system, row.classes.get(level)?)))).len()
+        };
+        Self {
+            classes: with_at_least(Outcome::NotTried),
+            tried: with_at_least(Outcome::NotMet),
+            judged: with_at_least(Outcome::Held),
+        }
+    }
+}
+
 impl Table {
     /// The situations in which every item that was tried was not met.
     pub fn unmet_situations(&self) -> Vec<&str> {
@@ -101,12 +132,23 @@ impl Table {
             let faults = table.systems.entry(row.system.clone()).or_default().entry(row.situation.clone()).or_default();
             faults.entry(row.fault.clone()).or_default().count(row);
         }
+        table.levels =
+            (0..LEVELS.len()).map(|level| Level::count(rows, level)).filter(|level| level.classes > 0).collect();
         table
+    }
+
+    /// How far each level is; `None` if no item is aimed at a step.
+    pub fn levels_in_words(&self) -> Option<String> {
+        let parts =
+            Vec::from_iter(LEVELS.iter().zip(&self.levels).map(|(name, Level { classes, tried, judged })| {
+                format!("{name} {tried} of {classes} ({judged} judged)")
+            }));
+        (!parts.is_empty()).then(|| format!("faults tried: {}", parts.join(", ")))
     }
 
     /// The table of one system with these counts, by situation and fault.
     pub fn of_cells(system: String, cells: Cells) -> Self {
-        Self { total: Counts::default(), systems: [(system, cells)].into() }
+        Self { systems: [(system, cells)].into(), ..Self::default() }
     }
 
     pub fn mentions(&self, text: &str) -> bool {

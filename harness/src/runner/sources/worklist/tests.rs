@@ -10,7 +10,7 @@ fn context(build: &str, search: &str) -> Context {
 }
 
 fn urgency(results: &Results, expiry: Expiry, context: &Context) -> Option<Urgency> {
-    results.place(&Entry { key: "a".to_owned(), rank: 0, expiry, is_own: true }, context).map(|(urgency, _)| urgency)
+    results.urgency(&Entry { key: "a".to_owned(), expiry, is_own: true }, context)
 }
 
 fn with(outcomes: &[Outcome]) -> Results {
@@ -20,12 +20,12 @@ fn with(outcomes: &[Outcome]) -> Results {
 }
 
 #[test]
-fn a_new_build_makes_results_old_and_recordings_due() {
+fn a_new_build_makes_results_old_and_former_failures_urgent() {
     let (results, same, new) = (with(&[Outcome::Held]), context("v1", "tuesday"), context("v2", "tuesday"));
-    assert_eq!(urgency(&results, Expiry::Never, &same), Some(Urgency::Repeated));
+    assert_eq!(urgency(&results, Expiry::NewBuild, &same), Some(Urgency::Repeated));
     assert_eq!(urgency(&results, Expiry::NewSearch, &same), Some(Urgency::Untried));
-    assert_eq!(urgency(&results, Expiry::Never, &new), Some(Urgency::Old));
-    assert_eq!(urgency(&results, Expiry::NewBuild, &new), Some(Urgency::Untried));
+    assert_eq!(urgency(&results, Expiry::NewBuild, &new), Some(Urgency::Old));
+    assert_eq!(urgency(&with(&[Outcome::Failed, Outcome::Held]), Expiry::NewBuild, &new), Some(Urgency::OnceFailed));
     assert_eq!(
         [results.outcome("a", "v1"), results.outcome("a", "v2")],
         [(Outcome::Held, false), (Outcome::Held, true)]
@@ -34,9 +34,9 @@ fn a_new_build_makes_results_old_and_recordings_due() {
 
 #[test]
 fn a_cut_item_comes_first_a_missed_one_gets_a_second_try_and_a_failed_one_none() {
-    let after = |outcomes: &[Outcome]| urgency(&with(outcomes), Expiry::Never, &context("v1", "monday"));
+    let after = |outcomes: &[Outcome]| urgency(&with(outcomes), Expiry::NewBuild, &context("v1", "monday"));
     assert_eq!(after(&[Outcome::NotTried]), Some(Urgency::Unfinished));
-    assert_eq!(after(&[Outcome::NotMet]), Some(Urgency::Untried));
+    assert_eq!(after(&[Outcome::NotMet]), Some(Urgency::Missed));
     assert_eq!(after(&[Outcome::NotMet; 2]), Some(Urgency::Repeated));
     assert_eq!(after(&[Outcome::Failed]), None);
 }
@@ -54,9 +54,9 @@ fn no_shard_hides_the_failure_of_another() {
 fn a_blocked_item_gets_a_second_try_and_is_stored_as_not_met() {
     let after = |outcomes: &[Outcome]| {
         let results = with(outcomes);
-        (results.outcome("a", "v1").0, urgency(&results, Expiry::Never, &context("v1", "monday")))
+        (results.outcome("a", "v1").0, urgency(&results, Expiry::NewBuild, &context("v1", "monday")))
     };
-    assert_eq!(after(&[Outcome::NotMet, Outcome::Blocked]), (Outcome::Blocked, Some(Urgency::Untried)));
+    assert_eq!(after(&[Outcome::NotMet, Outcome::Blocked]), (Outcome::Blocked, Some(Urgency::Missed)));
     assert_eq!(after(&[Outcome::Blocked; 2]), (Outcome::Blocked, None));
     assert_eq!(after(&[Outcome::Blocked, Outcome::Held]), (Outcome::Held, Some(Urgency::Repeated)));
     assert_eq!(after(&[Outcome::Blocked, Outcome::Failed]), (Outcome::Failed, None));

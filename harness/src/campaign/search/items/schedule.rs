@@ -1,0 +1,123 @@
+//! Divides the time of a search of a real system. The kind of work that is furthest behind its share gets the next run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::{Wanted, Worklist, values};
+use crate::campaign::records::record::RunLine;
+use crate::campaign::search::source::{Chosen, Knowledge, Source, Turn, Work};
+use crate::campaign::settings::cells::Cell;
+use crate::run::coverage::behaviours::Observed;
+use crate::runner::sources::screening::Screener;
+use crate::runner::sources::worklist::Row;
+
+/// The relative shares of the time. Recordings are soon done, and the other numbers are then percentages.
+const SHARES: [(Work, u32); 4] =
+    [(Work::Recordings, 33), (Work::Items, 65), (Work::RandomPlans, 30), (Work::Values, 5)];
+/// With less time left than so many short runs take, a random plan may not fit any more.
+const RUNS_FOR_RANDOM_PLAN: u32 = 3;
+
+/// The worklists of one combination.
+pub(in super::super) struct Schedule {
+    defaults: Worklist,
+    /// Those of the values of drawn variants. They take turns.
+    values: Vec<Worklist>,
+}
+
+impl Schedule {
+    pub fn new(defaults: Worklist, cell: &Cell) -> Result<Self> {
+        Ok(Self { values: values::lists(&defaults, cell)?, defaults })
+    }
+
+    /// The time that some work has had under all workloads. A run counts with its expected time until it ends.
+    fn spent<'k>(&self, known: &'k mut Knowledge, work: Work) -> &'k mut Duration {
+        known.spent.entry((self.defaults.name.clone(), work)).or_default()
+    }
+
+    fn next_of_values(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
+        for _ in 0..self.values.len() {
+            self.values.rotate_left(1);
+            let Some(list) = self.values.last_mut().filter(|list| list.is_valid(known, turn.cell)) else { continue };
+            if let Some(chosen) = list.next(known, turn, Wanted::Open) {
+                return Some(chosen);
+            }
+        }
+        None
+    }
+}
+
+impl Source for Schedule {
+    fn shortest(&self, cell: &Cell) -> Duration {
+        self.defaults.shortest(cell)
+    }
+
+    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
+        // A short random plan gives the first verdict, but it would seldom hit a remote call.
+        let first = match self.defaults.planner.has_only_calls() {
+            true => Wanted::Open,
+            false if turn.is_first => return Ok(None),
+            false => Wanted::Urgent,
+        };
+        if let Some(chosen) = self.defaults.next(known, turn, first) {
+            return Ok(Some(chosen));
+        }
+
+        let mut shares = SHARES;
+        shares.sort_by_key(|(work, share)| *self.spent(known, *work) / *share);
+        for (work, _) in shares {
+            let chosen = match work {
+                Work::RandomPlans if turn.left > RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell) => return Ok(None),
+                Work::RandomPlans => None,
+                Work::Recordings => self.defaults.next(known, turn, Wanted::Recordings),
+                Work::Items => self.defaults.next(known, turn, Wanted::Items),
+                Work::Values => self.next_of_values(known, turn),
+            };
+            if chosen.is_some() {
+                return Ok(chosen);
+            }
+        }
+        Ok(self.defaults.next(known, turn, Wanted::Owed))
+    }
+
+    fn screener(&self) -> Option<Arc<Screener>> {
+        Some(Arc::clone(&self.defaults.screener))
+    }
+
+    fn holds_back(&self, known: &Knowledge) -> bool {
+        self.defaults.planner.has_only_calls() && self.defaults.is_recording(known)
+    }
+
+    fn owes_run(&mut self, known: &mut Knowledge, cell: &Cell) -> bool {
+        self.defaults.refresh(known, cell);
+        !self.defaults.queue(known, Wanted::Owed, 0).waiting.is_empty()
+    }
+
+    fn begin(&mut self, known: &mut Knowledge, chosen: &Chosen) {
+        *self.spent(known, chosen.work) += chosen.expected;
+    }
+
+    fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
+        let took = Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
+        let spent = self.spent(known, chosen.work);
+        *spent = *spent - chosen.expected + took;
+        self.defaults.screener.count_run(took);
+
+        let mut lists = self.values.iter_mut().chain([&mut self.defaults]);
+        if let Some(list) = lists.find(|list| list.label() == chosen.value.as_deref()) {
+            list.end(known, cell, chosen, result);
+        }
+    }
+
+    fn rows(&mut self, known: &mut Knowledge, cell: &Cell) -> Vec<Row> {
+        let mut rows = Vec::new();
+        for list in self.values.iter_mut().chain([&mut self.defaults]) {
+            // The workloads share their items, so one of them has all.
+            if list.context.is_first_workload && list.is_valid(known, cell) {
+                rows.extend(list.rows(known, cell));
+            }
+        }
+        rows
+    }
+}

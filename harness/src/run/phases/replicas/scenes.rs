@@ -1,0 +1,73 @@
+//! Compares the replicas before a scene, whose load and faults could repair a wrong copy.
+//!
+//! These rounds prove nothing, because a correct replica may lag, or hold entries that are not committed. If the copies look wrong,
+//! the rest of the plan is skipped, and the final comparison judges them by its usual rules.
+
+use temblor_checkers::copies::Occasion;
+use temblor_workloads::plan::SceneCheck;
+
+use crate::run::conductor::Conductor;
+
+/// How long different states at the same position have to last, in ns. A server may report entries before it applies them.
+const DIVERGED_NS: u64 = 2_000_000_000;
+/// How long the last writes get to arrive, in ns, if replicas may lag.
+const ARRIVING_NS: u64 = 150_000_000;
+/// The least time between two looks for a divergence, in ns. Each interrupts the background requests.
+const INTERVAL_NS: u64 = 2_000_000_000;
+/// The longest wait for an agreement, in ns. A new cluster is cheaper than a longer one.
+const AGREEING_NS: u64 = 10_000_000_000;
+
+/// The state of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::run::phases) enum CheckState {
+    Pending,
+    Passed,
+    Failed,
+}
+
+impl Conductor<'_> {
+    /// Whether a check has anything to look at now.
+    pub(in crate::run::phases) fn is_check_due(&self, check: SceneCheck) -> bool {
+        let since_ns = self.now_ns.saturating_sub(self.phases.replicas.next_round_ns);
+        let is_worthwhile = self.nemesis.is_undisturbed() && since_ns >= INTERVAL_NS;
+        self.compares_replicas()
+            && !self.phases.is_in_first_start()
+            && (check == SceneCheck::Recovered || is_worthwhile)
+    }
+
+    pub(in crate::run::phases) fn begin_scene_check(&mut self) {
+        // Under load, no two copies are ever read at the same position.
+        self.interrupt_background();
+        self.begin_comparison(Occasion::Scene);
+    }
+
+    pub(in crate::run::phases) fn advance_scene_check(&mut self, check: SceneCheck) -> CheckState {
+        if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
+            self.begin_round();
+        }
+        if !self.end_round() {
+            return CheckState::Pending;
+        }
+
+        let replicas = &mut self.phases.replicas;
+        if replicas.comparison.agrees() {
+            return CheckState::Passed;
+        }
+
+        // The two sides of a partition may each have entries of their own.
+        let within_ns = self.layout.replicas.within_us * 1_000;
+        if replicas.comparison.has_difference_without_lag() && self.nemesis.is_undisturbed() {
+            let since_ns = *replicas.diverged_since_ns.get_or_insert(self.now_ns);
+            let has_lasted = self.now_ns - since_ns >= DIVERGED_NS.min(within_ns);
+            return if has_lasted { CheckState::Failed } else { CheckState::Pending };
+        }
+
+        replicas.diverged_since_ns = None;
+        let waited_ns = self.now_ns - replicas.begun_ns;
+        match check {
+            SceneCheck::NoDivergence if waited_ns >= ARRIVING_NS => CheckState::Passed,
+            SceneCheck::Recovered if waited_ns >= AGREEING_NS => CheckState::Failed,
+            _ => CheckState::Pending,
+        }
+    }
+}

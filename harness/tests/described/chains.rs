@@ -1,0 +1,96 @@
+//! Chains: a flaw late in a chain is found although the next item would repair it, is blamed on its item, and shrinks to it.
+
+use serde_json::{Map, Value, json};
+
+use super::{assert_says, describe, trial};
+use crate::command::{Ended, Temblor};
+use crate::runner::{Need, Trial};
+
+const FILES: [&str; 4] = ["a", "b", "c", "d"];
+
+pub fn trials() -> Vec<Trial> {
+    let all = [
+        trial("chains: items hold in one run, but not one whose node refused its reads", refused_reads),
+        trial("chains: a crash is blamed on its item", || late_flaw("panics", "c and d differ", 1)),
+        trial("chains: the loss of an old key is blamed on its item", || late_flaw("forgets", "linearizable", 1)),
+        trial("chains: a divergence is blamed on its item", || late_flaw("diverges", "n3 has diverged", 1)),
+        trial("chains: a failure stands although its item passes alone", || {
+            late_flaw("wears-out", "c and d differ", 2)
+        }),
+        trial("chains: an item does not hold if the event before its step did not recur", no_recurrence),
+    ];
+    all.into_iter().map(|trial| trial.and([Need::Fuse])).collect()
+}
+
+fn store(flaw: &str) -> Temblor {
+    let temblor = Temblor::new();
+    temblor.write("store.py", include_str!("../stores/markers.py"));
+    temblor.write(
+        "store.toml",
+        format!(
+            "format = 1\nabout = 'a'\nnodes = 3\nrate = 30\nmodel.settle = '5s'\nmodel.patience = '300ms'\n\
+             promises.lin-kv = ['linearizable']\nreplicas.command = ['cat', '{{data}}/copy']\nreplicas.within = '1s'\n\
+             adapter.asks = ['lin-kv']\nadapter.command = ['python3', '-S', '{{here}}/store.py', '{flaw}']\n"
+        ),
+    );
+    temblor
+}
+
+/// Makes a search whose second run crashes the victim after each rename in turn. An earlier search has cut those items short.
+fn search(temblor: &Temblor, situation: &str, events: &[&str]) -> Ended {
+    let steps = Vec::from_iter(events.iter().map(|event| json!({ "event": event, "times": 1 })));
+    let cut = json!({ "lin-kv": { "outcome": "not-tried", "build": "", "search": "", "tries": 0, "at": 1 } });
+    let results = Map::from_iter(FILES.map(|file| (format!("{situation}: crash after rename {file}"), cut.clone())));
+    let list = json!({ "recordings": { situation: { "build": "", "at": 1, "steps": steps } }, "results": results });
+    std::fs::create_dir_all(temblor.file("results")).unwrap();
+    temblor.write(
+        "results/night.learned.json",
+        json!({ "format": 1, "worklists": { "store.toml under restart, 3 nodes": list } }).to_string(),
+    );
+
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['restart']\ntime-limit = '1s'";
+    temblor.write("night.toml", format!("seed = 1\njobs = 1\nruns = 2\ncanary = false\nsearch = {{}}\n{scenario}"));
+    temblor.run("campaign night.toml")
+}
+
+fn search_renames(temblor: &Temblor) -> Ended {
+    search(temblor, "serves", &["disk:rename a", "disk:rename b", "disk:rename c", "disk:rename d"])
+}
+
+fn item(temblor: &Temblor, file: &str) -> Value {
+    let items = temblor.json_lines("results/latest/worklist.jsonl");
+    items.into_iter().find(|item| item["item"] == format!("crash after rename {file}")).unwrap()
+}
+
+fn refused_reads() {
+    let temblor = store("refuses");
+    assert_says(&temblor.in_time(|| search_renames(&temblor), 0), "faults tried: at each step 4 of");
+    assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "not-met", "held"]);
+}
+
+fn late_flaw(flaw: &str, symptom: &str, faults: usize) {
+    let temblor = store(flaw);
+    let ended = search_renames(&temblor).expect(1);
+    assert_says(&ended, symptom);
+    assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "failed", "not-tried"]);
+
+    // The episodes go first. The rest of shrinking has its own tests.
+    let shrinking = temblor.start("shrink results/latest/runs/000001 --out shrunk");
+    crate::command::until("only the needed faults are left", || {
+        let text = std::fs::read_to_string(temblor.file("results/latest/runs/000001/shrunk.json")).unwrap_or_default();
+        let plan: Value = serde_json::from_str(&text).unwrap_or_default();
+        plan["faults"][faults].is_null() && plan["faults"][faults - 1]["fault"]["crash-at-io"]["at"]["file"] == "c"
+    });
+    shrinking.signal(nix::sys::signal::Signal::SIGINT);
+    shrinking.end();
+}
+
+fn no_recurrence() {
+    let temblor = store("none");
+    let events = "events = { replayed = ['replayed'], repaired = ['repaired'] },";
+    describe(&temblor, &super::daemon(&format!("echo replayed; {}", super::IDLE), events));
+    temblor.in_time(|| search(&temblor, "recovers", &["replayed", "disk:rename a", "repaired", "disk:rename b"]), 0);
+
+    assert_eq!(item(&temblor, "a")["outcome"], "held");
+    assert!(item(&temblor, "b")["reason"].as_str().unwrap().contains("its situation did not come about"));
+}

@@ -1,0 +1,40 @@
+//! Shrinks a chain by whole episodes.
+
+use std::ops::Range;
+
+use super::candidates::Candidate;
+use super::suspects::Suspects;
+use super::time::{within, without};
+use crate::plan::Plan;
+
+/// The episode at this position alone, and the chain up to its end, since a failure may need the earlier episodes.
+pub fn shorter_chains(plan: &Plan, episode: usize) -> Option<[Candidate; 2]> {
+    let time = plan.episodes().get(episode)?.clone();
+    Some([
+        Candidate::new(format!("only episode {}", episode + 1), within(plan, time.clone())),
+        Candidate::new(format!("up to episode {}", episode + 1), within(plan, 0..time.end)),
+    ])
+}
+
+/// The chain without each of these parts.
+pub(super) fn fewer_episodes(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate> {
+    let times = plan.episodes();
+    let proper = parts.iter().filter(|part| part.len() < times.len());
+    proper
+        .map(|part| {
+            let what = format!("without episodes {} to {}", part.start + 1, part.end);
+            Candidate::new(what, without(plan, times[part.start].start..times[part.end - 1].end))
+        })
+        .collect()
+}
+
+impl Suspects {
+    /// The position of the episode in which the violation showed; `None` if the plan is no chain.
+    pub(super) fn episode(&self, plan: &Plan) -> Option<usize> {
+        let times = plan.episodes();
+        let suspects = plan.faults.iter().filter(|fault| self.ranking.iter().any(|ranked| ranked.id == fault.id));
+        let begins = suspects.filter_map(|fault| fault.when.earliest_us());
+        let latest_us = begins.filter(|at_us| *at_us <= self.first_bad_us).max().unwrap_or(0);
+        times.iter().position(|time| time.contains(&latest_us)).filter(|_| times.len() > 1)
+    }
+}
