@@ -101,8 +101,8 @@ pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     let is_judged = |name: &str| {
         cell.system.promises(name) && required.as_ref().is_none_or(|names| names.iter().any(|its| its == name))
     };
-    planner.compares_replicas = is_judged(copies::PROPERTY);
     planner.judges_each_read = OF_EACH_READ.into_iter().any(is_judged);
+    planner.compares_replicas = is_judged(copies::PROPERTY);
     Ok(planner)
 }
 

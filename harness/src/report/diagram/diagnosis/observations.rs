@@ -48,6 +48,8 @@ pub(super) struct Output {
     pub node: usize,
     /// A hash of its `f`.
     pub kind: u64,
+    /// For the read of a register: its key and its value.
+    pub read: Option<(u32, u64)>,
 }
 
 /// What all ops of one fault add up to, including its restarts.
@@ -146,7 +148,9 @@ impl Observations {
         };
         let Some(node) = node else { return };
 
+        let read = if let Event::Read { key, value, .. } = op.event { Some((key, value)) } else { None };
         self.outputs.push_back(Output {
+            read,
             index: op.index,
             time: op.time,
             node: node.at(),

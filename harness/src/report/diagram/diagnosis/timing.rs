@@ -91,6 +91,10 @@ impl Timing {
 
     /// The likelihood of these times if the harm needs no fault, and so could have come with any output.
     pub fn without_fault(&self) -> f64 {
+        // Only good outputs can speak for the faults before them, and one output is the wrong one.
+        if self.output_times.len() <= 1 {
+            return 0.0;
+        }
         1.0 / self.outputs_in(&(0..self.first_bad_ns)).max(OUTPUTS_MIN)
     }
 

@@ -93,7 +93,12 @@ impl Window {
                 window.wrong_output = Some(window.first_bad.clone());
             }
             "tests-pass" => window.node = None,
-            _ => window.follow_bars(material),
+            _ => {
+                window.follow_bars(material);
+                if let Some(read) = window.last_good_read(observations) {
+                    window.last_good = Some(read);
+                }
+            }
         }
 
         // A client only passes on what the servers behind it say.
@@ -168,6 +173,17 @@ impl Window {
         self.wrong_output = Some(self.first_bad.clone());
         self.node = evidence.nodes.iter().position(|name| *name == wrong.node);
         self.focus = if self.last_good.is_some() { Focus::Start } else { Focus::End };
+    }
+
+    /// The wrong node's previous read of the register that it has misread, if that is in the window and gave another value.
+    fn last_good_read(&self, observations: &Observations) -> Option<Sighting> {
+        let mut outputs = observations.outputs_of(self.node).rev();
+        let (key, wrong_value) = outputs.find(|output| output.index == self.first_bad.index)?.read?;
+        let previous = outputs.find(|output| output.read.is_some_and(|(its_key, _)| its_key == key))?;
+
+        let is_news = previous.index > self.last_good.as_ref()?.index && previous.read != Some((key, wrong_value));
+        let fact = Some(format!("served a read of key {key}"));
+        is_news.then_some(Sighting { index: previous.index, time: previous.time, node: Some(previous.node), fact })
     }
 
     /// Narrows the window of a lost element by the reads or dequeues during the run.
