@@ -15,13 +15,13 @@ use crate::plan::{Ask, Condition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ChainPosition {
-    /// It needs a new cluster.
+    /// The item needs a new cluster.
     First,
-    /// It leaves the cluster as healthy as it found it.
+    /// The item leaves the cluster as healthy as it found it.
     Anywhere,
-    /// Its fault excuses its node for the rest of the run, or changes the members.
+    /// The fault excuses its node for the rest of the run, or changes the members.
     Last,
-    /// It needs a run of its own.
+    /// The item needs a run of its own.
     Alone,
 }
 
@@ -31,11 +31,11 @@ pub enum ChainPosition {
 pub struct Episode {
     /// The name of the victim in the plan.
     pub victim: String,
-    /// All its scenes.
+    /// All scenes of the episode.
     pub scenes: Range<usize>,
-    /// Those whose waits come while the victim is in its situation.
+    /// The scenes whose waits come while the victim is in its situation.
     pub situation: Range<usize>,
-    /// Those whose conditions have to hold, or else healthy copies may have hidden the damage.
+    /// The scenes whose conditions have to hold, or else healthy copies may have hidden the damage.
     pub ending: Vec<usize>,
     /// The nodes that have to serve the reads before its last scene, because another episode follows.
     pub readers: Vec<String>,

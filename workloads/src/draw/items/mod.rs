@@ -109,7 +109,7 @@ pub struct ItemPlan {
     pub plan: Plan,
     /// For each item, the ids of the faults that have to take effect.
     pub faults: Vec<Vec<u32>>,
-    /// For each item, its part of the plan. The following fields are those of the first item.
+    /// For each item, its part of the plan. `victim`, `scenes` and `ending` repeat those of the first.
     pub episodes: Vec<Episode>,
     /// The name of the victim in the plan.
     pub victim: String,

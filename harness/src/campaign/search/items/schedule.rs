@@ -22,7 +22,7 @@ const RUNS_FOR_RANDOM_PLAN: u32 = 3;
 /// The worklists of one combination.
 pub(in super::super) struct Schedule {
     defaults: Worklist,
-    /// Those of the values of drawn variants. They take turns.
+    /// The worklists of the values of drawn variants. They take turns.
     values: Vec<Worklist>,
 }
 
