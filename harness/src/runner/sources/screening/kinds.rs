@@ -111,6 +111,20 @@ impl Kinds {
         one
     }
 
+    /// Like [`Self::reconcile`], for a quiet state. If its node exited only once, a busy host has cut the other recovery short.
+    /// Without that exit, every state that has it too would become a suspect.
+    pub fn reconcile_quiet(&mut self, one: Recovery, other: Recovery) -> Recovery {
+        let has_exited = |recovery: &Recovery| recovery.failure.is_some() && !recovery.is_endless();
+        let is_undecided = |recovery: &Recovery| !has_exited(recovery) && !recovery.is_ready;
+        if has_exited(&one) && is_undecided(&other) {
+            one
+        } else if has_exited(&other) && is_undecided(&one) {
+            other
+        } else {
+            self.reconcile(one, other)
+        }
+    }
+
     /// Adds so many states, and the ways to them.
     pub fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
         let id = difference.id(role);
@@ -176,6 +190,15 @@ mod tests {
         let failure =
             |words| Kinds::default().difference(&recovery("open", words), &quiet).failure.map(|failure| failure.text);
         assert_eq!([None, Some("no peers"), Some("bad log")].map(failure), [None, None, Some("bad log".to_owned())]);
+    }
+
+    #[test]
+    fn a_quiet_state_keeps_its_exit_unless_its_node_has_also_become_ready() {
+        let exits = || recovery("open", Some("no peers"));
+        let failure = |one, other| Kinds::default().reconcile_quiet(one, other).failure;
+        assert_eq!(failure(exits(), recovery("open", None)), exits().failure);
+        assert_eq!(failure(recovery("open", None), exits()), exits().failure);
+        assert_eq!(failure(exits(), Recovery { is_ready: true, ..recovery("open", None) }), None);
     }
 
     #[test]

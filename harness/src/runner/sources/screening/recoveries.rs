@@ -144,7 +144,7 @@ impl Screener {
         }
         let one = recover(solo, &quiet_state(recording), 0, idle).await?;
         let other = recover(solo, &quiet_state(recording), 0, idle).await?;
-        Ok(recording.quiet.get_or_init(|| self.with_findings(|findings| findings.kinds.reconcile(one, other))))
+        Ok(recording.quiet.get_or_init(|| self.with_findings(|findings| findings.kinds.reconcile_quiet(one, other))))
     }
 }
 
