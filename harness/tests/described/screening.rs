@@ -79,9 +79,11 @@ fn unsynced_rename() {
     let temblor = peers("unsynced");
     describe(&temblor, "survives = ['power-failure']");
     assert_says(&search(&temblor, "power-failure", 16).expect(1), "ValueError");
-    for fault in ["screened state", "power loss"] {
-        assert!(items(&temblor, fault, "failed").iter().any(|item| item.starts_with("power loss")), "{fault}");
-    }
+    assert!(items(&temblor, "screened state", "failed").iter().any(|item| item.starts_with("power loss")));
+
+    // A plain power failure shows the same crash, so the items that meet it afterwards count as blocked.
+    let crashed = ["failed", "blocked"].map(|outcome| items(&temblor, "power loss", outcome)).concat();
+    assert!(crashed.iter().any(|item| item.starts_with("power loss at rename")), "{crashed:?}");
 }
 
 fn without_peers() {
