@@ -3,9 +3,11 @@
 //! Each draw gives the store one flaw, which a drawn kind of fault at a drawn node sets off. The store records when it met that
 //! fault. With `shrink` in place of `diagnosis`, each red run is also shrunk. If `TEMBLOR_BASELINE` names an earlier release, that
 //! makes the runs, and both builds explain and shrink each one. The ranking was tuned on seeds below 1000.
+//!
+//! If `TEMBLOR_RUNS` names a folder, the runs stay there, and a later call uses them again.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -162,15 +164,14 @@ impl Draw {
 
     /// Makes the run and scores it, if it is red. Keeps its files if this build made an untrue claim.
     fn measure(&self) -> Result<Vec<Score>> {
-        let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        // Shrinking makes several runs at once, so each needs its own shared files.
-        fs::write(folder.path().join("system.toml"), self.case.describe_store("{data}/..", &self.at))?;
-        let words = format!("run system.toml --nemesis kill,pause,partition --time-limit 12 --seed {}", self.case.seed);
-        let (code, _) = temblor(&words, folder.path())?;
+        let mut scratch = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        let runs = env::var_os("TEMBLOR_RUNS").map_or(scratch.path().to_owned(), PathBuf::from);
+        let folder = runs.join(self.case.seed.to_string());
+        let is_red = self.run(&folder)?;
 
-        let run = folder.path().join("results/latest").canonicalize()?;
+        let run = folder.join("results/latest").canonicalize()?;
         let culprits: Option<Vec<u64>> = self.triggers.iter().map(|(class, node)| culprit(&run, class, node)).collect();
-        let Some(culprits) = culprits.filter(|_| code == 1 && run.join("nodes/harm").exists()) else {
+        let Some(culprits) = culprits.filter(|_| is_red && run.join("nodes/harm").exists()) else {
             return Ok(Vec::new());
         };
 
@@ -181,7 +182,7 @@ impl Draw {
             }
 
             let is_cause = |suspect: &Option<u64>| suspect.map_or(culprits.is_empty(), |id| culprits.contains(&id));
-            let rank = named_suspects(&opening(program, folder.path())?).iter().position(is_cause);
+            let rank = named_suspects(&opening(program, &folder)?).iter().position(is_cause);
             let mut score = Score {
                 is_baseline: program != THIS_BUILD,
                 cause: self.cause,
@@ -190,19 +191,33 @@ impl Draw {
                 claim: None,
             };
             if shrinks() {
-                score.isolated_after = self.shrink(program, folder.path(), &run)?;
-                let has_claim = opening(program, folder.path())?.contains(" needs ");
+                score.isolated_after = self.shrink(program, &folder, &run)?;
+                let has_claim = opening(program, &folder)?.contains(" needs ");
                 score.claim = has_claim.then(|| self.is_isolated(&run));
                 println!("{} {} {}: {program}: {:.0?}", self.case.seed, self.case.flaw, self.at, score.isolated_after);
             }
 
             if score.claim == Some(false) && !score.is_baseline {
-                println!("an untrue claim in {}", folder.path().display());
-                folder.disable_cleanup(true);
+                println!("an untrue claim in {}", folder.display());
+                scratch.disable_cleanup(true);
             }
             scores.push(score);
         }
         Ok(scores)
+    }
+
+    /// Makes the run, unless the folder has it already. Returns whether it has a violation.
+    fn run(&self, folder: &Path) -> Result<bool> {
+        let code_file = folder.join("exit-code");
+        if !code_file.exists() {
+            fs::create_dir_all(folder)?;
+            // Shrinking makes several runs at once, so each needs its own shared files.
+            fs::write(folder.join("system.toml"), self.case.describe_store("{data}/..", &self.at))?;
+            let seed = self.case.seed;
+            let words = format!("run system.toml --nemesis kill,pause,partition --time-limit 12 --seed {seed}");
+            fs::write(&code_file, temblor(&words, folder)?.0.to_string())?;
+        }
+        Ok(fs::read_to_string(code_file)? == "1")
     }
 
     /// Returns the time until only the needed faults were left. The baseline is stopped then; this build goes on to its claim.
