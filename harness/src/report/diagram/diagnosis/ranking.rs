@@ -31,7 +31,9 @@ const REPEATS_MAX: usize = 4;
 /// The weight of a fault that bears directly on what went wrong.
 const DIRECT: f64 = 10.0;
 /// The weight of a bug that needs no fault.
-const NO_FAULT: f64 = 0.4;
+const NO_FAULT: f64 = 1.0;
+/// It only comes first if it is so many times likelier than any fault, because the reader then stops looking at faults.
+const NO_FAULT_MARGIN: f64 = 2.5;
 /// The last words of a node may be read so long after its end, in ns.
 const DYING_NS: u64 = 100_000_000;
 /// Damage that stays may take so many times longer to show.
@@ -111,7 +113,9 @@ pub(super) fn rank(
 
     let is_disturbed = scored.iter().any(|(_, suspect)| ranking.was_in_force(suspect));
     let no_fault = ranking.timing.without_fault() * if is_disturbed { NO_FAULT / DIRECT } else { NO_FAULT };
-    let likelier = scored.partition_point(|(score, suspect)| suspect.basis < Basis::Guess || *score >= no_fault);
+    let count_above =
+        |least: f64| scored.partition_point(|(score, suspect)| suspect.basis < Basis::Guess || *score >= least);
+    let likelier = if count_above(no_fault / NO_FAULT_MARGIN) == 0 { 0 } else { count_above(no_fault).max(1) };
     (scored.into_iter().map(|(_, suspect)| suspect).collect(), likelier)
 }
 
