@@ -47,7 +47,7 @@ impl Mentioned {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
-    /// Each of the best suspects alone in a short run, and then in pairs.
+    /// Each of the best suspects alone in a short run, no fault at all, and then the suspects in pairs.
     Suspects,
     /// The blamed faults together, their scene, and then fewer and fewer scenes and faults.
     Faults,
@@ -110,9 +110,7 @@ impl Search<'_> {
         else {
             return;
         };
-        if !self.attempt(suspects.singles(&self.best), 1) {
-            self.attempt(suspects.pairs(&self.best), 1);
-        }
+        self.attempt(suspects.first_round(&self.best), 1);
     }
 
     fn remove_faults(&mut self, runs: u64) {

@@ -10,6 +10,8 @@ use crate::plan::{Anchor, Fault, LEADER, Plan, READY, Scene, Seen, When};
 
 /// How many suspects are tried alone and in pairs.
 const TRIED: usize = 4;
+/// How many single suspects run before a plan without faults. Two cores make four runs at once.
+const BEFORE_NO_FAULT: usize = 3;
 /// The time of the requests that stay before and after a fault, in us.
 const MARGIN_US: u64 = 700_000;
 /// The most further time that a plan gets for the harm to show, in us.
@@ -35,23 +37,32 @@ impl RankedFault {
 }
 
 impl Suspects {
-    /// Each of the best suspects alone.
-    pub(super) fn singles(&self, plan: &Plan) -> Vec<Candidate> {
-        let mut candidates = Vec::new();
+    /// The first round: each of the best suspects alone, no fault at all, and then the suspects in pairs.
+    pub(super) fn first_round(&self, plan: &Plan) -> Vec<Candidate> {
+        let best = &self.ranking[..self.ranking.len().min(TRIED)];
+        let mut candidates = Vec::from_iter(best.iter().filter_map(|fault| self.isolated(plan, &[fault])));
+
+        // A bug that needs no fault shows in every other candidate too, and would cost two more rounds to unmask.
         if self.may_need_no_fault {
-            candidates.push(self.without_faults(plan));
+            candidates.insert(0, self.without_faults(plan));
+        } else {
+            candidates.insert(candidates.len().min(BEFORE_NO_FAULT), self.briefly_without_faults(plan));
         }
-        candidates.extend(self.ranking.iter().take(TRIED).filter_map(|fault| self.isolated(plan, &[fault])));
+
+        for (at, second) in best.iter().enumerate() {
+            candidates.extend(best[..at].iter().filter_map(|first| self.isolated(plan, &[first, second])));
+        }
+        candidates.push(self.without_faults(plan));
         candidates
     }
 
-    /// The best suspects in pairs, and no fault at all.
-    pub(super) fn pairs(&self, plan: &Plan) -> Vec<Candidate> {
-        let mut candidates = vec![self.without_faults(plan)];
-        for (at, second) in self.ranking.iter().enumerate().take(TRIED) {
-            candidates.extend(self.ranking[..at].iter().filter_map(|first| self.isolated(plan, &[first, second])));
-        }
-        candidates
+    /// The requests around the first step of the witness, without any fault. It takes about as long as a single suspect.
+    fn briefly_without_faults(&self, plan: &Plan) -> Candidate {
+        let step_us = self.steps_us.iter().copied().fold(self.first_bad_us, u64::min);
+        let latest_us = plan.length_us.saturating_sub(2 * LATENCY_MAX_US);
+        let begin_us = step_us.saturating_sub(LATENCY_MAX_US).min(latest_us);
+        let time = begin_us..plan.length_us.min(begin_us + 2 * LATENCY_MAX_US);
+        Candidate::new("no faults", within(&healed(self.keeping(plan, |_| false)), time))
     }
 
     /// The plan without any fault, until shortly after the harm showed.

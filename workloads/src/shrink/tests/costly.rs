@@ -127,11 +127,13 @@ fn the_best_suspects_run_alone_and_then_in_pairs_without_the_time_between_them()
     let ranking = vec![RankedFault::new(8, 41_000_000, None), RankedFault::new(4, 1_000_000, None)];
     let suspects = Suspects { ranking, first_bad_us: 41_500_000, ..Suspects::default() };
 
-    let singles = suspects.singles(&whole);
-    assert_eq!([&singles[0].what, &singles[1].what], ["only partition #8", "only loss #4"]);
-    assert_eq!((&singles[0].plan.faults[0].when, singles[0].plan.length_us), (&When::AtUs(700_000), 2_900_000));
+    let round = suspects.first_round(&whole);
+    let names = Vec::from_iter(round.iter().map(|candidate| candidate.what.as_str()));
+    assert_eq!(names, ["only partition #8", "only loss #4", "no faults", "only loss #4, partition #8", "no faults"]);
+    assert_eq!((&round[0].plan.faults[0].when, round[0].plan.length_us), (&When::AtUs(700_000), 2_900_000));
+    assert!(round[3].plan.length_us < 5_000_000);
+    assert_eq!([round[2].plan.length_us, round[4].plan.length_us], [4_000_000, 43_500_000]);
 
-    let pairs = suspects.pairs(&whole);
-    assert_eq!([&pairs[0].what, &pairs[1].what], ["no faults", "only loss #4, partition #8"]);
-    assert!(pairs[1].plan.length_us < 5_000_000);
+    let unsure = Suspects { may_need_no_fault: true, ..suspects };
+    assert_eq!(unsure.first_round(&whole)[0].plan, round[4].plan);
 }

@@ -5,6 +5,7 @@ mod choices;
 mod milestones;
 mod round;
 
+use std::cell::RefCell;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -66,7 +67,9 @@ pub(crate) struct RealSearch<'a> {
     pub proven_plan: Option<Plan>,
     /// The time of a failing run of the smallest plan so far.
     smallest: Duration,
-    keep: Box<dyn FnMut(&Plan) + 'a>,
+    keep: Box<dyn Fn(&Plan) + 'a>,
+    /// The plan that `keep` got last.
+    saved: RefCell<Option<Plan>>,
     /// The folder of the latest failing run of the smallest plan, unless that is the past run.
     pub evidence: Option<PathBuf>,
     /// The number of runs that came to an end.
@@ -102,7 +105,7 @@ impl<'a> RealSearch<'a> {
         past: &PastRun,
         cause: Cause,
         budget: Budget,
-        keep: impl FnMut(&Plan) + 'a,
+        keep: impl Fn(&Plan) + 'a,
     ) -> Result<Self> {
         let run = RunRecord::open(&past.folder, &runner.settings.options)?;
         let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
@@ -117,6 +120,7 @@ impl<'a> RealSearch<'a> {
             smallest: clues.estimate.of(&past.plan),
             interrupts: Interrupts::listen().context("failed to listen for signals")?,
             keep: Box::new(keep),
+            saved: RefCell::default(),
             runner,
             scratch,
             is_expected: unexpected.is_empty(),
@@ -155,12 +159,12 @@ impl<'a> RealSearch<'a> {
         let leaders = RunFile::read(&past.folder).into_facts().leaders_at_faults;
         let wait_us = self.runner.settings.system.bound_ms(&past.plan).saturating_mul(1_000);
         let mut runs = self.clues.suspects.neighbours(&past.plan, &leaders, wait_us);
-        self.first_failing(&runs).map(|at| runs.swap_remove(at).plan)
+        self.run(&runs, Purpose::Search).0.map(|at| runs.swap_remove(at).plan)
     }
 
     /// Whether the plan that earlier shrinking has left fails again. It gets several tries, because its failure may be intermittent.
     pub(crate) fn still_fails(&mut self, plan: &Plan) -> bool {
-        self.first_failing(&vec![Candidate::new(SHRUNK, plan.clone()); CONFIRMATIONS]).is_some()
+        self.run(&vec![Candidate::new(SHRUNK, plan.clone()); CONFIRMATIONS], Purpose::Search).0.is_some()
     }
 
     /// Whether a plan is a result of shrinking, and not that of the past run.
@@ -189,7 +193,7 @@ impl<'a> RealSearch<'a> {
         self.error = self.error.take().or(error).or(trouble);
         let Some((at, execution, took)) = chosen else { return (None, counts) };
         let (plan, folder) = (&candidates[at].plan, execution.record.path());
-        if purpose == Purpose::Search {
+        if purpose != Purpose::Confirm {
             match Clues::read(plan, &execution.record, &self.cause, Some(took)) {
                 Ok(clues) => (self.clues, self.smallest) = (clues, took),
                 Err(error) => self.error = Some(error),
@@ -197,6 +201,13 @@ impl<'a> RealSearch<'a> {
         }
         self.evidence.replace(folder.to_owned()).as_deref().map(round::discard);
         (Some(at), counts)
+    }
+
+    /// Passes on the smallest plan so far, unless it is the same as before.
+    fn save(&self, plan: &Plan) {
+        if self.saved.replace(Some(plan.clone())).as_ref() != Some(plan) {
+            (self.keep)(plan);
+        }
     }
 
     /// The time that the search may still take.
@@ -213,11 +224,11 @@ impl Oracle for RealSearch<'_> {
     }
 
     fn first_failing(&mut self, candidates: &[Candidate]) -> Option<usize> {
-        self.run(candidates, Purpose::Search).0
+        self.run(candidates, Purpose::Shrink).0
     }
 
     fn best(&mut self, plan: &Plan) {
-        (self.keep)(plan);
+        self.save(plan);
     }
 
     fn mentioned(&self) -> Option<Mentioned> {

@@ -26,6 +26,8 @@ use crate::store::ranking::{is_outage, violations};
 pub(super) enum Purpose {
     /// To find one that fails.
     Search,
+    /// To find one that fails and becomes the smallest plan. It is saved at once, although a still smaller one may be running.
+    Shrink,
     /// To count those that fail.
     Confirm,
 }
@@ -60,7 +62,7 @@ impl<'a> Round<'a> {
 
     fn left(&self) -> Duration {
         match self.purpose {
-            Purpose::Search => self.search.left(),
+            Purpose::Search | Purpose::Shrink => self.search.left(),
             Purpose::Confirm => self.search.budget.for_runs(Duration::ZERO),
         }
     }
@@ -71,7 +73,7 @@ impl<'a> Round<'a> {
 
     /// Whether a search has what it looks for.
     fn has_found(&self) -> bool {
-        self.purpose == Purpose::Search && self.outcome.chosen.is_some()
+        self.purpose != Purpose::Confirm && self.outcome.chosen.is_some()
     }
 
     /// Whether the failure of this candidate would be the best one so far.
@@ -176,6 +178,10 @@ impl<'a> Source<'a> for Round<'a> {
                 self.search.pace.heed(is_late);
                 let result = self.judge(at, execution, took, is_late);
                 self.report(at, &result);
+                let is_chosen = self.outcome.chosen.as_ref().is_some_and(|(chosen, ..)| *chosen == at);
+                if is_chosen && self.purpose == Purpose::Shrink {
+                    self.search.save(&self.candidates[at].plan);
+                }
             }
             Err(error) => self.outcome.error = Some(error),
         }
