@@ -5,6 +5,7 @@ mod application;
 mod archives;
 mod calls;
 mod chains;
+mod comparisons;
 mod crashes;
 mod endings;
 mod evidence;

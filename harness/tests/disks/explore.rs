@@ -47,7 +47,7 @@ pub fn trials() -> Vec<Trial> {
     let programs = PROGRAMS.map(|(program, profile)| {
         trial(format!("exploring agrees with brute force on {profile}: {program}"), move || agrees(program, profile))
     });
-    let others: [(&str, fn()); 11] = [
+    let others: [(&str, fn()); 12] = [
         ("exploring remembers that the SDK has reported the end of the set-up", after_setup_event),
         ("exploring leaves a data directory, JUnit, and a plan that fails again", evidence),
         ("exploring finds a store that never opens after a full disk", never_opens),
@@ -55,6 +55,7 @@ pub fn trials() -> Vec<Trial> {
         ("exploring needs no adapter if a test can judge", judged_by_test),
         ("exploring works on the template of a library, and from a test", library),
         ("exploring tells SQLite's durable settings from its weak one", sqlite),
+        ("exploring finds a write that was served after a kill, and lost with the power", served_then_lost),
         ("exploring leaves nothing behind when it is killed", killed),
         ("exploring a store that leaves its disk alone has nothing to judge", no_calls),
         ("a scan of batches may be larger than a line of the history", large_scan),
@@ -166,6 +167,11 @@ fn sqlite() {
     let temblor = Temblor::new();
     explore(&temblor, "sqlite --states 30", 0);
     assert_says(&explore(&temblor, "sqlite --variant normal --fail-fast", 1), "batches-survive");
+}
+
+fn served_then_lost() {
+    let words = "sqlite --variant plain-open --nemesis kill,power-failure --fail-fast";
+    assert_says(&explore(&Temblor::new(), words, 1), "batches-survive");
 }
 
 fn no_calls() {

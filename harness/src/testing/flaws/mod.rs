@@ -151,3 +151,18 @@ fn a_kill_between_two_executions_of_a_test_still_meets_one() {
         assert_eq!(run(&store, &kill(at_us), "none").0, 0, "{at_us}");
     }
 }
+
+#[test]
+fn a_short_drain_does_not_wait_for_a_tenth_of_the_time_to_settle() {
+    let lines = "promises.lin-kv = ['linearizable']\nadapter = { asks = ['lin-kv'], command = ['true'] }";
+    let (system, mut plan) = described(lines, 2);
+
+    let end_ms = [false, true].map(|short_drain| {
+        plan.surroundings.short_drain = short_drain;
+        let (history, _) = executor::run(&system, &plan, Store::new("lin-kv", "none"));
+        let last = String::from_utf8(history).unwrap().lines().last().map(serde_json::from_str::<Value>);
+        last.unwrap().unwrap()["time"].as_u64().unwrap() / 1_000_000
+    });
+    // The store has 3 s to settle, so the usual drain takes 350 ms, and the short one 250.
+    assert_eq!(end_ms[0] - end_ms[1], 100);
+}
