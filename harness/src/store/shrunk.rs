@@ -1,7 +1,9 @@
 //! What `temblor shrink` leaves in a run's folder: the smallest plan that fails, and whether the search came to its end.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::Plan;
@@ -23,17 +25,49 @@ pub(crate) struct Shrunk {
     pub leaves_node_out: bool,
     /// Whether a plan with fewer faults has failed too, only less reliably.
     pub has_failed_with_fewer: bool,
+    pub failed_with: FailingFaults,
 }
 
+/// The smallest sets of fault ids with which a failure has shown, however seldom. It needs no fault outside one of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FailingFaults(BTreeSet<BTreeSet<u32>>);
+
 /// How far shrinking has got.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     /// Whether it had all the time that it needed.
     pub is_finished: bool,
     /// See [`Shrunk::is_proven`].
     pub is_proven: bool,
-    /// See [`Shrunk::has_failed_with_fewer`].
-    pub has_failed_with_fewer: bool,
+    pub failed_with: FailingFaults,
+}
+
+impl FailingFaults {
+    /// Records that a plan has failed.
+    pub(crate) fn add(&mut self, plan: &Plan) {
+        if !self.has_fewer_than(plan) {
+            let own = BTreeSet::from_iter(ids(plan));
+            self.0.retain(|other| !own.is_subset(other));
+            self.0.insert(own);
+        }
+    }
+
+    /// Whether the failure has shown with only some of the faults of this plan.
+    pub(crate) fn has_fewer_than(&self, plan: &Plan) -> bool {
+        let own = BTreeSet::from_iter(ids(plan));
+        self.0.iter().any(|other| other.is_subset(&own) && *other != own)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Progress {
+    /// The progress when a plan has failed, and is not confirmed yet.
+    pub(crate) fn unconfirmed(failed_with: &FailingFaults) -> Self {
+        Self { failed_with: failed_with.clone(), ..Self::default() }
+    }
 }
 
 impl Shrunk {
@@ -44,11 +78,13 @@ impl Shrunk {
         if result.as_ref().is_some_and(|result| result["property"] != property) {
             return None;
         }
-        let has_failed_with_fewer = result.as_ref().is_some_and(|result| result["failed_with_fewer"] == true);
+        let failed_with = result.as_ref().and_then(|result| FailingFaults::deserialize(&result["failed_with"]).ok());
+        let failed_with = failed_with.unwrap_or_default();
+        let has_failed_with_fewer = failed_with.has_fewer_than(&plan);
         // A later search may have replaced the plan.
         let is_proven = result.is_some_and(|result| result["needs"] == json!(ids(&plan)));
         let faults = plan.faults.iter().map(|fault| (fault.id.into(), name_of(&fault.fault))).collect();
-        Some(Self { faults, is_proven, has_failed_with_fewer, leaves_node_out: !plan.faulty.is_empty() })
+        Some(Self { faults, is_proven, has_failed_with_fewer, failed_with, leaves_node_out: !plan.faulty.is_empty() })
     }
 
     /// Whether the plan has the fault with this id and this `f` in a history.
@@ -59,14 +95,14 @@ impl Shrunk {
     }
 
     /// Writes the result of a search.
-    pub(crate) fn write(folder: &Path, plan: &Plan, property: &str, progress: Progress) -> std::io::Result<()> {
+    pub(crate) fn write(folder: &Path, plan: &Plan, property: &str, progress: &Progress) -> std::io::Result<()> {
         replace(&folder.join(SHRUNK), plan.to_json().as_bytes())?;
         let mut result = json!({ "property": property, "minimal": progress.is_finished.then(|| ids(plan)) });
         if progress.is_proven {
             result["needs"] = ids(plan).into();
         }
-        if progress.has_failed_with_fewer {
-            result["failed_with_fewer"] = true.into();
+        if !progress.failed_with.is_empty() {
+            result["failed_with"] = json!(progress.failed_with);
         }
         replace(&folder.join(RESULT), format!("{result}\n").as_bytes())
     }
@@ -74,4 +110,25 @@ impl Shrunk {
 
 fn ids(plan: &Plan) -> Vec<u32> {
     plan.faults.iter().map(|fault| fault.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FailingFaults, Plan, json};
+
+    fn plan(ids: &[u32]) -> Plan {
+        let fault = |id| json!({ "id": id, "when": { "at_us": 0 }, "fault": { "pause": { "node": "n1" } } });
+        Plan { faults: serde_json::from_value(ids.iter().map(fault).collect()).unwrap(), ..Plan::default() }
+    }
+
+    #[test]
+    fn only_a_part_of_its_own_faults_speaks_against_a_plan() {
+        let mut failed_with = FailingFaults::default();
+        for ids in [&[1, 2, 3][..], &[2, 3], &[1, 2, 3], &[1, 3]] {
+            failed_with.add(&plan(ids));
+        }
+        assert_eq!(json!(failed_with), json!([[1, 3], [2, 3]]));
+        assert!(failed_with.has_fewer_than(&plan(&[1, 2, 3])));
+        assert!(!failed_with.has_fewer_than(&plan(&[1, 3])));
+    }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::command::Temblor;
+use crate::command::{Ended, Temblor};
 use crate::runner::Need;
 
 fn op(ms: u64, process: impl Into<Value>, kind: &str, f: &str, value: &Value) -> Value {
@@ -177,21 +177,57 @@ fn another_failure_in_a_replay_is_saved_and_listed_as_new() {
     assert!(saved.contains("torn page") && saved.contains("null pointer"), "{saved}");
 }
 
+/// Stores a smallest plan with the partitions that have these ids, and returns the explanation.
+fn explained_after_shrinking(temblor: &Temblor, ids: &[u64], result: &Value) -> Ended {
+    let cut = json!({ "partition": { "cut": [["n1", "n2"]] } });
+    let faults = Vec::from_iter(ids.iter().map(|id| json!({ "id": id, "when": { "at_us": 0 }, "fault": cut })));
+    temblor.write_plan("fifo --nodes 3", &json!({ "faults": faults }));
+    temblor.write("shrunk.json", temblor.read("plan.json"));
+    temblor.write("shrink-result.json", result.to_string());
+    temblor.run("explain .")
+}
+
 #[apply(trial!)]
 fn a_fault_that_began_after_the_violation_is_not_its_cause_whatever_shrinking_has_left() {
     let during =
         [read(2_000, "n2", &[7]), isolate(1, 2_100, "n2", "ok"), read(3_000, "n2", &[]), isolate(2, 8_000, "n2", "ok")];
     let temblor = lost_element(&during, [&[7], &[], &[7]]);
-    let fault = json!({ "id": 2, "when": { "at_us": 0 }, "fault": { "partition": { "cut": [["n1", "n2"]] } } });
-    temblor.write_plan("fifo --nodes 3", &json!({ "faults": [fault] }));
-    temblor.write("shrunk.json", temblor.read("plan.json"));
-    temblor.write("shrink-result.json", r#"{ "property": "reads-complete", "needs": [2] }"#);
+    let ended = explained_after_shrinking(&temblor, &[2], &json!({ "property": "reads-complete", "needs": [2] }));
 
     assert_eq!(diagnosis(&temblor), json!(["n2", [1]]));
-    let ended = temblor.run("explain .");
     assert!(
         ended.out_has("A smaller plan fails too, with only partition #2") && !ended.out_has("needs"),
         "{}",
         ended.out
     );
+}
+
+#[apply(trial!)]
+fn a_plan_is_said_to_fail_with_fewer_faults_only_if_those_are_its_own() {
+    let faults = [1, 2, 3].map(|id| isolate(id, 1_000 + id * 1_000, "n2", "ok")).concat();
+    let temblor = lost_element(&[faults, read(5_000, "n2", &[])], [&[7], &[], &[7]]);
+    for (failed_with, words) in [(1, "sometimes fails with fewer faults"), (3, "so far has only")] {
+        let result = json!({ "property": "reads-complete", "failed_with": [[failed_with]] });
+        let ended = explained_after_shrinking(&temblor, &[1, 2], &result);
+        assert!(ended.out_has(words), "{}", ended.out);
+    }
+}
+
+#[apply(trial!)]
+fn a_shrunk_plan_that_spares_the_nodes_of_the_violation_may_show_another_bug() {
+    let pause = json!({ "id": 1, "class": "pause", "node": "n3" });
+    let during = [
+        vec![op(1_500, "nemesis", "invoke", "pause", &pause), op(1_600, "nemesis", "ok", "pause", &pause)],
+        isolate(2, 2_100, "n2", "ok"),
+        read(3_000, "n2", &[]),
+    ];
+    let temblor = lost_element(&during, [&[7], &[], &[7]]);
+    let result = json!({ "property": "reads-complete", "needs": [2] });
+    assert!(!explained_after_shrinking(&temblor, &[2], &result).out_has("another bug"));
+
+    let fault = json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "pause": { "node": "n3" } } });
+    temblor.write_plan("fifo --nodes 3", &json!({ "faults": [fault] }));
+    temblor.write("shrunk.json", temblor.read("plan.json"));
+    let ended = temblor.run("explain .");
+    assert!(ended.out_has("it may show another bug. The closest fault here is partition #2"), "{}", ended.out);
 }

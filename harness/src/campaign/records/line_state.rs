@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::Doubt;
+use crate::store::shrunk::FailingFaults;
 
 /// Ends the note on a failure that had no saved plan for the situation of its run.
 const FIRST_IN_SITUATION: &str = "; the first in its situation";
@@ -85,9 +86,9 @@ pub(crate) struct TriageState {
     /// The classes of the faults that the failure of this run was shown to need.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub needed_faults: Vec<String>,
-    /// Whether it has also failed, less reliably, with fewer faults than its smallest plan has.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_failed_with_fewer: bool,
+    /// The faults of the smaller plans that have failed.
+    #[serde(default, skip_serializing_if = "FailingFaults::is_empty")]
+    pub failed_with: FailingFaults,
     /// The new, different failures that its replays have shown.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replay_failures: Vec<ReplayFailure>,

@@ -29,7 +29,7 @@ impl<'a> Checkpoint<'a> {
     }
 
     /// An error is only a warning, because shrinking can go on without the file.
-    pub fn save(&self, plan: &Plan, progress: Progress) {
+    pub fn save(&self, plan: &Plan, progress: &Progress) {
         let Some(past) = self.past else { return };
         if let Err(error) = Shrunk::write(&past.folder, plan, &self.property, progress) {
             note(&format!("warning: failed to write {}: {error}", past.folder.join(SHRUNK).display()));

@@ -38,7 +38,7 @@ use crate::runner::replay::PastRun;
 use crate::store::history::History;
 use crate::store::ranking::{is_outage, violations};
 use crate::store::record::RunRecord;
-use crate::store::shrunk::{Progress, SHRUNK, Shrunk};
+use crate::store::shrunk::{FailingFaults, Progress, SHRUNK, Shrunk};
 
 /// The time to stop the last runs and to write the reports.
 const CLOSING: Duration = Duration::from_millis(700);
@@ -289,11 +289,12 @@ impl Open<'_> {
             (cell_of(self.context.definition, self.run.k), self.past()?, self.context.scratch()?);
         let runner = cell.settings().on(Executor::Processes).runner()?;
         let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
-        let keep = |plan: &Plan| checkpoint.save(plan, Progress::default());
+        let keep =
+            |plan: &Plan, failed_with: &FailingFaults| checkpoint.save(plan, &Progress::unconfirmed(failed_with));
         let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
         let mut search = search.beside_others(width);
         search.proven_plan = self.shown_plan().filter(|_| !self.state.needed_faults.is_empty());
-        search.has_failed_with_fewer = self.state.has_failed_with_fewer;
+        search.failed_with = self.state.failed_with.clone().into();
         let saved = checkpoint.load(&runner.settings.system).filter(|plan| search.still_fails(plan));
         let tries_of_saved = search.tried;
         let first = match saved.or_else(|| self.shown_plan()) {
@@ -305,7 +306,7 @@ impl Open<'_> {
                 return Ok(self.postponed());
             }
             None if self.regression.percent() > 0 => Some(past.plan.clone()),
-            None => search.failing_neighbour(&past).inspect(keep),
+            None => search.failing_neighbour(&past).inspect(|plan| keep(plan, &self.state.failed_with)),
         };
         let Some(first) = first else {
             let note = match search.tried - tries_of_saved {
@@ -317,7 +318,7 @@ impl Open<'_> {
 
         let Smallest { plan, lacked_time, evidence, needs, is_proven, .. } = on_processes(&mut search, first, depth);
         self.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
-        self.state.has_failed_with_fewer = search.has_failed_with_fewer;
+        self.state.failed_with = search.failed_with.take();
         let is_done =
             depth != Depth::Suspects && !lacked_time && search.error.is_none() && !self.context.is_interrupted();
         // An unconfirmed run of the same plan adds nothing to an earlier result.
@@ -330,10 +331,10 @@ impl Open<'_> {
             };
         };
 
-        let progress =
-            Progress { is_finished: is_done, is_proven, has_failed_with_fewer: search.has_failed_with_fewer };
-        Shrunk::write(&evidence, &plan, &self.cause.property, progress).context("failed to write the smallest plan")?;
-        checkpoint.save(&plan, progress);
+        let progress = Progress { is_finished: is_done, is_proven, failed_with: self.state.failed_with.clone() };
+        Shrunk::write(&evidence, &plan, &self.cause.property, &progress)
+            .context("failed to write the smallest plan")?;
+        checkpoint.save(&plan, &progress);
         self.show(&evidence)?;
 
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };

@@ -102,7 +102,7 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
         return Ok(interrupted(&past, executor));
     }
     let is_finished = matches!(end, End::Done);
-    let progress = Progress { is_finished, is_proven: is_finished, has_failed_with_fewer: false };
+    let progress = Progress { is_finished, is_proven: is_finished, ..Progress::default() };
     run_again(args, &past, &Outcome { plan: &smallest, failure: &failure, progress }, executor)
 }
 
@@ -203,7 +203,7 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
 fn show(past: &PastRun, run: &Path, Outcome { plan, failure, progress }: &Outcome<'_>) -> Result<()> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     for folder in [run, &past.folder] {
-        Shrunk::write(folder, plan, &failure.property, *progress)
+        Shrunk::write(folder, plan, &failure.property, progress)
             .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
         let history = History::open(folder)?;
         html::run::write(&history, &history.judge(&options(&judge)?)?, folder, &folder.join(REPORT))?;

@@ -20,7 +20,7 @@ use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
 use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
 use crate::store::folder::create_group;
-use crate::store::shrunk::{Progress, Shrunk};
+use crate::store::shrunk::{FailingFaults, Progress, Shrunk};
 
 /// Shrinks the plan of a run.
 pub(super) fn shrink(
@@ -37,15 +37,17 @@ pub(super) fn shrink(
     let scratch = scratch.with_context(|| format!("failed to create a directory in {}", args.out.display()))?;
     let system = &runner.settings.system;
     let (path, unwritten) = (past.folder.join(SHRUNK), Cell::new(None));
-    let mut search = RealSearch::new(runner, scratch.path(), past, failure.clone(), budget, |best: &Plan| {
-        unwritten.set(keep(&path, best).err());
+    let save = |best: &Plan, failed_with: &FailingFaults| {
+        let written = Shrunk::write(&past.folder, best, &failure.property, &Progress::unconfirmed(failed_with));
+        unwritten.set(written.with_context(|| format!("failed to write {}", path.display())).err());
         note(&format!("so far: {}", size(best)));
-    })?;
+    };
+    let mut search = RealSearch::new(runner, scratch.path(), past, failure.clone(), budget, save)?;
     let at_once = counted(search.width(), "run", "runs");
     note(&wrap(&format!("{}: {}; up to {at_once} in parallel", failure.property, size(&past.plan)), 0));
     // An earlier proof is not taken over, because the program may have changed since.
     let earlier = Shrunk::read(&past.folder, &failure.property).unwrap_or_default();
-    search.has_failed_with_fewer = earlier.has_failed_with_fewer;
+    search.failed_with = earlier.failed_with.into();
     let first = match past.shrunk_plan(system) {
         Some(plan) if search.still_fails(&plan) => {
             note(GOING_ON);
@@ -89,8 +91,8 @@ pub(super) fn shrink(
     if let Some((evidence, _)) = &evidence {
         let folder = create_group(&args.out, &system.base_name(), smallest.seed)?;
         move_run(evidence, &folder)?;
-        let has_failed_with_fewer = search.has_failed_with_fewer;
-        let progress = Progress { is_finished: matches!(end, End::Done), is_proven, has_failed_with_fewer };
+        let failed_with = search.failed_with.take();
+        let progress = Progress { is_finished: matches!(end, End::Done), is_proven, failed_with };
         show(past, &folder, &Outcome { plan: &smallest, failure, progress })?;
     }
     search.error.take().iter().for_each(complain);

@@ -54,6 +54,8 @@ pub(crate) struct Suspect {
     /// The nodes that it hit; none for a fault of links.
     pub(super) nodes: BTreeSet<usize>,
     pub(super) basis: Basis,
+    /// Whether it hit the leader, a node of the witness or one of their links.
+    pub(super) is_near: bool,
 }
 
 /// Why a fault is a suspect. The strongest reason comes first.
@@ -106,6 +108,10 @@ pub(super) fn rank(
     let delay_ns = median_length_ns(&suspects) / 2;
     let timing = Timing::new(window, observations, delay_ns);
     let ranking = Ranking { material, observations, window, concerned, timing, delay_ns };
+    for suspect in &mut suspects {
+        suspect.is_near = ranking.place_weight(suspect, &material.evidence.faults[suspect.position]) > OTHER_NODE;
+    }
+
     let mut scored = Vec::from_iter(ranking.scores(&suspects).into_iter().zip(suspects));
     scored.sort_by(|(score, suspect), (its_score, other)| {
         suspect.basis.cmp(&other.basis).then(its_score.total_cmp(score))
@@ -164,7 +170,7 @@ impl Suspect {
         if fault.node.is_some() || fault.f == "power-failure" {
             nodes.extend(fault.victims());
         }
-        Self { id: fault.id, position, begin_ns, end_ns, nodes, basis }
+        Self { id: fault.id, position, begin_ns, end_ns, nodes, basis, is_near: false }
     }
 }
 

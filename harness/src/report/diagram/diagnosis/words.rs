@@ -56,7 +56,7 @@ impl Diagnosis {
             Some(shrunk) if self.left_by_shrinking().is_none() => {
                 (Some(self.result_of_shrinking(shrunk, evidence)), self.likeliest_cause(evidence))
             }
-            Some(shrunk) => (Some(self.result_of_shrinking(shrunk, evidence)), None),
+            Some(shrunk) => (Some(self.result_of_shrinking(shrunk, evidence)), self.doubt_about_shrinking(evidence)),
             None => (self.likeliest_cause(evidence), self.other_suspects(evidence)),
         };
 
@@ -89,10 +89,23 @@ impl Diagnosis {
             (true, _) => "The smallest failing plan needs no fault".to_owned(),
             (false, true) => format!("The smallest failing plan needs {names}, and no other fault"),
             (false, false) if shrunk.has_failed_with_fewer => {
-                format!("The smallest reliable plan has {names}, but it sometimes fails with fewer faults")
+                format!("The shrunk plan has {names}, but it sometimes fails with fewer faults")
             }
             (false, false) => format!("The smallest failing plan so far has only {names}"),
         }
+    }
+
+    /// Shrinking accepts any violation of the same property, so it may have ended at another bug.
+    fn doubt_about_shrinking(&self, evidence: &Evidence) -> Option<String> {
+        let left = self.left_by_shrinking().filter(|left| !left.is_empty())?;
+        let guess = self.suspects.get(left.len()).filter(|guess| guess.is_near)?;
+        if left.iter().any(|suspect| suspect.is_near) {
+            return None;
+        }
+        Some(format!(
+            "That plan hits no node of this violation, so it may show another bug. The closest fault here is {}",
+            guess.name(evidence)
+        ))
     }
 
     fn likeliest_cause(&self, evidence: &Evidence) -> Option<String> {

@@ -76,8 +76,6 @@ impl RealSearch<'_> {
                 ),
             });
 
-            // The faults that it lacked only make the failure more likely, so no control may call them needed.
-            self.has_failed_with_fewer |= !has_same_faults;
             self.clues = current.clues.clone();
             self.smallest = current.took;
             self.best(&current.plan);
@@ -99,8 +97,9 @@ impl RealSearch<'_> {
 
     /// Runs the plan without each of its faults. If it still fails, that fault is removed.
     pub(in crate::runner::engine) fn control(&mut self, current: &mut Milestone) {
+        // If a plan has ever failed without a fault, that fault only makes the failure more likely.
         while !current.is_proven
-            && !self.has_failed_with_fewer
+            && !self.failed_with.borrow().has_fewer_than(&current.plan)
             && (1..=CONTROLLED_MAX).contains(&current.plan.faults.len())
         {
             self.measure(current);

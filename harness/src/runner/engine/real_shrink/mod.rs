@@ -34,12 +34,15 @@ use crate::store::history::History;
 use crate::store::ranking::violations;
 use crate::store::record::RunRecord;
 use crate::store::record::facts::RunFile;
-use crate::store::shrunk::SHRUNK;
+use crate::store::shrunk::{FailingFaults, SHRUNK};
 
 /// How often the smallest plan runs again, to see how sure its failure is.
 const CONFIRMATIONS: usize = 4;
 /// So many of the best suspects are tried together, if no one or two of them are enough.
 const BLAMED: usize = 4;
+
+/// Stores a smaller plan, with the faults of all plans that have failed so far.
+type Keep<'a> = dyn Fn(&Plan, &FailingFaults) + 'a;
 
 /// Decides on real processes whether plans break the same promise as a past run.
 pub(crate) struct RealSearch<'a> {
@@ -61,13 +64,13 @@ pub(crate) struct RealSearch<'a> {
     original: Plan,
     /// The plan of the past run without its faults.
     calm: Candidate,
-    /// Whether the failure has shown without a fault that the smallest plan still has.
-    pub has_failed_with_fewer: bool,
+    /// The faults of the smaller plans that have failed, including those that were dropped again.
+    pub failed_with: RefCell<FailingFaults>,
     /// A plan whose faults earlier shrinking has shown to be needed.
     pub proven_plan: Option<Plan>,
     /// The time of a failing run of the smallest plan so far.
     smallest: Duration,
-    keep: Box<dyn Fn(&Plan) + 'a>,
+    keep: Box<Keep<'a>>,
     /// The plan that `keep` got last.
     saved: RefCell<Option<Plan>>,
     /// The folder of the latest failing run of the smallest plan, unless that is the past run.
@@ -105,7 +108,7 @@ impl<'a> RealSearch<'a> {
         past: &PastRun,
         cause: Cause,
         budget: Budget,
-        keep: impl Fn(&Plan) + 'a,
+        keep: impl Fn(&Plan, &FailingFaults) + 'a,
     ) -> Result<Self> {
         let run = RunRecord::open(&past.folder, &runner.settings.options)?;
         let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
@@ -115,7 +118,7 @@ impl<'a> RealSearch<'a> {
         Ok(Self {
             original: past.plan.clone(),
             calm: clues.suspects.without_faults(&past.plan),
-            has_failed_with_fewer: false,
+            failed_with: RefCell::default(),
             proven_plan: None,
             smallest: clues.estimate.of(&past.plan),
             interrupts: Interrupts::listen().context("failed to listen for signals")?,
@@ -206,7 +209,8 @@ impl<'a> RealSearch<'a> {
     /// Passes on the smallest plan so far, unless it is the same as before.
     fn save(&self, plan: &Plan) {
         if self.saved.replace(Some(plan.clone())).as_ref() != Some(plan) {
-            (self.keep)(plan);
+            self.failed_with.borrow_mut().add(plan);
+            (self.keep)(plan, &self.failed_with.borrow());
         }
     }
 
