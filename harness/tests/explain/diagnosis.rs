@@ -1,8 +1,9 @@
 //! The window of a violation, and the ranking of its suspects.
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::command::{Ended, Temblor};
+use crate::command::{Ended, Temblor, until};
 use crate::runner::Need;
 
 fn op(ms: u64, process: impl Into<Value>, kind: &str, f: &str, value: &Value) -> Value {
@@ -230,4 +231,22 @@ fn a_shrunk_plan_that_spares_the_nodes_of_the_violation_may_show_another_bug() {
     temblor.write("shrunk.json", temblor.read("plan.json"));
     let ended = temblor.run("explain .");
     assert!(ended.out_has("it may show another bug. The closest fault here is partition #2"), "{}", ended.out);
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_search_notices_a_second_bug_although_every_run_has_the_fault_of_the_first() {
+    let temblor = two_leaders("[ $1 = 1 ] || { trap 'echo leads 1' CONT; [ -e seen ] && echo leads 1; touch seen; }");
+    let scenario = "[[scenario]]\nsystems = ['my.toml']\nfaults = ['pause', 'restart']\ntime-limit = '3s'\nnemesis-interval = '150ms'";
+    temblor.write("campaign.toml", format!("time = '1h'\njobs = 2\ncanary = false\nsearch = {{}}\n{scenario}"));
+
+    let running = temblor.start("campaign campaign.toml --seed 1");
+    until("two runs have been isolated", || {
+        let journal = std::fs::read_to_string(temblor.file("results/latest/runs.jsonl")).unwrap_or_default();
+        let is_outlier = |line: &str| line.contains(r#""is_isolated":true"#) && !line.contains("is_replayed");
+        journal.lines().any(is_outlier)
+    });
+    running.signal(Signal::SIGINT);
+    let ended = running.end();
+    assert!(ended.out_has("failed without that, so it may be another bug"), "{}", ended.out);
 }

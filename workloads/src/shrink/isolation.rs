@@ -1,11 +1,13 @@
 //! Short plans with one or two suspects, as they happened in the failing run. Most failures need no more.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::candidates::{Candidate, named};
 use super::removal::consistent;
 use super::suspects::Suspects;
 use super::time::{ending_at, within, without};
+use crate::faults::class_of;
 use crate::plan::{Anchor, Fault, LEADER, Plan, READY, Scene, Seen, When};
 
 /// How many suspects are tried alone and in pairs.
@@ -75,6 +77,13 @@ impl Suspects {
     pub fn without_fault(&self, plan: &Plan, fault: &Fault) -> Candidate {
         let what = format!("without {}", named(std::slice::from_ref(fault)));
         Candidate::new(what, self.keeping(plan, |id| id != fault.id))
+    }
+
+    /// The plan without the faults of these classes, and without a node that the heal leaves out.
+    pub fn without_classes(&self, plan: &Plan, classes: &[String]) -> Candidate {
+        let others = plan.faults.iter().filter(|fault| classes.iter().all(|class| class != class_of(&fault.fault)));
+        let ids = BTreeSet::from_iter(others.map(|fault| fault.id));
+        Candidate::with_faults(healed(self.keeping(&self.as_happened(plan), |id| ids.contains(&id))))
     }
 
     /// The plan with only some faults. An entry that waited for another fault gets the time at which that ended.

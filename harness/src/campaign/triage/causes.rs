@@ -69,6 +69,8 @@ pub(crate) struct Example<'a> {
     pub cause: Cause,
     pub line: &'a TriageLine,
     pub state: &'a TriageState,
+    /// For an outlier: the classes of the faults that it has to fail without, to be another bug.
+    pub known_causes: Vec<String>,
 }
 
 /// Like [`failures`], with the items that showed them, their further wordings, and how far their examination has got.
@@ -129,15 +131,20 @@ pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
     first.filter_map(Case::into_example).collect()
 }
 
-/// For each failure, the next run that lacks a fault which the failure was shown to need. It may have another bug.
+/// For each failure, the next run that may have another bug, because it may do without a fault that the failure was shown to need.
 pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
     if entries.triages().all(|(_, state)| state.needed_faults.is_empty()) {
         return Vec::new();
     }
-    groups(&entries.runs(), entries, &[])
-        .iter()
-        .filter_map(|group| group.next_outlier()?.clone().into_example())
-        .collect()
+
+    let mut all = Vec::new();
+    for group in groups(&entries.runs(), entries, &[]) {
+        if let Some(case) = group.next_outlier() {
+            let known_causes = group.explaining_classes(case);
+            all.extend(case.clone().into_example().map(|example| Example { known_causes, ..example }));
+        }
+    }
+    all
 }
 
 /// Each failure of each run.
@@ -266,7 +273,18 @@ impl Sight<'_> {
 
 impl<'a> Case<'a> {
     fn into_example(self) -> Option<Example<'a>> {
-        Some(Example { run: self.run, cause: self.cause, line: self.triage?, state: self.state? })
+        Some(Example {
+            run: self.run,
+            cause: self.cause,
+            line: self.triage?,
+            state: self.state?,
+            known_causes: Vec::new(),
+        })
+    }
+
+    /// Whether a fault of each of these classes had an effect.
+    fn has_all(&self, classes: &[String]) -> bool {
+        classes.iter().all(|class| self.run.bites.contains_key(class))
     }
 
     fn is_isolated(&self) -> bool {

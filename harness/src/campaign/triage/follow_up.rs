@@ -70,6 +70,8 @@ struct Open<'a> {
     regression: Regression,
     /// Whether the run lacks a fault that its failure needs. The regression then belongs to another run.
     is_outlier: bool,
+    /// See [`Example::known_causes`].
+    known_causes: Vec<String>,
 }
 
 /// Writes a regression and appends its line, while nothing else changes either.
@@ -109,7 +111,8 @@ pub(crate) fn follow_up(
     let mut all = Vec::new();
     let outliers = if stage == Stage::Isolate { outliers(entries) } else { Vec::new() };
     let examples = examples(entries).into_iter().map(|example| (example, false));
-    for (Example { run, cause, line, state }, is_outlier) in examples.chain(outliers.into_iter().map(|run| (run, true)))
+    for (Example { run, cause, line, state, known_causes }, is_outlier) in
+        examples.chain(outliers.into_iter().map(|run| (run, true)))
     {
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()));
         let is_open = state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending;
@@ -122,6 +125,7 @@ pub(crate) fn follow_up(
                 state: state.clone(),
                 regression: regression.clone(),
                 is_outlier,
+                known_causes,
             });
         }
     }
@@ -305,6 +309,10 @@ impl Open<'_> {
             None if search.lacked_time || self.context.is_interrupted() => {
                 return Ok(self.postponed());
             }
+            None if !self.known_causes.is_empty() => match search.failing_without(&self.known_causes) {
+                Some(plan) => Some(plan),
+                None => return Ok((Shrinking::Skipped, "it did not fail without the needed faults".to_owned())),
+            },
             None if self.regression.percent() > 0 => Some(past.plan.clone()),
             None => search.failing_neighbour(&past).inspect(|plan| keep(plan, &self.state.failed_with)),
         };

@@ -20,29 +20,54 @@ const NAMED: usize = 10;
 const ISOLATED_MAX: usize = 3;
 
 impl<'g> Group<'g> {
-    /// The quickest run that no proof in this group explains, because it lacks a fault of each.
+    /// The quickest run that no proof in this group explains, because it lacks a fault of each. If every run has the needed
+    /// faults, the one with most other faults is tried without them, once.
     pub(super) fn next_outlier(&self) -> Option<&Case<'g>> {
-        let needs = self.cases.iter().filter_map(|case| Some(&case.state?.needed_faults));
-        let proofs = Vec::from_iter(needs.filter(|faults| !faults.is_empty()));
-        if proofs.is_empty() || self.cases.iter().filter(|case| case.is_isolated()).count() >= ISOLATED_MAX {
+        let isolated = self.cases.iter().filter(|case| case.is_isolated()).count();
+        if self.proofs().next().is_none() || isolated >= ISOLATED_MAX {
             return None;
         }
 
         // A crash is told apart by its own error.
-        let open =
-            self.cases.iter().filter(|case| !case.is_dropped && !case.is_isolated() && case.cause.crash().is_none());
-        let unexplained = open.filter(|case| {
-            case.triage.is_some()
-                && proofs.iter().all(|faults| faults.iter().any(|class| !case.run.bites.contains_key(class)))
+        let open = self.cases.iter().filter(|case| {
+            !case.is_dropped && !case.is_isolated() && case.cause.crash().is_none() && case.triage.is_some()
         });
-        unexplained.min_by_key(|case| case.run.took_ms)
+        let unexplained = open.clone().filter(|case| self.lacks_needed_fault(case)).min_by_key(|case| case.run.took_ms);
+        if unexplained.is_some() || isolated > 1 {
+            return unexplained;
+        }
+
+        let other_faults = |case: &&Case<'_>| -> u64 {
+            let is_needed = |class: &String| self.proofs().any(|faults| faults.contains(class));
+            case.run.bites.iter().filter(|(class, _)| !is_needed(class)).map(|(_, count)| count).sum()
+        };
+        open.filter(|case| other_faults(case) > 0).max_by_key(other_faults)
     }
 
-    /// A clause for each outlier that was shrunk by itself.
+    /// For each proof that could explain a run, the class of one fault that it needs.
+    pub(super) fn explaining_classes(&self, case: &Case<'_>) -> Vec<String> {
+        let fitting = self.proofs().filter(|faults| case.has_all(faults));
+        fitting.filter_map(|faults| faults.first().cloned()).collect()
+    }
+
+    /// The classes of the faults that each shrunk run was shown to need.
+    fn proofs(&self) -> impl Iterator<Item = &[String]> {
+        self.cases.iter().filter_map(|case| Some(&case.state?.needed_faults[..])).filter(|faults| !faults.is_empty())
+    }
+
+    /// Whether a run lacks a fault of each proof but its own.
+    fn lacks_needed_fault(&self, case: &Case<'_>) -> bool {
+        let others = self.cases.iter().filter(|other| other.run.k != case.run.k).filter_map(|other| other.state);
+        others.map(|state| &state.needed_faults).all(|faults| faults.is_empty() || !case.has_all(faults))
+    }
+
+    /// A clause for each outlier that was shrunk by itself, and has failed without the needed faults.
     fn outlier_notes(&self) -> String {
-        let outliers = self.cases.iter().filter_map(|case| Some((case.run.k, case.state?)));
+        let outliers = self.cases.iter().filter_map(|case| Some((case, case.state?)));
         outliers
             .filter(|(_, state)| state.is_isolated && !state.is_replayed)
+            .filter(|(case, state)| self.lacks_needed_fault(case) || !state.failed_with.is_empty())
+            .map(|(case, state)| (case.run.k, state))
             .map(|(k, state)| match state.shrinking {
                 Shrinking::Pending => format!("; run {k} failed without that, so it may be another bug"),
                 _ => format!("; run {k} failed without that, so it may be another bug: {}", state.shrinking_note),

@@ -165,6 +165,12 @@ impl<'a> RealSearch<'a> {
         self.run(&runs, Purpose::Search).0.map(|at| runs.swap_remove(at).plan)
     }
 
+    /// The plan of the past run without the faults of these classes, if it still fails.
+    pub(crate) fn failing_without(&mut self, classes: &[String]) -> Option<Plan> {
+        let candidate = self.clues.suspects.without_classes(&self.original, classes);
+        self.run(std::slice::from_ref(&candidate), Purpose::Shrink).0.map(|_| candidate.plan)
+    }
+
     /// Whether the plan that earlier shrinking has left fails again. It gets several tries, because its failure may be intermittent.
     pub(crate) fn still_fails(&mut self, plan: &Plan) -> bool {
         self.run(&vec![Candidate::new(SHRUNK, plan.clone()); CONFIRMATIONS], Purpose::Search).0.is_some()
