@@ -112,7 +112,7 @@ fn a_loss_long_after_the_last_fault_may_need_none() {
 /// Describes two nodes that each run this script.
 fn two_leaders(script: &str) -> Temblor {
     let temblor = Temblor::new();
-    temblor.write("node.sh", format!("echo leads $1; {script}; touch up; while :; do sleep 0.05; done"));
+    temblor.write("node.sh", format!("echo leads $1; {script}; touch up; while :; do sleep 600 & wait; done"));
     temblor.write(
         "my.toml",
         "format = 1\nabout = 'a test'\nnodes = 2\nmodel.settle = '500ms'\nready = ['test', '-e', 'up']\n\
@@ -237,7 +237,7 @@ fn a_shrunk_plan_that_spares_the_nodes_of_the_violation_may_show_another_bug() {
 #[needs(Need::Machines)]
 fn a_search_notices_a_second_bug_although_every_run_has_the_fault_of_the_first() {
     let temblor = two_leaders("[ $1 = 1 ] || { trap 'echo leads 1' CONT; [ -e seen ] && echo leads 1; touch seen; }");
-    let scenario = "[[scenario]]\nsystems = ['my.toml']\nfaults = ['pause', 'restart']\ntime-limit = '3s'\nnemesis-interval = '150ms'";
+    let scenario = "[[scenario]]\nsystems = ['my.toml']\nfaults = ['pause', 'restart']\ntime-limit = '2s'\nnemesis-interval = '100ms'";
     temblor.write("campaign.toml", format!("time = '1h'\njobs = 2\ncanary = false\nsearch = {{}}\n{scenario}"));
 
     let running = temblor.start("campaign campaign.toml --seed 1");
