@@ -169,6 +169,7 @@ fn sqlite() {
     assert_says(&explore(&temblor, "sqlite --variant normal --fail-fast", 1), "batches-survive");
 }
 
+/// With seed 1, the first recording has no scan of its own.
 fn served_then_lost() {
     let words = "sqlite --variant plain-open --nemesis kill,power-failure --fail-fast";
     assert_says(&explore(&Temblor::new(), words, 1), "batches-survive");

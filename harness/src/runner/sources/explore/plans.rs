@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
+use serde_json::Value;
 use temblor_workloads::chance::mix;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::{
@@ -40,6 +41,8 @@ const LARGE_HALVINGS: u64 = 8;
 const DRAWN_RATE: u32 = 100;
 /// The time that is drawn for each operation that is needed, in us. At that rate, it gives a fifth more than needed.
 const DRAWN_US_PER_OPERATION: u64 = 12_000;
+/// A workload of this length, in us, has each kind of operation. A short one may lack a rare kind.
+const COMPLETE_US: u64 = 10_000_000;
 
 /// The size of a recording that begins with the first start.
 #[derive(Clone, Copy, Debug)]
@@ -48,13 +51,20 @@ pub(super) struct RecordingSize {
     pub clients: u32,
 }
 
+/// An operation that reads everything.
+#[derive(Clone, Debug)]
+struct FullRead {
+    operation: Operation,
+    body: Option<Value>,
+}
+
 /// The requests of a recording, and the faults that have led to it.
 #[derive(Clone, Debug)]
 pub(super) struct Lineage {
     /// A plan with more operations than any of its runs sends, and no faults.
     base: Arc<Plan>,
     /// An operation that reads everything, if the workload has one.
-    full_read: Option<Operation>,
+    full_read: Option<FullRead>,
     /// The position of the store's node.
     pub node: usize,
     pub faults: Vec<Fault>,
@@ -76,7 +86,12 @@ impl Lineage {
             ..Wishes::default()
         };
         let mut plan = draw_for(Executor::Processes, system, system.node_names(1), &wishes, seed)?;
-        let full_read = plan.operations.iter().find(|operation| reads_all(&plan, operation)).cloned();
+        let mut full_read = find_full_read(&plan);
+        if full_read.is_none() {
+            let longer = Wishes { length_us: COMPLETE_US, ..wishes };
+            full_read = find_full_read(&draw_for(Executor::Processes, system, system.node_names(1), &longer, seed)?);
+        }
+
         drop_late_full_reads(&mut plan);
         plan.clients_max = Some(size.clients);
         plan.overdue_us = None;
@@ -127,15 +142,17 @@ impl Lineage {
     fn insert_read(&mut self, progress: Progress) {
         let plan = Arc::make_mut(&mut self.base);
         let Some(last) = progress.sent.checked_sub(1).and_then(|at| plan.operations.get(at)).cloned() else { return };
-        let read = match &self.full_read {
+        let FullRead { operation: read, body } = match &self.full_read {
             Some(read) => read.clone(),
-            None if last.ask.belongs_to(Ask::Write) => Operation { ask: Ask::Read, ..last.clone() },
+            None if last.ask.belongs_to(Ask::Write) => {
+                FullRead { operation: Operation { ask: Ask::Read, ..last.clone() }, body: None }
+            }
             None => return,
         };
 
         let used = plan.operations.iter().map(|operation| operation.number).chain(plan.bodies.keys().copied());
         let number = used.max().unwrap_or(0) + 1;
-        if let Some(body) = plan.bodies.get(&read.number).cloned() {
+        if let Some(body) = body {
             plan.bodies.insert(number, body);
         }
         plan.operations.insert(progress.sent, Operation { number, when: last.when, ..read });
@@ -287,6 +304,11 @@ fn drop_late_full_reads(plan: &mut Plan) {
             plan.operations.push(operation);
         }
     }
+}
+
+fn find_full_read(plan: &Plan) -> Option<FullRead> {
+    let operation = plan.operations.iter().find(|operation| reads_all(plan, operation))?;
+    Some(FullRead { operation: operation.clone(), body: plan.bodies.get(&operation.number).cloned() })
 }
 
 fn reads_all(plan: &Plan, operation: &Operation) -> bool {
