@@ -1,5 +1,6 @@
 //! The follow-up of new failures that only real processes show: they are replayed, and a search shrinks them.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -39,6 +40,7 @@ use crate::store::history::History;
 use crate::store::ranking::{is_outage, violations};
 use crate::store::record::RunRecord;
 use crate::store::shrunk::{FailingFaults, Progress, SHRUNK, Shrunk};
+use crate::systems::System;
 
 /// The time to stop the last runs and to write the reports.
 const CLOSING: Duration = Duration::from_millis(700);
@@ -299,29 +301,9 @@ impl Open<'_> {
         let mut search = search.beside_others(width);
         search.proven_plan = self.shown_plan().filter(|_| !self.state.needed_faults.is_empty());
         search.failed_with = self.state.failed_with.clone().into();
-        let saved = checkpoint.load(&runner.settings.system).filter(|plan| search.still_fails(plan));
-        let tries_of_saved = search.tried;
-        let first = match saved.or_else(|| self.shown_plan()) {
-            Some(plan) => {
-                progress(&format!("run {}: resuming from {SHRUNK}", self.run.k));
-                Some(plan)
-            }
-            None if search.lacked_time || self.context.is_interrupted() => {
-                return Ok(self.postponed());
-            }
-            None if !self.known_causes.is_empty() => match search.failing_without(&self.known_causes) {
-                Some(plan) => Some(plan),
-                None => return Ok((Shrinking::Skipped, "it did not fail without the needed faults".to_owned())),
-            },
-            None if self.regression.percent() > 0 => Some(past.plan.clone()),
-            None => search.failing_neighbour(&past).inspect(|plan| keep(plan, &self.state.failed_with)),
-        };
-        let Some(first) = first else {
-            let note = match search.tried - tries_of_saved {
-                0 => "so it was not shrunk".to_owned(),
-                runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
-            };
-            return Ok((Shrinking::Skipped, note));
+        let first = match self.first_plan(&mut search, &checkpoint, &past, &runner.settings.system) {
+            ControlFlow::Continue(plan) => plan,
+            ControlFlow::Break(result) => return Ok(result),
         };
 
         let Smallest { plan, lacked_time, evidence, needs, is_proven, .. } = on_processes(&mut search, first, depth);
@@ -365,6 +347,45 @@ impl Open<'_> {
         let goes_on_later = depth == Depth::Suspects || self.context.is_interrupted();
         let shrinking = if goes_on_later { Shrinking::Pending } else { Shrinking::Unfinished };
         Ok((shrinking, format!("{said}; {UNFINISHED}")))
+    }
+
+    /// The failing plan with which shrinking begins, or the result if there is none.
+    fn first_plan(
+        &self,
+        search: &mut RealSearch<'_>,
+        checkpoint: &Checkpoint<'_>,
+        past: &PastRun,
+        system: &System,
+    ) -> ControlFlow<(Shrinking, String), Plan> {
+        let saved = checkpoint.load(system).filter(|plan| search.still_fails(plan));
+        if let Some(plan) = saved.or_else(|| self.shown_plan()) {
+            progress(&format!("run {}: resuming from {SHRUNK}", self.run.k));
+            return ControlFlow::Continue(plan);
+        }
+        if search.lacked_time || self.context.is_interrupted() {
+            return ControlFlow::Break(self.postponed());
+        }
+
+        if !self.known_causes.is_empty() {
+            let skipped = (Shrinking::Skipped, "it did not fail without the needed faults".to_owned());
+            return search
+                .failing_without(&self.known_causes)
+                .map_or(ControlFlow::Break(skipped), ControlFlow::Continue);
+        }
+        if self.regression.percent() > 0 {
+            return ControlFlow::Continue(past.plan.clone());
+        }
+
+        let tries_of_saved = search.tried;
+        if let Some(plan) = search.failing_neighbour(past) {
+            checkpoint.save(&plan, &Progress::unconfirmed(&self.state.failed_with));
+            return ControlFlow::Continue(plan);
+        }
+        let note = match search.tried - tries_of_saved {
+            0 => "so it was not shrunk".to_owned(),
+            runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
+        };
+        ControlFlow::Break((Shrinking::Skipped, note))
     }
 
     fn depth(&self, stage: Stage) -> Depth {
