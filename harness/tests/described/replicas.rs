@@ -256,6 +256,8 @@ fn silent_command() {
 fn reads_from_leader() {
     let temblor = followers("diverged");
     edit(&temblor, "/dev/tcp/{address}", "/dev/tcp/{first.address}");
+    // Such a command has no answer if the heal leaves the leader out.
+    edit(&temblor, "format = 1", "format = 1\nneeds-all-nodes = true");
     assert_says(&search(&temblor, "runs = 12\n[search]", 0), "reads each node's own copy, not the leader's");
 }
 
