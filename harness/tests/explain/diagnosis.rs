@@ -157,7 +157,11 @@ fn shrinking_proves_a_pair_of_faults() {
 #[apply(trial!)]
 #[needs(Need::Machines)]
 fn a_plan_that_failed_only_once_is_dropped_and_nothing_is_called_needed() {
-    let text = shrunk("trap 'echo leads 7' CONT; [ $1 = 2 ] && rm $0.shrinking && echo leads 1");
+    // The candidates run in parallel, so the single failure has to wait for one that does not pause n2.
+    let text = shrunk(
+        "trap 'echo leads 7; paused=1' CONT; \
+         trap '[ $1$paused = 2 ] && rm $0.shrinking && echo leads 1; exit' TERM",
+    );
     assert!(text.contains("pause #1 at n1 and pause #2 at n2, but it sometimes fails with fewer faults"), "{text}");
     assert!(!text.contains("needs"), "{text}");
 }
