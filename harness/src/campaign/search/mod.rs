@@ -96,7 +96,7 @@ impl Searcher {
                 own.push(Box::new(Unfinished::of(&definition.cells, at, shard)?));
             }
             if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
-                own.push(Box::new(Schedule::new(worklist, cell)?));
+                own.push(Box::new(Schedule::new(worklist, cell, definition.budget)?));
             }
             own.push(plans::source_for(cell, definition.budget));
             sources.insert(at, own);

@@ -9,6 +9,7 @@ use super::{Wanted, Worklist, values};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::search::source::{Chosen, Knowledge, Source, Turn, Work};
 use crate::campaign::settings::cells::Cell;
+use crate::campaign::settings::definition::Budget;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::screening::Screener;
 use crate::runner::sources::worklist::Row;
@@ -24,11 +25,22 @@ pub(in super::super) struct Schedule {
     defaults: Worklist,
     /// The worklists of the values of drawn variants. They take turns.
     values: Vec<Worklist>,
+    /// In a search of so many runs, the fixed time that an episode counts for beyond its plan. Measured times would let the load of
+    /// the machine decide which items such a search tries.
+    fixed_overhead: Option<Duration>,
 }
 
 impl Schedule {
-    pub fn new(defaults: Worklist, cell: &Cell) -> Result<Self> {
-        Ok(Self { values: values::lists(&defaults, cell)?, defaults })
+    pub fn new(defaults: Worklist, cell: &Cell, budget: Budget) -> Result<Self> {
+        let fixed_overhead = matches!(budget, Budget::Runs(_)).then(|| defaults.shortest(cell));
+        Ok(Self { values: values::lists(&defaults, cell)?, defaults, fixed_overhead })
+    }
+
+    /// The time that a run counts for, if it takes so long.
+    fn cost(&self, chosen: &Chosen, time: Duration) -> Duration {
+        let Some(overhead) = self.fixed_overhead else { return time };
+        let episodes = chosen.items.as_ref().map_or(1, |(items, _)| items.len() as u32);
+        Duration::from_micros(chosen.choice.plan.length_us) + overhead * episodes
     }
 
     /// The time that some work has had under all workloads. A run counts with its expected time until it ends.
@@ -95,13 +107,13 @@ impl Source for Schedule {
     }
 
     fn begin(&mut self, known: &mut Knowledge, chosen: &Chosen) {
-        *self.spent(known, chosen.work) += chosen.expected;
+        *self.spent(known, chosen.work) += self.cost(chosen, chosen.expected);
     }
 
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
         let took = Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
         let spent = self.spent(known, chosen.work);
-        *spent = *spent - chosen.expected + took;
+        *spent = *spent - self.cost(chosen, chosen.expected) + self.cost(chosen, took);
         self.defaults.screener.count_run(took);
 
         let mut lists = self.values.iter_mut().chain([&mut self.defaults]);
