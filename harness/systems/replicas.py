@@ -138,11 +138,12 @@ def main(
 ) -> None:
     """The main function of `SCRIPT copy ADDRESS` and `SCRIPT requests`.
 
-    `resident` saves Python's start in each round. `copy` must then keep no connection or data from one call to the next."""
+    `resident` saves Python's start in each round. Only what the script does before it calls `main` is then shared between rounds."""
     if sys.argv[1:2] == ["copy"] and len(sys.argv) == 3:
-        copy(sys.argv[2])
+        # The fork comes first, or later rounds would inherit whatever this one caches.
         if resident:
             stay_resident(lambda: copy(sys.argv[2]))
+        copy(sys.argv[2])
     elif sys.argv[1:] == ["requests"]:
         send(connect, requests, rare)
     else:

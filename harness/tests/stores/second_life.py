@@ -2,6 +2,7 @@
 
 It also counts how often Python has started for it, and how many copies it has printed."""
 
+from functools import cache
 from pathlib import Path
 
 from replicas import main, print_copy
@@ -12,6 +13,7 @@ def count(name):
         file.write("x")
 
 
+@cache  # no round may see what an earlier one has cached
 def copy(data):
     count("copies")
     print_copy({"is_wrong": Path(data, "lives").read_text() == "xx", "is_loaded": Path(data, "load").exists()}, position=1)
