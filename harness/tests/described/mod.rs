@@ -9,6 +9,7 @@ mod comparisons;
 mod crashes;
 mod endings;
 mod evidence;
+mod idle_connections;
 mod keys;
 mod membership;
 mod mornings;

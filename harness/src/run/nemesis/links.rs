@@ -75,7 +75,10 @@ impl LinkFault {
     pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> Progress {
         let frames = per_link(impacts, |impact| (impact.frames > 0).then_some(impact.frames), cx);
         let closed = per_link(impacts, |impact| (impact.connections > 0).then_some(impact.connections), cx);
+        // A real node may take longer to connect again than a cut lasts, and then sends nothing that it could block.
+        let has_cut_connections = self.harm == Harm::Cuts && cx.task.is_real && !closed.is_empty();
         let had_effect = match self.harm {
+            _ if has_cut_connections => true,
             Harm::Resets => !closed.is_empty(),
             Harm::DropsConnections => !closed.is_empty() || !frames.is_empty(),
             Harm::HalfOpens | Harm::Cuts | Harm::Delays | Harm::AffectsFrames => !frames.is_empty(),
@@ -88,7 +91,10 @@ impl LinkFault {
                 evidence.closed = Some(closed);
                 evidence.blocked = Some(frames);
             }
-            Harm::Cuts => evidence.blocked = Some(frames),
+            Harm::Cuts => {
+                evidence.closed = has_cut_connections.then_some(closed);
+                evidence.blocked = Some(frames);
+            }
             Harm::Delays => {
                 evidence.bites = Some(frames);
                 evidence.residence = Some(per_link(impacts, delays, cx));
