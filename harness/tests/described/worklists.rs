@@ -38,7 +38,6 @@ fn read(temblor: &Temblor, path: &str) -> Value {
 fn two_renames() {
     let temblor = store("two-renames");
     let scenario = "[[scenario]]\nsystems = ['store.toml']\nworkloads = ['lin-kv']\nfaults = ['crash-at-io,restart']\ntime-limit = '2s'";
-    // The kinds of work share the time, so the number of runs that go to items varies with the load.
     temblor.write("night.toml", format!("seed = 1\njobs = 1\nruns = 18\ncanary = false\nsearch = {{}}\n{scenario}"));
     let ended = temblor.run("campaign night.toml").expect(1);
     for text in ["panic: head and tail differ", "when a node recovers"] {

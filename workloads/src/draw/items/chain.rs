@@ -41,6 +41,8 @@ pub struct Episode {
     pub readers: Vec<String>,
     /// The ids of the faults that have to take effect.
     pub(super) faults: Vec<u32>,
+    /// Whether the victim's calls are counted from its next start.
+    pub(super) counts_from_start: bool,
 }
 
 impl Situation {
@@ -100,7 +102,15 @@ impl<'a> Script<'a> {
             let readers = if at + 1 < items.len() { self.end_episode() } else { Vec::new() };
             let ending = if item.is_recording() { Vec::new() } else { std::mem::take(&mut self.ending) };
             let scenes = first_scene..self.draft.plan.scenes.len();
-            episodes.push(Episode { victim: self.victim.clone(), scenes, situation, ending, readers, faults });
+            episodes.push(Episode {
+                victim: self.victim.clone(),
+                scenes,
+                situation,
+                ending,
+                readers,
+                faults,
+                counts_from_start: self.counts_from_start,
+            });
         }
         episodes
     }

@@ -109,7 +109,7 @@ pub struct ItemPlan {
     pub plan: Plan,
     /// For each item, the ids of the faults that have to take effect.
     pub faults: Vec<Vec<u32>>,
-    /// For each item, its part of the plan. `victim`, `scenes` and `ending` repeat those of the first.
+    /// For each item, its part of the plan. `victim`, `scenes`, `ending` and `counts_from_start` repeat those of the first.
     pub episodes: Vec<Episode>,
     /// The name of the victim in the plan.
     pub victim: String,
@@ -154,6 +154,11 @@ impl Item {
     /// The step at which its fault is aimed.
     pub fn step(&self) -> Option<&Step> {
         if let Task::Inject(injection) = &self.task { injection.step.as_ref() } else { None }
+    }
+
+    /// Whether it is aimed at a later occurrence of its step. Other requests than the recorded ones may never get that far.
+    pub fn counts_steps(&self) -> bool {
+        matches!(&self.task, Task::Inject(injection) if injection.nth > 1)
     }
 
     /// The position of its victim's role.
@@ -229,7 +234,6 @@ impl ItemPlanner {
         // Calls are counted, so their requests stay the same.
         let mut script = Script::new(self, &first.place, if first.is_of_calls() { 0 } else { round }, seed);
         let episodes = script.play_all(items, round);
-        let counts_from_start = script.counts_from_start;
         let mut plan = script.finish();
         if first.is_of_calls() {
             plan.surroundings.disk = None;
@@ -237,7 +241,7 @@ impl ItemPlanner {
         }
         validity::check(&plan).and_then(|()| validity::check_against(&plan, &self.setting)).ok()?;
 
-        let Episode { victim, situation: scenes, ending, .. } = episodes[0].clone();
+        let Episode { victim, situation: scenes, ending, counts_from_start, .. } = episodes[0].clone();
         Some(ItemPlan {
             plan,
             faults: episodes.iter().map(|episode| episode.faults.clone()).collect(),

@@ -267,6 +267,7 @@ impl Worklist {
     fn queue(&self, known: &Knowledge, wanted: Wanted, seed: u64) -> Queue<'_> {
         let results = &known.learned.worklists[&self.name].results;
         let mut queue = Queue::new(self.picks, seed);
+        queue.has_other_requests = !self.context.is_first_workload;
         for (at, (entry, item)) in self.items.iter().enumerate() {
             let is_taken = known.taken[&self.name].contains_key(&entry.key);
             let urgency = results.urgency(entry, &self.context).filter(|_| !is_taken);
@@ -292,12 +293,15 @@ impl Worklist {
         // A recording brings new items, which are better than any repetition.
         let is_open = |queued: &Queued<'_>| queued.urgency <= Urgency::Missed;
         let may_repeat = !self.is_recording(known) && !queue.waiting.iter().any(is_open);
+        // The first workload tries most items, so their steps should be counted with its requests.
+        let may_record = self.context.is_first_workload
+            || queue.waiting.iter().all(|queued| !is_open(queued) || queued.item.is_recording());
         queue.waiting.retain(|queued| match wanted {
             Wanted::Urgent => {
                 queued.urgency == Urgency::Unfinished || self.goal(queued.at).is_some_and(|goal| goal.is_urgent)
             }
             Wanted::Owed => self.goal(queued.at).is_some_and(Goal::is_owed),
-            Wanted::Recordings => is_open(queued) && queued.item.is_recording(),
+            Wanted::Recordings => is_open(queued) && queued.item.is_recording() && may_record,
             Wanted::Items => is_open(queued) && !queued.item.is_recording() || may_repeat,
             Wanted::Open => is_open(queued),
         });

@@ -34,6 +34,8 @@ pub(super) struct Queue<'a> {
     pub waiting: Vec<Queued<'a>>,
     /// How many picks the search has made.
     pub picks: u64,
+    /// Whether the recordings are made under another workload, whose steps come more or less often.
+    pub has_other_requests: bool,
     /// The misses of each class.
     coverage: HashMap<u32, u32>,
     chance: Generator,
@@ -41,7 +43,13 @@ pub(super) struct Queue<'a> {
 
 impl<'a> Queue<'a> {
     pub fn new(picks: u64, seed: u64) -> Self {
-        Self { waiting: Vec::new(), picks, coverage: HashMap::new(), chance: Generator::new(seed) }
+        Self {
+            waiting: Vec::new(),
+            picks,
+            has_other_requests: false,
+            coverage: HashMap::new(),
+            chance: Generator::new(seed),
+        }
     }
 
     pub fn cover(&mut self, item: &Item) {
@@ -113,6 +121,9 @@ impl<'a> Queue<'a> {
         if item.classes.is_empty() && item.step().is_none() {
             return 0;
         }
+        if self.has_other_requests && item.counts_steps() {
+            return LEVEL_PENALTIES.len() - 1;
+        }
         let is_open = |class: &u32| self.coverage.get(class).is_none_or(|misses| *misses < MISSES_MAX);
         item.classes.iter().position(is_open).unwrap_or(LEVEL_PENALTIES.len() - 1)
     }
@@ -162,6 +173,17 @@ mod tests {
             let mut queue = queue(&items);
             let picks = (0..2 * classes.len()).map(|_| queue.take_chain(1)[0].item);
             assert_eq!(BTreeSet::from_iter(picks.filter_map(|item| item.classes.get(level))), classes);
+        }
+    }
+
+    #[test]
+    fn another_workload_draws_first_occurrences() {
+        let (_, items) = list();
+        for has_other_requests in [false, true] {
+            let mut queue = Queue { has_other_requests, ..queue(&items) };
+            let picks = Vec::from_iter((0..60).map(|_| queue.take_chain(1)[0].item));
+            let mut drawn = picks.iter().skip(1).step_by(2);
+            assert_eq!(drawn.any(|item| item.counts_steps()), !has_other_requests);
         }
     }
 
