@@ -17,7 +17,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import AbstractContextManager, redirect_stdout
+from contextlib import AbstractContextManager
 from typing import Any, TypeVar
 
 C = TypeVar("C")
@@ -122,9 +122,10 @@ def stay_resident(work: Callable[[], object]) -> None:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             threading.Thread(target=exit_with, args=[connection], daemon=True).start()
             try:
-                with connection.makefile("w") as answer, redirect_stdout(answer):
-                    work()
-                    answer.write("\0")
+                # Programs that the work starts print to the same descriptor.
+                os.dup2(connection.fileno(), sys.stdout.fileno())
+                work()
+                print(end="\0", flush=True)
             finally:
                 os._exit(0)
 

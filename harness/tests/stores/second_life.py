@@ -2,10 +2,12 @@
 
 It also counts how often Python has started for it, and how many copies it has printed."""
 
+import json
+import subprocess
 from functools import cache
 from pathlib import Path
 
-from replicas import main, print_copy
+from replicas import main
 
 
 def count(name):
@@ -16,7 +18,9 @@ def count(name):
 @cache  # no round may see what an earlier one has cached
 def copy(data):
     count("copies")
-    print_copy({"is_wrong": Path(data, "lives").read_text() == "xx", "is_loaded": Path(data, "load").exists()}, position=1)
+    state = {"is_wrong": Path(data, "lives").read_text() == "xx", "is_loaded": Path(data, "load").exists()}
+    # What another program prints belongs to the copy too.
+    subprocess.run(["echo", json.dumps({"position": 1, "state": state})], check=True)
 
 
 count("starts")
