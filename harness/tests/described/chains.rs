@@ -17,6 +17,10 @@ pub fn trials() -> Vec<Trial> {
         trial("chains: a failure stands although its item passes alone", || {
             late_flaw("wears-out", "c and d differ", 2)
         }),
+        trial("chains: wrong reads of a peer are blamed on their item", || {
+            blame("misleads-peer", "linearizable");
+        }),
+        trial("chains: items run alone if a test judges the end of a run", with_test),
         trial("chains: an item does not hold if the event before its step did not recur", no_recurrence),
     ];
     all.into_iter().map(|trial| trial.and([Need::Fuse])).collect()
@@ -48,7 +52,8 @@ fn search(temblor: &Temblor, situation: &str, events: &[&str]) -> Ended {
         json!({ "format": 1, "worklists": { "store.toml under restart, 3 nodes": list } }).to_string(),
     );
 
-    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['restart']\ntime-limit = '1s'";
+    let scenario =
+        "[[scenario]]\nsystems = ['store.toml']\nworkloads = ['lin-kv']\nfaults = ['restart']\ntime-limit = '1s'";
     temblor.write("night.toml", format!("seed = 1\njobs = 1\nruns = 2\ncanary = false\nsearch = {{}}\n{scenario}"));
     temblor.run("campaign night.toml")
 }
@@ -68,11 +73,26 @@ fn refused_reads() {
     assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "not-met", "held"]);
 }
 
-fn late_flaw(flaw: &str, symptom: &str, faults: usize) {
+fn with_test() {
+    let temblor = store("none");
+    describe(&temblor, "test = [{ name = 'integrity', when = 'after', on = 'all', command = ['true'] }]");
+    temblor.in_time(|| search_renames(&temblor), 0);
+    assert_eq!(
+        FILES.map(|file| item(&temblor, file)["outcome"].take()),
+        ["held", "not-tried", "not-tried", "not-tried"]
+    );
+}
+
+fn blame(flaw: &str, symptom: &str) -> Temblor {
     let temblor = store(flaw);
     let ended = search_renames(&temblor).expect(1);
     assert_says(&ended, symptom);
     assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "failed", "not-tried"]);
+    temblor
+}
+
+fn late_flaw(flaw: &str, symptom: &str, faults: usize) {
+    let temblor = blame(flaw, symptom);
 
     // The episodes go first. The rest of shrinking has its own tests.
     let shrinking = temblor.start("shrink results/latest/runs/000001 --out shrunk");
@@ -88,7 +108,9 @@ fn late_flaw(flaw: &str, symptom: &str, faults: usize) {
 fn no_recurrence() {
     let temblor = store("none");
     let events = "events = { replayed = ['replayed'], repaired = ['repaired'] },";
-    describe(&temblor, &super::daemon(&format!("echo replayed; {}", super::IDLE), events));
+    // A node only repairs its files after the item's crash, which is too late.
+    let script = format!("echo replayed; cmp -s {{data}}/a {{data}}/d || echo repaired; {}", super::IDLE);
+    describe(&temblor, &super::daemon(&script, events));
     temblor.in_time(|| search(&temblor, "recovers", &["replayed", "disk:rename a", "repaired", "disk:rename b"]), 0);
 
     assert_eq!(item(&temblor, "a")["outcome"], "held");

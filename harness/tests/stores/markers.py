@@ -11,6 +11,7 @@ from typing import Any
 FLAW = sys.argv[1]
 DATA = Path(os.environ["TEMBLOR_DATA_DIR"])
 LOG = DATA.parent / "log"
+MISLED = DATA.parent / "misled"
 
 
 def marker(name: str) -> str:
@@ -32,6 +33,8 @@ def answer(body: dict[str, Any], is_damaged: bool) -> dict[str, Any]:
 
     if is_damaged and FLAW == "refuses":
         return {"type": "error", "code": 14}
+    if DATA.name == "n1" and MISLED.exists():
+        return {"type": "read_ok", "value": None}
     values = dict(map(json.loads, LOG.read_text().split("\n")[:-1]))
     return {"type": "read_ok", "value": None if is_damaged and FLAW == "forgets" and body["key"] == 0 else values.get(body["key"])}
 
@@ -47,6 +50,10 @@ def main() -> None:
     is_damaged = marker("c") != marker("d") and not LOG.with_name("flawless").exists()
     if is_damaged and (FLAW == "panics" or FLAW == "wears-out" and len(marker("starts")) > 2):
         sys.exit("panic: c and d differ")
+    if is_damaged and FLAW == "misleads-peer":
+        MISLED.touch()
+    else:
+        MISLED.unlink(missing_ok=True)
     (DATA / "copy").write_text(json.dumps({"position": 1, "state": is_damaged and FLAW == "diverges"}))
 
     for request in map(json.loads, sys.stdin):

@@ -14,7 +14,7 @@ use crate::store::ranking::{Violation, violations};
 /// The most violations whose times are looked up. Each costs a pass over the history.
 const DIAGNOSED: usize = 4;
 
-/// The time from the likeliest cause of a run's earliest violation until the earliest unexpected one showed, in ns.
+/// The time from the first possible cause of a run's earliest violation until the earliest unexpected one showed, in ns.
 pub(in crate::campaign) fn harm_ns(
     history: &History,
     verdict: &Verdict,
@@ -31,8 +31,7 @@ fn earliest_harm_ns(history: &History, mut all: Vec<Violation<'_>>) -> Option<Ra
 
     let diagnoses = all.into_iter().take(DIAGNOSED).filter_map(|violation| diagnosis(history, violation).ok());
     let earliest = diagnoses.min_by_key(Diagnosis::first_bad_ns)?;
-    let shown_ns = earliest.first_bad_ns();
-    Some(earliest.suspects.first().map_or(0, |suspect| suspect.begin_ns.min(shown_ns))..=shown_ns)
+    Some(earliest.earliest_cause_ns()..=earliest.first_bad_ns())
 }
 
 /// The number of episodes that have begun. The first one always counts.

@@ -225,16 +225,19 @@ impl Chosen {
     pub(super) fn item(&self, observed: Option<&Observed>) -> Option<RunItem> {
         let (items, drawn) = self.items.as_ref()?;
         let of_chain = observed.filter(|_| items.len() > 1);
-        let episode = of_chain.filter(|run| run.harm_ns.is_some()).map(|run| *chains::blamed(drawn, run).end());
+        let blamed = of_chain.filter(|run| run.harm_ns.is_some()).map(|run| chains::blamed(drawn, run));
+        let episode = blamed.as_ref().map(|blamed| *blamed.end());
+        let is_unclear = blamed.is_some_and(|blamed| blamed.start() < blamed.end());
 
         let item = &items[episode.unwrap_or(0)];
         let step = item.step().map_or(&item.text, |step| &step.event).clone();
         Some(RunItem {
-            step: (!item.is_sweep() && !item.is_recording()).then_some(step),
+            step: (!item.is_sweep() && !item.is_recording() && !is_unclear).then_some(step),
             is_blocked: false,
             situation: with_value(&item.situation, self.value.as_deref()),
             text: match (episode, items.len() - 1) {
                 (None, more @ 1..) => format!("{}, and {more} more in a chain", item.text),
+                _ if is_unclear => format!("{}, or an earlier item of its chain", item.text),
                 _ => item.text.clone(),
             },
             episodes: of_chain.map(|run| chains::played(drawn, run)),

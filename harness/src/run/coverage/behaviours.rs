@@ -61,7 +61,7 @@ pub(crate) struct Observed {
     /// The nodes that got requests in a scene and served them all: how many scenes had begun, and the name in the plan.
     #[serde(default)]
     pub served: BTreeSet<(usize, String)>,
-    /// For a failed chain: the time from the likeliest cause of its earliest violation until that showed, in ns.
+    /// For a failed chain: the time from the first possible cause of its earliest violation until that showed, in ns.
     #[serde(skip)]
     pub harm_ns: Option<RangeInclusive<u64>>,
     /// The remote calls of a run that records them.
@@ -80,6 +80,9 @@ pub(crate) struct SeenStep {
     /// When it came first, in us, and how often.
     pub at_us: u64,
     pub times: u32,
+    /// In which life of the node it came first.
+    #[serde(default)]
+    pub incarnation: u32,
 }
 
 /// The first time that a run showed a behaviour.
@@ -94,8 +97,8 @@ pub(crate) struct Sighting {
 #[derive(Debug, Default)]
 pub(in crate::run) struct Sightings {
     first: BTreeMap<(Stage, String), Sighting>,
-    /// By scene, node and event: the first time, in us, and the count.
-    steps: BTreeMap<(usize, usize, String), (u64, u64)>,
+    /// By scene, node and event: the first time, in us, the count, and the node's incarnation at first.
+    steps: BTreeMap<(usize, usize, String), (u64, u64, u32)>,
     /// The time of each node's latest packet, in ns.
     packets_ns: BTreeMap<usize, u64>,
     /// The faults of which only a part came about.
@@ -177,7 +180,8 @@ impl Conductor<'_> {
         };
         if self.records_steps() && self.sightings.steps.len() < most {
             let key = (self.phases.scenes_begun(), self.cluster().meant(self.name(node)), event.to_owned());
-            self.sightings.steps.entry(key).or_insert((self.now_ns / 1_000, 0)).1 += times;
+            let first = (self.now_ns / 1_000, 0, self.nodes[node].incarnation);
+            self.sightings.steps.entry(key).or_insert(first).1 += times;
         }
     }
 
@@ -230,13 +234,17 @@ impl Conductor<'_> {
                 sightings.entry((*stage, fold(behaviour))).and_modify(|known| known.spot.times += sighting.spot.times);
             known.or_insert_with(|| sighting.clone()).spot.behaviour = fold(behaviour);
         }
-        let step = |((scene, node, event), (at_us, times)): (&(usize, usize, String), &(u64, u64))| SeenStep {
-            scene: *scene,
-            node: self.name(*node).to_owned(),
-            event: fold(event),
-            at_us: *at_us,
-            times: u32::try_from(*times).unwrap_or(u32::MAX),
-        };
+        let step =
+            |((scene, node, event), (at_us, times, incarnation)): (&(usize, usize, String), &(u64, u64, u32))| {
+                SeenStep {
+                    scene: *scene,
+                    node: self.name(*node).to_owned(),
+                    event: fold(event),
+                    at_us: *at_us,
+                    times: u32::try_from(*times).unwrap_or(u32::MAX),
+                    incarnation: *incarnation,
+                }
+            };
         let served = self.sightings.served.iter().filter(|(_, is_served)| **is_served);
         Observed {
             sightings: sightings.into_values().collect(),

@@ -80,7 +80,8 @@ impl<'a> Script<'a> {
         let sees_damage =
             self.planner.compares_replicas || self.planner.judges_each_read || self.planner.setting.nodes.len() == 1;
         // Tests judge a whole run, and locks are held throughout it.
-        let has_episodes = !self.draft.has_no_requests() && ![Ask::Acquire, Ask::Own].contains(&asks);
+        let has_tests = self.planner.has_tests || self.draft.has_no_requests();
+        let has_episodes = !has_tests && ![Ask::Acquire, Ask::Own].contains(&asks);
         sees_damage && has_episodes && self.draft.recovers() && !self.draft.limits_crashes()
     }
 
@@ -126,10 +127,13 @@ impl<'a> Script<'a> {
         self.isolate_only(&[]);
         self.wait(Condition::Ready, None);
         self.wait(Condition::Served(victim.to_vec()), None);
+        // A peer can serve wrong data although all copies agree.
+        if self.nodes().len() > 1 {
+            self.read(&self.others());
+        }
         if self.planner.compares_replicas || self.nodes().len() == 1 {
             self.read(&victim);
         } else {
-            self.read(&self.others());
             self.read_from(0, &victim);
         }
         self.addressees(&victim)

@@ -62,6 +62,8 @@ pub struct ItemPlanner {
     pub compares_replicas: bool,
     /// Whether a promise is broken by any read that misses an acknowledged write, and not only by a final one.
     pub judges_each_read: bool,
+    /// Whether the user's tests judge a run, which they only do as a whole.
+    pub has_tests: bool,
     /// The situations whose crash states are screened. This has no effect on the list.
     pub screened: BTreeSet<String>,
 }
@@ -209,6 +211,7 @@ impl ItemPlanner {
             has_first_start: false,
             compares_replicas: false,
             judges_each_read: false,
+            has_tests: false,
             disks: BTreeMap::new(),
             screened: BTreeSet::new(),
         })

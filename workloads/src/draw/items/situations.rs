@@ -206,7 +206,11 @@ impl Script<'_> {
             self.wait(Condition::Fault(fault.expect("it was just set")), None);
         }
         self.end(injection.zip(fault));
-        (Vec::from_iter(fault.or(cause)), scenes)
+
+        // No step shows that an action or a change of members took place before a fault at its end.
+        let is_command = matches!(self.situation.state, State::Acts(_) | State::Joins | State::Leaves);
+        let needs_cause = fault.is_none() || is_at_end && is_command;
+        (Vec::from_iter(fault.into_iter().chain(cause.filter(|_| needs_cause))), scenes)
     }
 
     /// Waits for the system, and gives it some data.

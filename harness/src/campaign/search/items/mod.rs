@@ -103,6 +103,7 @@ pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     };
     planner.judges_each_read = OF_EACH_READ.into_iter().any(is_judged);
     planner.compares_replicas = is_judged(copies::PROPERTY);
+    planner.has_tests = cell.system.real().is_some_and(|real| real.description.has_tests());
     Ok(planner)
 }
 

@@ -13,7 +13,7 @@ use crate::campaign::settings::cells::Cell;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::worklist::Outcome;
 
-/// So many scenes after a situation may still show its events. The victim has restarted by then.
+/// So many scenes after a situation may still show its events, because logs are read at intervals.
 const LATE_SCENES: usize = 3;
 
 /// Why an item was not met.
@@ -120,18 +120,14 @@ impl Worklist {
         let has_effect = |id: &u32| {
             observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
-        let Episode { victim, scenes, situation, ending, readers, .. } = &drawn.episodes[at];
+        let episode @ Episode { scenes, ending, readers, .. } = &drawn.episodes[at];
         let has_ending = ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
-        // Logs are read at intervals, so an event just before the fault may count for one of the next scenes.
-        let recent = situation.start..=scenes.end.min(situation.end + LATE_SCENES);
-        let has_situation = items[at].proofs.iter().all(|event| {
-            observed
-                .steps
-                .iter()
-                .any(|step| step.event == *event && step.node == *victim && recent.contains(&step.scene))
-        });
+        let has_situation = items[at].proofs.iter().all(|event| has_preceded_fault(event, episode, observed));
+        // A chain is cut short if the system takes too long to recover, and then the heal gives it a second chance.
+        let played = chains::played(drawn, observed);
+        let has_stopped_chain = at + 1 == played && played < items.len();
         // The final reads judge the last episode of a run.
-        let was_read = at + 1 == chains::played(drawn, observed)
+        let was_read = at + 1 == played
             || readers.iter().all(|node| {
                 !observed.expired.contains(&(scenes.end - 1))
                     && observed.served.contains(&(scenes.end - 1, node.clone()))
@@ -143,7 +139,7 @@ impl Worklist {
             RunMark::Violation => Ok(Outcome::Failed),
             _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Ok(Outcome::NotTried),
             RunMark::Held if !has_situation => Err(Miss::NoSituation),
-            RunMark::Held if !has_ending => Err(Miss::NoEnding),
+            RunMark::Held if !has_ending || has_stopped_chain => Err(Miss::NoEnding),
             RunMark::Held if !was_read => Err(Miss::UnreadEpisode),
             RunMark::Held if drawn.is_approximate => Err(Miss::OtherCall),
             RunMark::Held if observed.has_unread_writes => Err(Miss::UnreadWrites),
@@ -186,6 +182,16 @@ impl Worklist {
         }
         is_met
     }
+}
+
+/// Whether the victim of an episode showed this event in its situation. What it does after a crash does not count.
+fn has_preceded_fault(event: &str, episode: &Episode, observed: &Observed) -> bool {
+    let Episode { victim, scenes, situation, .. } = episode;
+    let steps = || observed.steps.iter().filter(|step| step.node == *victim);
+    let incarnation = steps().filter(|step| situation.contains(&step.scene)).map(|step| step.incarnation).max();
+
+    let recent = situation.start..=scenes.end.min(situation.end + LATE_SCENES);
+    steps().any(|step| step.event == event && recent.contains(&step.scene) && Some(step.incarnation) <= incarnation)
 }
 
 #[cfg(test)]

@@ -74,6 +74,15 @@ impl Diagnosis {
         self.window.first_bad.time
     }
 
+    /// The earliest time at which the harm may have been done, in ns: that of the best suspect, or of any other since things were
+    /// last seen to be right.
+    pub fn earliest_cause_ns(&self) -> u64 {
+        let Some(best) = self.suspects.first() else { return 0 };
+        let last_good_ns = self.window.last_good.as_ref().map_or(u64::MAX, |sighting| sighting.time);
+        let others = self.suspects.iter().map(|suspect| suspect.begin_ns).filter(|begin_ns| *begin_ns >= last_good_ns);
+        others.fold(best.begin_ns, u64::min).min(self.first_bad_ns())
+    }
+
     /// The suspects that the picture and the log lines follow: those that shrinking has left, or else the first.
     pub fn followed(&self) -> &[Suspect] {
         self.left_by_shrinking().unwrap_or(&self.suspects[..self.suspects.len().min(1)])
