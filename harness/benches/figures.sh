@@ -42,6 +42,7 @@ for bug in postgresql-not-serializable mariadb-lost-update etcd-stale-read etcd-
   etcd-revoked-leases etcd-revision-used-twice etcd-torn-join nats-one-power-failure; do
   measurements+=("$bug known_bugs $bug 1 10")
 done
+measurements+=("etcd-snapshot-rename known_bugs etcd-snapshot-rename 3 20")
 
 if [ "${1:-}" = --list ]; then
   printf '%s\n' "${measurements[@]%% *}"

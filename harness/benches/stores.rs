@@ -3,6 +3,7 @@
 //!
 //! Each flaw is a variant of a description in `tests/stores`. A search makes one run at a time, so that each learns from all before it,
 //! and ends at its first failure or after RUNS runs. Many searches go side by side. NAME is a part of the names of some flaws.
+//! If `TEMBLOR_BASELINE` names a release, its searches take the place of those without feedback.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -12,6 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -19,6 +21,24 @@ use serde_json::Value;
 /// So many searches of a single node go side by side for each processor. Replicas also talk to each other.
 const AT_ONCE: usize = 12;
 const REPLICATED_AT_ONCE: usize = 3;
+
+/// The result of one search.
+struct Search {
+    /// The position of its flaw.
+    flaw: usize,
+    /// Whether it is one of those that the others are compared with.
+    is_reference: bool,
+    is_found: bool,
+    runs: u64,
+    seconds: f64,
+}
+
+/// The searches for one flaw on one side of the comparison, with their cost for each find.
+struct Total {
+    finds: usize,
+    runs: f64,
+    seconds: f64,
+}
 
 fn main() -> Result<()> {
     figures::heading("cargo bench -p temblor --bench stores");
@@ -29,14 +49,18 @@ fn main() -> Result<()> {
     let mut flaws = flaws()?;
     flaws.retain(|(_, name)| words.get(1).is_none_or(|part| name.contains(part)));
     ensure!(!flaws.is_empty(), "no flaw has this name");
-    let each = (0..flaws.len())
-        .flat_map(|flaw| (1..=searches).flat_map(move |seed| [false, true].map(|feedback| (flaw, feedback, seed))));
+    let each = (0..flaws.len()).flat_map(|flaw| {
+        (1..=searches).flat_map(move |seed| [true, false].map(|is_reference| (flaw, is_reference, seed)))
+    });
     let (waiting, done) = (Mutex::new(each), Mutex::new(Vec::new()));
     let work = || -> Result<()> {
         let next = || waiting.lock().expect("no search panics").next();
-        while let Some((flaw, feedback, seed)) = next() {
-            let runs = search(&flaws[flaw], feedback, seed, most)?;
-            done.lock().expect("no search panics").push((flaw, feedback, runs));
+        while let Some((flaw, is_reference, seed)) = next() {
+            let begun = Instant::now();
+            let runs = search(&flaws[flaw], is_reference, seed, most)?;
+            let seconds = begun.elapsed().as_secs_f64();
+            let result = Search { flaw, is_reference, is_found: runs.is_some(), runs: runs.unwrap_or(most), seconds };
+            done.lock().expect("no search panics").push(result);
         }
         Ok(())
     };
@@ -48,24 +72,25 @@ fn main() -> Result<()> {
         threads.into_iter().try_for_each(|thread| thread.join().expect("no search panics"))
     })?;
     let done = done.into_inner().expect("no search panics");
-    println!(
-        "| flaw | found without feedback | runs for each find | found with it | runs for each find | ratio |\n|{}",
-        " --- |".repeat(6)
-    );
+    let reference = if std::env::var_os("TEMBLOR_BASELINE").is_some() { "by the baseline" } else { "without feedback" };
+    println!("| flaw | found {reference} | runs, seconds for each find | found | runs, seconds | ratio of the times |");
+    println!("|{}", " --- |".repeat(6));
     for (at, (_, name)) in flaws.iter().enumerate() {
-        let [(blind, without), (led, with)] = [false, true].map(|wanted| {
-            let own = Vec::from_iter(
-                done.iter().filter(|(flaw, feedback, _)| (*flaw, *feedback) == (at, wanted)).map(|(.., runs)| *runs),
-            );
-            let finds = own.iter().flatten().count();
-            (finds, own.iter().map(|runs| runs.unwrap_or(most)).sum::<u64>() as f64 / finds as f64)
-        });
-        println!(
-            "| {name} | {blind} of {searches} | {without:.1} | {led} of {searches} | {with:.1} | {:.2} |",
-            with / without
-        );
+        let [before, after] = [true, false].map(|is_reference| total(&done, at, is_reference));
+        let cells = |side: &Total| format!("{} of {searches} | {:.1}, {:.0}", side.finds, side.runs, side.seconds);
+        println!("| {name} | {} | {} | {:.2} |", cells(&before), cells(&after), after.seconds / before.seconds);
     }
     Ok(())
+}
+
+fn total(searches: &[Search], flaw: usize, is_reference: bool) -> Total {
+    let own = || searches.iter().filter(|search| search.flaw == flaw && search.is_reference == is_reference);
+    let finds = own().filter(|search| search.is_found).count();
+    Total {
+        finds,
+        runs: own().map(|search| search.runs as f64).sum::<f64>() / finds as f64,
+        seconds: own().map(|search| search.seconds).sum::<f64>() / finds as f64,
+    }
 }
 
 /// Each description with each of its variants that is known to break something.
@@ -85,7 +110,9 @@ fn flaws() -> Result<Vec<(PathBuf, String)>> {
 }
 
 /// The runs until the first failure; `None` if there was none.
-fn search((path, variant): &(PathBuf, String), feedback: bool, seed: u64, most: u64) -> Result<Option<u64>> {
+fn search((path, variant): &(PathBuf, String), is_reference: bool, seed: u64, most: u64) -> Result<Option<u64>> {
+    let baseline = std::env::var_os("TEMBLOR_BASELINE").filter(|_| is_reference);
+    let feedback = !is_reference || baseline.is_some();
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let description: toml::Table = fs::read_to_string(path)?.parse()?;
     let of = |key: &str| description["variant"][variant].get(key).or(description.get(key));
@@ -99,7 +126,7 @@ fn search((path, variant): &(PathBuf, String), feedback: bool, seed: u64, most: 
         faults.unwrap_or("all".to_owned())
     );
     fs::write(folder.path().join("search.toml"), text)?;
-    let mut command = Command::new(env!("CARGO_BIN_EXE_temblor"));
+    let mut command = Command::new(baseline.unwrap_or(env!("CARGO_BIN_EXE_temblor").into()));
     let output = command
         .args(["campaign", "search.toml", "--json", "--seed", &seed.to_string()])
         .current_dir(folder.path())

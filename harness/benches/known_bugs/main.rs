@@ -184,8 +184,13 @@ fn control(bug: &Bug, program: &Path, failed: &Path, out: &Path) -> Result<Findi
     }
     if let Control::NothingLost = bug.control {
         let faults = plan["faults"].as_array_mut().context("a plan has faults")?;
-        let failures = faults.iter_mut().filter_map(|fault| fault["fault"].get_mut("power-failure"));
-        failures.for_each(|failure| failure["keep_ppm"] = json!(1_000_000));
+        for fault in faults {
+            for place in ["", "/crash-at-io/crash", "/stall-at-io/crash"] {
+                if let Some(failure) = fault.pointer_mut(&format!("/fault{place}/power-failure")) {
+                    failure["keep_ppm"] = json!(1_000_000);
+                }
+            }
+        }
         plan["requested"] = json!([]);
     }
     let path = out.join("control.json");

@@ -30,6 +30,14 @@ pub const BUGS: &[Bug] = &[
         control: Control::Version(NEW_ETCD),
     },
     Bug {
+        name: "etcd-snapshot-rename",
+        address: "#etcd-loses-committed-writes-after-a-snapshot",
+        run: "etcd",
+        affected: NEW_ETCD,
+        fits: |found| found.property == "replicas-agree" && loses_renamed_database(found),
+        control: Control::NothingLost,
+    },
+    Bug {
         name: "zookeeper-truncated-writes",
         address: "https://github.com/apache/zookeeper/pull/2028",
         run: "zookeeper -w lin-kv",
@@ -90,6 +98,12 @@ pub const BUGS: &[Bug] = &[
 
 fn is_down(found: &Violation<'_>) -> bool {
     ["survives", "recovers"].contains(&found.property)
+}
+
+/// Whether a loss of power brought back the database that a snapshot had replaced.
+fn loses_renamed_database(found: &Violation<'_>) -> bool {
+    let mut files = found.history.iter().filter_map(|op| op["value"]["files"].as_array()).flatten();
+    found.has("snapshot-received") && files.any(|file| file["file"] == "etcd/member/snap/db" && file["name"] == "older")
 }
 
 /// Whether a node received a snapshot within 10 s after a defragmentation began on it. A stall may outlast the action.
