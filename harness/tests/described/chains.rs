@@ -10,7 +10,8 @@ const FILES: [&str; 4] = ["a", "b", "c", "d"];
 
 pub fn trials() -> Vec<Trial> {
     let all = [
-        trial("chains: items hold in one run, but not one whose node refused its reads", refused_reads),
+        trial("chains: items hold in one run, but not one whose node refused its reads", || refusal("refuses")),
+        trial("chains: an item does not hold if it left a key that refuses writes", || refusal("locks")),
         trial("chains: a crash is blamed on its item", || late_flaw("panics", "c and d differ", 1)),
         trial("chains: the loss of an old key is blamed on its item", || late_flaw("forgets", "linearizable", 1)),
         trial("chains: a divergence is blamed on its item", || late_flaw("diverges", "n3 has diverged", 1)),
@@ -67,8 +68,8 @@ fn item(temblor: &Temblor, file: &str) -> Value {
     items.into_iter().find(|item| item["item"] == format!("crash after rename {file}")).unwrap()
 }
 
-fn refused_reads() {
-    let temblor = store("refuses");
+fn refusal(flaw: &str) {
+    let temblor = store(flaw);
     assert_says(&temblor.in_time(|| search_renames(&temblor), 0), "faults tried: at each step 4 of");
     assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "not-met", "held"]);
 }

@@ -12,15 +12,22 @@ FLAW = sys.argv[1]
 DATA = Path(os.environ["TEMBLOR_DATA_DIR"])
 LOG = DATA.parent / "log"
 MISLED = DATA.parent / "misled"
+LOCKED = DATA.parent / "locked"
 
 
 def marker(name: str) -> str:
     return (DATA / name).read_text() if (DATA / name).exists() else ""
 
 
+def entries() -> list[tuple[int, int]]:
+    return [(key, value) for key, value in map(json.loads, LOG.read_text().split("\n")[:-1])]
+
+
 def answer(body: dict[str, Any], is_damaged: bool) -> dict[str, Any]:
     if body["type"] == "init":
         return {"type": "init_ok"}
+    if body["type"] == "write" and FLAW == "locks" and str(body["key"]) in LOCKED.read_text().split():
+        return {"type": "error", "code": 11}
     if body["type"] == "write":
         with LOG.open("a") as log:
             log.write(json.dumps([body["key"], body["value"]]) + "\n")
@@ -35,7 +42,7 @@ def answer(body: dict[str, Any], is_damaged: bool) -> dict[str, Any]:
         return {"type": "error", "code": 14}
     if DATA.name == "n1" and MISLED.exists():
         return {"type": "read_ok", "value": None}
-    values = dict(map(json.loads, LOG.read_text().split("\n")[:-1]))
+    values = dict(entries())
     return {"type": "read_ok", "value": None if is_damaged and FLAW == "forgets" and body["key"] == 0 else values.get(body["key"])}
 
 
@@ -54,6 +61,8 @@ def main() -> None:
         MISLED.touch()
     else:
         MISLED.unlink(missing_ok=True)
+    latest = entries()[-6:] if is_damaged else []
+    LOCKED.write_text(" ".join(str(key) for key, _ in latest))
     (DATA / "copy").write_text(json.dumps({"position": 1, "state": is_damaged and FLAW == "diverges"}))
 
     for request in map(json.loads, sys.stdin):

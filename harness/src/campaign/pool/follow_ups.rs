@@ -14,6 +14,10 @@ use crate::campaign::triage::follow_up::{Stage, follow_up};
 
 /// Replays, isolation and shrinking each get this part of a campaign. The first two also count against the part for shrinking.
 const PART: u32 = 4;
+/// Until a search has tried each fault at each step, they get only this part, but at least this time. A system with many failures
+/// would otherwise leave little time to find the others.
+const EARLY_PART: u32 = 10;
+const EARLY_TIME_MIN: Duration = Duration::from_secs(60);
 /// Anomalies get this part for shrinking, even if earlier crashes have used up the time.
 const ANOMALY_PART: u32 = 8;
 /// Shrinking on real processes usually takes as long as so many runs in a row. The next failure waits for at most the second number.
@@ -38,6 +42,8 @@ pub(super) struct FollowUps {
     requested: BTreeSet<String>,
     /// The stages that some failure is waiting for.
     due: BTreeSet<Stage>,
+    /// Whether a worklist has yet to try each fault at each step.
+    is_early: bool,
     /// Their time so far, as if each had had the whole machine.
     replaying: Duration,
     isolating: Duration,
@@ -72,6 +78,19 @@ impl FollowUps {
         self.requested.contains(failure)
     }
 
+    /// Notes whether a worklist has yet to try each fault at each step. Once none has, the failures that lacked time get more.
+    pub fn set_early(&mut self, is_early: bool) {
+        if self.is_early && !is_early && !self.requested.is_empty() {
+            self.due.insert(Stage::Replay);
+        }
+        self.is_early = is_early;
+    }
+
+    /// The time for one stage in a campaign of this length.
+    fn part(&self, time: Duration) -> Duration {
+        if self.is_early { (time / EARLY_PART).max(EARLY_TIME_MIN).min(time / PART) } else { time / PART }
+    }
+
     /// The allowance in a campaign with this much time in all and left, whose longest run took so long, if so many places are free.
     fn allowance(
         &self,
@@ -83,14 +102,14 @@ impl FollowUps {
     ) -> Allowance {
         let half = pace.div_ceil(2);
         let Some((time, left)) = time else { return Allowance { stage, width: half, pace, time: None } };
-        let for_replays = (time / PART).saturating_sub(self.replaying);
+        let for_replays = self.part(time).saturating_sub(self.replaying);
         let for_shrinking =
             for_replays.saturating_sub(self.isolating + self.shrinking_anomalies + self.shrinking_outages);
         let for_anomalies = (time / ANOMALY_PART).saturating_sub(self.shrinking_anomalies);
         let (share, usual_runs) = match stage {
             // A longer wait can take as long as shrinking.
             Stage::Replay => (for_replays, TRIES_MAX + SHRINKING),
-            Stage::Isolate => ((time / PART).saturating_sub(self.isolating), SHRINKING),
+            Stage::Isolate => (self.part(time).saturating_sub(self.isolating), SHRINKING),
             Stage::ShrinkAnomalies => (for_shrinking.max(for_anomalies), SHRINKING),
             Stage::ShrinkOutages => (for_shrinking, SHRINKING),
         };
@@ -194,6 +213,24 @@ mod tests {
         assert_eq!(allowance(40, 35, 0), (2, 20));
         assert_eq!(allowance(40, 8, 0), (3, 8));
         assert_eq!(allowance(200, 100, 50), (2, 0));
+    }
+
+    #[test]
+    fn replays_get_a_tenth_until_each_step_and_fault_was_tried_and_then_go_on() {
+        let seconds = Duration::from_secs;
+        let replays = |follow_ups: &FollowUps, time| {
+            follow_ups.allowance(Stage::Replay, Some((seconds(time), seconds(time))), seconds(100), 4, 3).time.unwrap()
+        };
+        let mut follow_ups = FollowUps::default();
+        follow_ups.set_early(true);
+        follow_ups.request("a".to_owned());
+        // They run on half of the jobs, so for twice as long.
+        assert_eq!([100, 400, 1_000].map(|time| replays(&follow_ups, time)), [50, 120, 200].map(seconds));
+
+        follow_ups.due.clear();
+        follow_ups.set_early(false);
+        assert!(follow_ups.due.contains(&Stage::Replay));
+        assert_eq!(replays(&follow_ups, 1_000), seconds(500));
     }
 
     #[test]

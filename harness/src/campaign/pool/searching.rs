@@ -96,6 +96,8 @@ impl WorkerPool<'_> {
             let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
             let would_be_cut = left <= CLOSING && !is_first && !is_in_memory && !searcher.owes_run(turn.at, cell);
             let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
+            let is_early = searcher.is_at_first_level();
+            self.board().follow_ups.set_early(is_early);
             let Some(mut chosen) = chosen else {
                 thread::sleep(left.min(LOOK / 2));
                 break;

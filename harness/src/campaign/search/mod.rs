@@ -130,6 +130,11 @@ impl Searcher {
         state.sources.get(&at).into_iter().flatten().any(|source| source.holds_back(&state.known))
     }
 
+    /// Whether some worklist has yet to try each fault at each step.
+    pub(super) fn is_at_first_level(&self) -> bool {
+        self.state().known.is_at_first_level.values().any(|is_open| *is_open)
+    }
+
     /// What screens the crash states of the combination at this position.
     pub(super) fn screener(&self, at: usize) -> Option<Arc<Screener>> {
         self.state().sources[&at].iter().find_map(|source| source.screener())

@@ -71,6 +71,8 @@ pub(super) struct Knowledge {
     pub spent: BTreeMap<(String, Work), Duration>,
     /// By worklist, the keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
     pub alone: BTreeMap<String, BTreeSet<String>>,
+    /// By worklist, whether some pair of a step and a fault had yet to be tried at its last turn.
+    pub is_at_first_level: BTreeMap<String, bool>,
     /// How many recordings this session has made.
     pub recorded: u64,
     /// By worklist.

@@ -54,14 +54,23 @@ impl Script<'_> {
         }
     }
 
-    /// Runs the leader's actions. Where no node may be taken away, only they can make the victim lead.
+    /// Runs the actions that may move the leadership. Where no node may be taken away, only they can make the victim lead.
     fn hand_over(&mut self) {
-        let actions = Vec::from_iter(self.draft.actions.iter().filter(|action| action.on == Role::Leader).cloned());
+        // An action that any node accepts can still ask the leader to step down.
+        let has_leader_action = self.draft.actions.iter().any(|action| action.on == Role::Leader);
+        let elects = self.has_failover() && self.draft.setting.leader;
+        let role = if elects && !has_leader_action { Role::Any } else { Role::Leader };
+        let actions = Vec::from_iter(self.draft.actions.iter().filter(|action| action.on == role).cloned());
+
+        let victim = self.victim.clone();
         let rounds = if self.situation.allows_damage() { self.nodes().len() - 1 } else { 0 };
         for action in (0..rounds).flat_map(|_| &actions) {
-            let kind =
-                Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer: Some(self.victim.clone()) };
-            let id = self.add(self.now(), None, kind);
+            let id = if has_leader_action {
+                let peer = Some(victim.clone());
+                self.add(self.now(), None, Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer })
+            } else {
+                self.act(&action.name, &victim)
+            };
             self.wait(Condition::Fault(id), None);
             self.serve();
         }

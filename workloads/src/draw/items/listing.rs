@@ -229,6 +229,9 @@ impl Listing<'_> {
     fn permitted(&self, candidate: &Candidate<'_>, faults: Vec<RankedInjection>) -> Vec<Item> {
         let situation = &candidate.situation;
         let script = Script::new(self.planner, situation, 0, 0);
+        let recorded = candidate.steps.unwrap_or_default().iter().map(|step| step.event.as_str());
+        let events = BTreeSet::from_iter(recorded.filter(|event| self.is_peculiar(event)));
+
         let mut items = Vec::new();
         for RankedInjection { mut rank, injection } in faults {
             if script.permit(&injection).is_none() {
@@ -247,18 +250,15 @@ impl Listing<'_> {
             items.push(Item {
                 position: script.chain_position(&injection),
                 proofs: self.proofs(candidate, &injection),
-                classes: priority::classes(situation, &injection),
+                classes: priority::classes(situation, &events, &injection),
                 ..self.item(situation, injection.mode.name(), injection.in_words(), rank, Task::Inject(injection))
             });
         }
         items
     }
 
-    /// The declared events that came before a fault's step in the recording. Those that mere requests bring about prove nothing.
+    /// The declared events that came before a fault's step in the recording.
     fn proofs(&self, candidate: &Candidate<'_>, injection: &Injection) -> Vec<String> {
-        let declared = &self.planner.roles[self.role].features.events;
-        let is_routine =
-            |event: &str| self.situations_with(event).any(|other| matches!(other.state, State::Follows | State::Leads));
         // The step of a held action is not one of the situation, and the hold may keep any event away.
         let steps = candidate.steps.filter(|_| injection.ends_the_wait()).unwrap_or_default();
         let count = match &injection.step {
@@ -267,12 +267,13 @@ impl Listing<'_> {
         };
 
         let events = steps[..count].iter().map(|step| &step.event);
-        events
-            .filter(|event| {
-                candidate.situation.proof() == Some(event) || declared.contains(event) && !is_routine(event)
-            })
-            .cloned()
-            .collect()
+        events.filter(|event| candidate.situation.proof() == Some(event) || self.is_peculiar(event)).cloned().collect()
+    }
+
+    /// Whether an event is declared, and needs more than mere requests to come about.
+    fn is_peculiar(&self, event: &str) -> bool {
+        let is_declared = self.planner.roles[self.role].features.events.iter().any(|declared| declared == event);
+        is_declared && !self.situations_with(event).any(|other| matches!(other.state, State::Follows | State::Leads))
     }
 
     /// Each kind of fault at the chosen occurrences of a step.

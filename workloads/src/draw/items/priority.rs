@@ -3,6 +3,8 @@
 //! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are common, late or slow
 //! to reach. Don't add a rule for one particular bug: it pushes others back.
 
+use std::collections::BTreeSet;
+
 use super::Step;
 use super::injection::{Injection, Mode};
 use super::situations::{Situation, State};
@@ -78,8 +80,9 @@ fn base(injection: &Injection) -> u32 {
     }
 }
 
-/// See [`super::Item::classes`].
-pub(super) fn classes(situation: &Situation, injection: &Injection) -> Vec<u32> {
+/// See [`super::Item::classes`]. `events` are those that set the situation apart from ordinary service. A prelude that brings another
+/// one makes another state: a lagging node may catch up from a peer's log, or from its snapshot.
+pub(super) fn classes(situation: &Situation, events: &BTreeSet<&str>, injection: &Injection) -> Vec<u32> {
     if injection.nth > 1 && injection.step.as_ref().is_some_and(|step| injection.nth < step.times) {
         return Vec::new();
     }
@@ -94,7 +97,7 @@ pub(super) fn classes(situation: &Situation, injection: &Injection) -> Vec<u32> 
     let leads = matches!(state, State::Leads | State::IsElected);
     let by_step = mix(of_bytes(first.in_words().as_bytes()), &[*role as u64]);
     let by_role = mix(by_step, &[leads, situation.is_start(), situation.allows_damage()].map(u64::from));
-    let by_state = mix(by_role, &[of_bytes(format!("{state:?}").as_bytes())]);
+    let by_state = mix(by_role, &[of_bytes(format!("{state:?} {events:?}").as_bytes())]);
     let by_occurrence = mix(by_state, &[u64::from(injection.nth > 1)]);
     [by_step, by_role, by_state, by_occurrence].map(|id| id as u32).into()
 }

@@ -70,19 +70,8 @@ pub(super) struct Worklist {
     episode_time: Option<Duration>,
 }
 
-/// The items that a turn may take.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
-    /// Those that were cut short, and suspects of screening.
-    Urgent,
-    /// The suspects without which a search must not end.
-    Owed,
-    Recordings,
-    /// Faults, and then repetitions.
-    Items,
-    /// Recordings and faults, but no repetitions.
-    Open,
-}
+/// Selects the items that a turn may take.
+type Wanted<'a> = &'a dyn Fn(&Queued<'_>) -> bool;
 
 /// The planner for a combination with a real system.
 pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
@@ -264,21 +253,18 @@ impl Worklist {
         known.taken.get(&self.name).is_some_and(|taken| taken.values().any(|is_recording| *is_recording))
     }
 
-    /// The wanted items that may run now.
-    fn queue(&self, known: &Knowledge, wanted: Wanted, seed: u64) -> Queue<'_> {
+    /// The items that may run now.
+    fn queue(&self, known: &Knowledge, seed: u64) -> Queue<'_> {
         let results = &known.learned.worklists[&self.name].results;
         let mut queue = Queue::new(self.picks, seed);
         queue.has_other_requests = !self.context.is_first_workload;
         for (at, (entry, item)) in self.items.iter().enumerate() {
             let is_taken = known.taken[&self.name].contains_key(&entry.key);
             let urgency = results.urgency(entry, &self.context).filter(|_| !is_taken);
-            match urgency {
-                None | Some(Urgency::Repeated) => queue.cover(item),
-                Some(Urgency::Missed) => queue.count_miss(item),
-                Some(_) => {}
-            }
+            queue.count(item, urgency);
 
-            let urgency = match (urgency, self.goal(at)) {
+            let goal = self.goal(at);
+            let urgency = match (urgency, goal) {
                 (Some(urgency), Some(goal)) if goal.is_open => urgency.min(Urgency::Untried),
                 // Random plans repeat the plain faults.
                 (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
@@ -288,41 +274,32 @@ impl Worklist {
                 urgency == Urgency::Missed || known.alone.get(&self.name).is_some_and(|keys| keys.contains(&entry.key));
             let position = if is_alone { ChainPosition::Alone } else { item.position };
             let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
-            queue.waiting.push(Queued { at, item, urgency, tries, position });
+            queue.waiting.push(Queued { at, item, goal, urgency, tries, position });
         }
 
         // A recording brings new items, which are better than any repetition.
-        let is_open = |queued: &Queued<'_>| queued.urgency <= Urgency::Missed;
-        let may_repeat = !self.is_recording(known) && !queue.waiting.iter().any(is_open);
-        // The first workload tries most items, so their steps should be counted with its requests.
-        let may_record = self.context.is_first_workload
-            || queue.waiting.iter().all(|queued| !is_open(queued) || queued.item.is_recording());
-        queue.waiting.retain(|queued| match wanted {
-            Wanted::Urgent => {
-                queued.urgency == Urgency::Unfinished || self.goal(queued.at).is_some_and(|goal| goal.is_urgent)
-            }
-            Wanted::Owed => self.goal(queued.at).is_some_and(Goal::is_owed),
-            Wanted::Recordings => is_open(queued) && queued.item.is_recording() && may_record,
-            Wanted::Items => is_open(queued) && !queued.item.is_recording() || may_repeat,
-            Wanted::Open => is_open(queued),
-        });
+        if self.is_recording(known) || queue.waiting.iter().any(Queued::is_open) {
+            queue.waiting.retain(Queued::is_open);
+        }
         queue
     }
 
     /// The plan for the next of the wanted items that fit the time.
-    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>, wanted: Wanted) -> Option<Chosen> {
+    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>, wanted: Wanted<'_>) -> Option<Chosen> {
         self.refresh(known, turn.cell);
         let episode_time = self.episode_time.unwrap_or(self.shortest(turn.cell));
         // A chain that the deadline cuts short has no verdict on any of its items.
         let fitting = (turn.left / 2).min(CHAIN_TIME_MAX).div_duration_f64(episode_time) as usize;
 
-        let mut queue = self.queue(known, wanted, turn.seed);
+        let mut queue = self.queue(known, turn.seed);
+        known.is_at_first_level.insert(self.name.clone(), queue.is_at_first_level());
+        queue.keep(wanted);
         for _ in 0..DRAWS {
             let chain = queue.take_chain(self.chain_length.min(fitting));
             let first = chain.first()?;
             let Some(mut chosen) = self.draw(known, turn, &chain).or_else(|| self.draw(known, turn, &chain[..1]))
             else {
-                self.record_miss(known, first.item, self.goal(first.at), Miss::NoPlan);
+                self.record_miss(known, first.item, first.goal, Miss::NoPlan);
                 continue;
             };
             let (items, _) = chosen.items.as_ref().expect("it was drawn for items");
@@ -343,8 +320,7 @@ impl Worklist {
 
     /// The plan of a chain; `None` if the model does not allow it.
     fn draw(&self, known: &mut Knowledge, turn: &Turn<'_>, chain: &[Queued<'_>]) -> Option<Chosen> {
-        let Queued { at, item, urgency, .. } = chain[0];
-        let goal = self.goal(at).cloned();
+        let Queued { at, item, goal, urgency, .. } = chain[0];
         // Only a repetition gets other requests than the recording had.
         let is_varied = urgency >= Urgency::Repeated || item.is_of_calls();
         let round = if is_varied { self.progress(known).results.tries(&key(item), &self.context) } else { 0 };
@@ -356,13 +332,9 @@ impl Worklist {
         let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
         plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
         Some(Chosen {
-            work: match self.value {
-                Some(_) => Work::Values,
-                None if item.is_recording() && urgency < Urgency::Repeated => Work::Recordings,
-                None => Work::Items,
-            },
+            work: if self.value.is_some() { Work::Values } else { chain[0].work() },
             capture: self.capture(at, &drawn).into(),
-            goal,
+            goal: goal.cloned(),
             items: Some((items, drawn)),
             value: self.label().map(str::to_owned),
             was_cut: urgency == Urgency::Unfinished,

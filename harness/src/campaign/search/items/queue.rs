@@ -8,6 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 use temblor_workloads::draw::items::{ChainPosition, Item};
 use temblor_workloads::generator::Generator;
 
+use super::Wanted;
+use crate::campaign::search::source::Work;
+use crate::campaign::search::suspects::Goal;
 use crate::runner::sources::worklist::Urgency;
 
 /// What each level adds to a rank. The last is for items without a new class.
@@ -23,6 +26,8 @@ pub(super) struct Queued<'a> {
     /// Its position in the list.
     pub at: usize,
     pub item: &'a Item,
+    /// What it has to bring about, if it is a suspect of screening.
+    pub goal: Option<&'a Goal>,
     pub urgency: Urgency,
     /// How often it has been tried in vain, or repeated.
     pub tries: u32,
@@ -41,6 +46,17 @@ pub(super) struct Queue<'a> {
     chance: Generator,
 }
 
+impl Queued<'_> {
+    /// Whether it is no mere repetition.
+    pub fn is_open(&self) -> bool {
+        self.urgency <= Urgency::Missed
+    }
+
+    pub fn work(&self) -> Work {
+        if self.item.is_recording() && self.is_open() { Work::Recordings } else { Work::Items }
+    }
+}
+
 impl<'a> Queue<'a> {
     pub fn new(picks: u64, seed: u64) -> Self {
         Self {
@@ -52,12 +68,27 @@ impl<'a> Queue<'a> {
         }
     }
 
-    pub fn cover(&mut self, item: &Item) {
-        self.coverage.extend(item.classes.iter().map(|class| (*class, MISSES_MAX)));
+    /// Adds an item to the coverage of its classes. One without an urgency is running, or done.
+    pub fn count(&mut self, item: &Item, urgency: Option<Urgency>) {
+        let misses = match urgency {
+            None | Some(Urgency::Repeated) => MISSES_MAX,
+            Some(Urgency::Missed) => 1,
+            Some(_) => return,
+        };
+        item.classes.iter().for_each(|class| *self.coverage.entry(*class).or_default() += misses);
     }
 
-    pub fn count_miss(&mut self, item: &Item) {
-        item.classes.iter().for_each(|class| *self.coverage.entry(*class).or_default() += 1);
+    /// Whether some pair of a step and a fault has yet to be tried, or recorded.
+    pub fn is_at_first_level(&self) -> bool {
+        self.waiting.iter().any(|queued| queued.is_open() && self.level(queued.item) == 0)
+    }
+
+    /// Drops the items that this turn may not take.
+    pub fn keep(&mut self, wanted: Wanted<'_>) {
+        // The first workload tries most items, so their steps should be counted with its requests.
+        let may_record = !self.has_other_requests || self.waiting.iter().all(|queued| queued.item.is_recording());
+        let is_left = |queued: &Queued<'_>| queued.work() == Work::Recordings && queued.urgency != Urgency::Unfinished;
+        self.waiting.retain(|queued| wanted(queued) && (may_record || !is_left(queued)));
     }
 
     /// Takes the items of the next plan, in their order.
@@ -93,7 +124,7 @@ impl<'a> Queue<'a> {
         }
 
         self.waiting.retain(|queued| queued.at != chosen.at);
-        self.cover(chosen.item);
+        self.count(chosen.item, None);
         Some(chosen)
     }
 
@@ -106,7 +137,7 @@ impl<'a> Queue<'a> {
 
     /// Draws a situation, and one of its items of the lowest level. Those that no build has tried come first.
     fn draw(&mut self, mut pool: Vec<Queued<'a>>) -> Option<Queued<'a>> {
-        pool.retain(|queued| queued.urgency <= Urgency::Missed && !queued.item.is_of_calls());
+        pool.retain(|queued| queued.is_open() && !queued.item.is_of_calls());
         let tier = |queued: &Queued<'_>| (self.level(queued.item), !queued.item.is_short(), queued.urgency);
         let lowest = pool.iter().map(tier).min()?;
         pool.retain(|queued| tier(queued) == lowest);
@@ -158,7 +189,14 @@ mod tests {
     fn queue(items: &[Item]) -> Queue<'_> {
         let mut queue = Queue::new(0, 1);
         for (at, item) in items.iter().enumerate() {
-            queue.waiting.push(Queued { at, item, urgency: Urgency::Untried, tries: 0, position: item.position });
+            queue.waiting.push(Queued {
+                at,
+                item,
+                goal: None,
+                urgency: Urgency::Untried,
+                tries: 0,
+                position: item.position,
+            });
         }
         queue
     }
@@ -173,6 +211,21 @@ mod tests {
             let mut queue = queue(&items);
             let picks = (0..2 * classes.len()).map(|_| queue.take_chain(1)[0].item);
             assert_eq!(BTreeSet::from_iter(picks.filter_map(|item| item.classes.get(level))), classes);
+        }
+    }
+
+    #[test]
+    fn a_prelude_that_brings_another_event_makes_another_state() {
+        let (planner, _) = list();
+        let situations = ["is far behind (250 writes)", "is far behind (250 writes, restarts)"];
+        for (extra, is_same_state) in [("disk:sync index", true), ("snapshot-received", false)] {
+            let shorter = Step::of_events([(1, "disk:rename head", 1)].into_iter());
+            let longer = Step::of_events([(0, extra, 1), (1, "disk:rename head", 1)].into_iter());
+            let items = planner.list(&situations.map(str::to_owned).into_iter().zip([shorter, longer]).collect());
+
+            let renames = Vec::from_iter(items.iter().filter(|item| item.text == "crash after rename head"));
+            assert_eq!(renames[0].classes[..2], renames[1].classes[..2]);
+            assert_eq!(renames[0].classes[2] == renames[1].classes[2], is_same_state);
         }
     }
 

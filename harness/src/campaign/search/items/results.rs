@@ -42,7 +42,7 @@ impl Miss {
             Self::HardlyTested => "its run tested too little",
             Self::NoVerdict => "its run had no verdict",
             Self::OtherCall => "its fault may have hit another call",
-            Self::UnreadEpisode => "its node did not serve the reads before the next item of its chain",
+            Self::UnreadEpisode => "its keys could not be read, or written again, before the next item of its chain",
             Self::UnreadWrites => "some writes from before its fault were never read",
         }
     }
@@ -120,18 +120,14 @@ impl Worklist {
         let has_effect = |id: &u32| {
             observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
-        let episode @ Episode { scenes, ending, readers, .. } = &drawn.episodes[at];
-        let has_ending = ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
+        let episode = &drawn.episodes[at];
+        let has_ending = episode.ending.iter().all(|scene| was_met(*scene, observed));
         let has_situation = items[at].proofs.iter().all(|event| has_preceded_fault(event, episode, observed));
         // A chain is cut short if the system takes too long to recover, and then the heal gives it a second chance.
         let played = chains::played(drawn, observed);
         let has_stopped_chain = at + 1 == played && played < items.len();
         // The final reads judge the last episode of a run.
-        let was_read = at + 1 == played
-            || readers.iter().all(|node| {
-                !observed.expired.contains(&(scenes.end - 1))
-                    && observed.served.contains(&(scenes.end - 1, node.clone()))
-            });
+        let was_read = at + 1 == played || has_served_its_keys(episode, observed);
 
         match mark {
             _ if !drawn.faults[at].iter().all(has_effect) => Err(Miss::NoEffect),
@@ -184,6 +180,19 @@ impl Worklist {
     }
 }
 
+/// Whether the scene at this position began because its condition held, and not because its time was up.
+fn was_met(scene: usize, observed: &Observed) -> bool {
+    scene < observed.scenes && !observed.expired.contains(&scene)
+}
+
+/// Whether the keys of an episode were read, and written again, before the next episode's fault.
+fn has_served_its_keys(episode: &Episode, observed: &Observed) -> bool {
+    let last = episode.scenes.end - 1;
+    let has_read = |node: &String| was_met(last, observed) && observed.served.contains(&(last, node.clone()));
+    let was_written = |scene| was_met(scene, observed) && observed.served.iter().any(|(its, _)| *its == scene);
+    episode.readers.iter().all(has_read) && episode.rewrite.is_none_or(was_written)
+}
+
 /// Whether the victim of an episode showed this event in its situation. What it does after a crash does not count.
 fn has_preceded_fault(event: &str, episode: &Episode, observed: &Observed) -> bool {
     let Episode { victim, scenes, situation, .. } = episode;
@@ -222,6 +231,27 @@ mod tests {
         assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
         observed.has_unread_writes = true;
         assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Err(Miss::UnreadWrites));
+    }
+
+    #[test]
+    fn without_partitions_an_action_of_any_node_may_make_a_damaged_victim_lead() {
+        let args = SystemArgs { algorithm: "nats".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let nemesis = ["power-failure", "stream-step-down"].map(str::to_owned).into();
+        let wishes = Wishes { workload: "kafka".to_owned(), nemesis, ..Wishes::default() };
+        let mut planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        planner.has_disks = true;
+
+        let items = planner.list(&[("follows".to_owned(), Vec::new())].into());
+        for (text, actions) in [("power loss at the last step", 2), ("record its steps", 0)] {
+            let item = items.iter().find(|item| item.situation == "follows" && item.text == text).unwrap();
+            let plan = planner.draw(std::slice::from_ref(item), 0, 1).unwrap().plan;
+            assert_eq!(
+                plan.faults.iter().filter(|fault| fault.is_meant_by("stream-step-down")).count(),
+                actions,
+                "{text}"
+            );
+        }
     }
 
     #[test]

@@ -5,18 +5,20 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::{Wanted, Worklist, values};
+use super::{Queued, Worklist, values};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::search::source::{Chosen, Knowledge, Source, Turn, Work};
+use crate::campaign::search::suspects::Goal;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Budget;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::screening::Screener;
-use crate::runner::sources::worklist::Row;
+use crate::runner::sources::worklist::{Row, Urgency};
 
-/// The relative shares of the time. Recordings are soon done, and the other numbers are then percentages.
+/// The relative shares of the time. Recordings are soon done, and the other numbers are then percentages. Random plans wait less
+/// than items, so they use more than their share of the processors.
 const SHARES: [(Work, u32); 4] =
-    [(Work::Recordings, 33), (Work::Items, 65), (Work::RandomPlans, 30), (Work::Values, 5)];
+    [(Work::Recordings, 33), (Work::Items, 75), (Work::RandomPlans, 20), (Work::Values, 5)];
 /// With less time left than so many short runs take, a random plan may not fit any more.
 const RUNS_FOR_RANDOM_PLAN: u32 = 3;
 
@@ -52,7 +54,7 @@ impl Schedule {
         for _ in 0..self.values.len() {
             self.values.rotate_left(1);
             let Some(list) = self.values.last_mut().filter(|list| list.is_valid(known, turn.cell)) else { continue };
-            if let Some(chosen) = list.next(known, turn, Wanted::Open) {
+            if let Some(chosen) = list.next(known, turn, &|queued| queued.is_open()) {
                 return Some(chosen);
             }
         }
@@ -67,12 +69,13 @@ impl Source for Schedule {
 
     fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
         // A short random plan gives the first verdict, but it would seldom hit a remote call.
-        let first = match self.defaults.planner.has_only_calls() {
-            true => Wanted::Open,
-            false if turn.is_first => return Ok(None),
-            false => Wanted::Urgent,
-        };
-        if let Some(chosen) = self.defaults.next(known, turn, first) {
+        let has_only_calls = self.defaults.planner.has_only_calls();
+        if turn.is_first && !has_only_calls {
+            return Ok(None);
+        }
+        if let Some(chosen) =
+            self.defaults.next(known, turn, &|queued| is_urgent(queued) || has_only_calls && queued.is_open())
+        {
             return Ok(Some(chosen));
         }
 
@@ -82,15 +85,14 @@ impl Source for Schedule {
             let chosen = match work {
                 Work::RandomPlans if turn.left > RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell) => return Ok(None),
                 Work::RandomPlans => None,
-                Work::Recordings => self.defaults.next(known, turn, Wanted::Recordings),
-                Work::Items => self.defaults.next(known, turn, Wanted::Items),
+                Work::Recordings | Work::Items => self.defaults.next(known, turn, &|queued| queued.work() == work),
                 Work::Values => self.next_of_values(known, turn),
             };
             if chosen.is_some() {
                 return Ok(chosen);
             }
         }
-        Ok(self.defaults.next(known, turn, Wanted::Owed))
+        Ok(self.defaults.next(known, turn, &is_owed))
     }
 
     fn screener(&self) -> Option<Arc<Screener>> {
@@ -103,7 +105,7 @@ impl Source for Schedule {
 
     fn owes_run(&mut self, known: &mut Knowledge, cell: &Cell) -> bool {
         self.defaults.refresh(known, cell);
-        !self.defaults.queue(known, Wanted::Owed, 0).waiting.is_empty()
+        self.defaults.queue(known, 0).waiting.iter().any(is_owed)
     }
 
     fn begin(&mut self, known: &mut Knowledge, chosen: &Chosen) {
@@ -132,4 +134,14 @@ impl Source for Schedule {
         }
         rows
     }
+}
+
+/// Whether an item comes before all shares: its run was cut short, or its node has failed to start alone.
+fn is_urgent(queued: &Queued<'_>) -> bool {
+    queued.urgency == Urgency::Unfinished || queued.goal.is_some_and(|goal| goal.is_urgent)
+}
+
+/// Whether it is a suspect without which a search must not end.
+fn is_owed(queued: &Queued<'_>) -> bool {
+    queued.goal.is_some_and(Goal::is_owed)
 }
