@@ -6,10 +6,10 @@ have had an effect, as `adapter.py` wants it. Only the errors that are listed he
 """
 
 import json
+import os
 import re
 import struct
 import time
-import uuid
 from base64 import b64decode
 from collections.abc import Iterator
 from typing import ClassVar
@@ -318,7 +318,7 @@ class Nats(Shareable):
 
     def __init__(self, address, port=4222, **login):
         super().__init__(address, port)
-        self.inbox = uuid.uuid4().hex  # unique, because answers go to every client that listens to this name
+        self.inbox = os.urandom(16).hex()  # unique, because answers go to every client that listens to this name
         self.requests = 0
         self.reply_to: "str | None" = None  # of the last answer
         with self.nothing_sent():

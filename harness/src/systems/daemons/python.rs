@@ -70,11 +70,17 @@ impl Real {
 
     /// Makes a command run with the chosen Python, if the command is a Python script.
     pub(super) fn use_python(&self, command: &mut Vec<String>, environment: &mut BTreeMap<String, String>) {
-        let Some(Python { program, folders }) = self.python() else { return };
         let is_script = command.first().is_some_and(|program| program.ends_with(".py") && program.contains('/'));
         if !is_script {
             return;
         }
+        // These scripts need only the standard library. Without -S, each start would run the hooks of all installed packages.
+        if !self.is_own() && self.description.python_modules.is_empty() {
+            command.splice(0..0, ["python3", "-S"].map(str::to_owned));
+            return;
+        }
+
+        let Some(Python { program, folders }) = self.python() else { return };
         command.insert(0, program.clone());
         // A machine has its own /tmp, and sees only those of the host's folders there that its programs name.
         let given = environment.get(VARIABLE).cloned().into_iter().chain(self.inherited_path());
