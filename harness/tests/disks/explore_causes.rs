@@ -24,8 +24,9 @@ pub fn trials() -> Vec<Trial> {
     let found = FLAWS.map(|(flaws, fault, cause)| {
         trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
     });
-    let others: [(&str, fn()); 10] = [
+    let others: [(&str, fn()); 11] = [
         ("linux: O_DSYNC does not sync the other writes to a file", synchronous_header),
+        ("linux: a kill can't come between a write with O_DSYNC and its sync", killed_synchronous_write),
         ("linux: a file that replaces another needs a sync, except with dioread_lock", replacement),
         ("linux: a failed sync is also reported to a second descriptor", two_descriptors),
         ("exploring retries only the saved plans whose faults were requested", plans_in_scope),
@@ -158,6 +159,14 @@ fn new_cause() {
 fn synchronous_header() {
     let (_, ended) = explore("header", "--nemesis power-failure --fail-fast --states 59", 1);
     assert_says(&ended, "log was not synced");
+}
+
+fn killed_synchronous_write() {
+    let flags = "--nemesis kill,power-failure --fail-fast --states 59";
+    let (temblor, _) = explore("serves-at-once", flags, 1);
+    temblor.write("store.toml", temblor.read("store.toml").replace("'serves-at-once'", "'serves-at-once', 'dsync'"));
+    temblor.run_in_time(&format!("run store.toml --plan {}/plan.json --out again", example(&temblor)), 0);
+    explore("serves-at-once dsync", flags, 0);
 }
 
 fn replacement() {

@@ -16,7 +16,7 @@ os.chdir(os.environ["TEMBLOR_DATA_DIR"])
 
 
 def append(file, writes):
-    data = b" " + json.dumps(writes).encode().rjust(5000) + b"\n"  # so the kernel splits it
+    data = (b"\n " if "serves-at-once" in FLAWS else b" ") + json.dumps(writes).encode().rjust(5000) + b"\n"  # so the kernel splits it
     while data:
         data = data[os.write(file, data):]
 
@@ -50,11 +50,12 @@ if "maps" in FLAWS:
     if not os.path.exists("log"):
         mapping.flush()
     mapping[0] = 2
-log, entries = os.open("log", os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o644), {}
+log, entries = os.open("log", os.O_RDWR | os.O_CREAT | os.O_APPEND | (os.O_DSYNC if "dsync" in FLAWS else 0), 0o644), {}
 for line in os.read(log, 1 << 26).split(b"\n"):
     entries.update(json.loads(line) if line.endswith(b"]]") and line.startswith(b" ") and b"\0" not in line else [])
-os.write(log, b"\n")
-sync("error-in-recovery")
+if "serves-at-once" not in FLAWS:  # correct only with "dsync"
+    os.write(log, b"\n")
+    sync("error-in-recovery")
 second, folder = os.open("log", os.O_WRONLY | os.O_DSYNC), os.open(".", os.O_RDONLY)
 if "sigterm" in FLAWS:
     signal.signal(signal.SIGTERM, lambda *_: (rewrite(), sys.exit()))

@@ -54,14 +54,30 @@ pub(crate) enum Extent {
     All,
 }
 
+/// A piece of a write with `O_SYNC`, `O_DSYNC` or `RWF_DSYNC`.
+#[derive(Clone, Debug)]
+pub(super) struct SynchronousWrite {
+    ino: Ino,
+    bytes: Range<u64>,
+    extent: Extent,
+}
+
 impl Volume {
+    /// Notes that these bytes belong to a synchronous write. Its sync is part of the same system call, so no kill can prevent it.
+    pub fn expect_sync(&mut self, ino: Ino, bytes: Range<u64>, extent: Extent) {
+        self.synchronous.push(SynchronousWrite { ino, bytes, extent });
+    }
+
     pub fn sync(&mut self, ino: Ino, extent: Extent) {
+        self.synchronous.retain(|write| write.ino != ino);
         self.commit_for_sync(ino, extent);
         self.flush(ino);
     }
 
     /// The sync that ends a write with `O_SYNC`, `O_DSYNC` or `RWF_DSYNC`. It covers only the pages of that write.
     pub fn sync_range(&mut self, ino: Ino, bytes: &Range<u64>, extent: Extent) {
+        self.synchronous
+            .retain(|write| write.ino != ino || write.bytes.start < bytes.start || write.bytes.end > bytes.end);
         self.commit_for_sync(ino, extent);
         self.commit_cuts(ino);
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
@@ -102,6 +118,7 @@ impl Volume {
 
     /// A sync that fails, as on Linux: its pages count as clean, so a later sync writes nothing.
     pub fn fail_sync(&mut self, ino: Ino) {
+        self.synchronous.retain(|write| write.ino != ino);
         self.commit_cuts(ino);
         self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());
     }
@@ -130,6 +147,10 @@ impl Volume {
 
     /// The node's processes have ended, but its machine runs on.
     pub fn unmount(&mut self) {
+        for write in std::mem::take(&mut self.synchronous) {
+            self.sync_range(write.ino, &write.bytes, write.extent);
+        }
+
         for ino in Vec::from_iter(self.inodes.keys().copied()) {
             self.close(ino);
             self.inodes.entry(ino).and_modify(|inode| inode.file.evict());

@@ -27,7 +27,7 @@ pub(crate) use contents::{Contents, PAGE};
 pub(crate) use digest::{Digest, Footprint};
 use file::File;
 pub(crate) use journal::Extent;
-use journal::{Change, Entry};
+use journal::{Change, Entry, SynchronousWrite};
 pub(crate) use names::Replace;
 pub(crate) use power::Tear;
 
@@ -53,6 +53,8 @@ pub(crate) struct Volume {
     inodes: BTreeMap<Ino, Inode>,
     /// The changes that are not durable yet, the oldest first.
     journal: VecDeque<Entry>,
+    /// The synchronous writes whose sync has yet to come.
+    synchronous: Vec<SynchronousWrite>,
     /// The number of the latest change of any kind, which also numbers new inodes.
     latest: u64,
     names: u64,
@@ -104,6 +106,7 @@ impl Volume {
             profile,
             inodes: [(ROOT, Inode { links: 1, ..Inode::new(S_IFDIR | 0o755, 0) })].into(),
             journal: VecDeque::new(),
+            synchronous: Vec::new(),
             latest: ROOT,
             names: 0,
             rewritten: 0,

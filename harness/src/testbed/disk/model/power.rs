@@ -48,6 +48,7 @@ impl Volume {
             lost.filter_map(|entry| if let Change::Cut(ino, _) = entry.change { Some(ino) } else { None }).collect();
         uncut.extend(self.inodes.iter().filter(|(_, inode)| inode.links == 0).map(|(ino, _)| *ino));
         self.rewritten = 0;
+        self.synchronous.clear();
         self.restore_names();
         for (ino, inode) in &mut self.inodes {
             let survival = (!uncut.contains(ino)).then(|| survival.of(*ino));

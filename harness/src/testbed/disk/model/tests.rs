@@ -343,6 +343,27 @@ fn a_sync_after_a_failed_one_writes_nothing() {
 }
 
 #[test]
+fn a_power_failure_can_interrupt_a_synchronous_write_but_a_kill_cannot() {
+    for &profile in Profile::KNOWN {
+        let (mut volume, ino) = with_file(profile, b"old");
+        volume.sync_all();
+        volume.write(ino, 0, b"new").unwrap();
+        volume.expect_sync(ino, 0..3, Extent::Data);
+        assert_eq!(least(&volume).as_deref(), Some("old"));
+
+        let mut killed = volume.clone();
+        killed.unmount();
+        assert_eq!(least(&killed).as_deref(), Some("new"));
+
+        // Once that write is over, a kill syncs nothing.
+        volume.sync_range(ino, &(0..3), Extent::Data);
+        volume.write(ino, 0, b"end").unwrap();
+        volume.unmount();
+        assert_eq!(least(&volume).as_deref(), Some("new"));
+    }
+}
+
+#[test]
 fn a_synchronous_write_makes_only_its_own_pages_durable() {
     for &profile in Profile::KNOWN {
         let (mut volume, ino) = with_file(profile, &[b'o'; 4096]);

@@ -341,11 +341,13 @@ impl Filesystem for Mount {
         let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
         // `O_SYNC` includes this bit, and the kernel also sets it for a write with `RWF_DSYNC`.
         let is_synchronous = !is_mapped && opened.0 & libc::O_DSYNC != 0;
+        let extent = if opened.0 & libc::O_SYNC == libc::O_SYNC { Extent::All } else { Extent::Data };
         let (thread, descriptors) = (request.pid(), Arc::clone(&self.descriptors));
         let effect = move |volume: &mut Volume| {
             let count = write(volume, ino.0, from, &bytes)?;
             if is_synchronous && count > 0 {
                 locked(&descriptors).wrote_synchronously(handle.0, thread, from..from + count as u64);
+                volume.expect_sync(ino.0, from..from + count as u64, extent);
             }
             Ok(count)
         };
