@@ -327,7 +327,7 @@ impl<'a> WorkerPool<'a> {
             Budget::Time(_) => u64::MAX,
         };
         let cells = self.context.definition.cells.len();
-        let has_turn = |k: &u64| self.time.is_none() || board.has_turn(schedule::cell(*k, cells));
+        let has_turn = |k: &u64| self.time.is_none() || searching::has_turn(&board.tallies, schedule::cell(*k, cells));
         let open =
             (board.next..most).filter(|k| self.context.shard.has(*k) && !board.done.contains(*k)).filter(has_turn);
         // In a search, the runs of one combination may fit when those of another don't.

@@ -32,21 +32,29 @@ pub(super) struct CellProgress {
     /// The combinations that differ from it only in their workloads, with itself.
     pub group: Vec<usize>,
     pub begun: u64,
+    /// How many of those runs were on behalf of the whole group, such as recordings.
+    pub for_group: u64,
     /// Whether one has tested something, and how long the shortest one took.
     pub has_verdict: bool,
     pub shortest: Option<Duration>,
 }
 
-impl Board {
-    /// Whether the combination at this position is next among the workloads of its system. The first one gets every other turn.
-    pub(super) fn has_turn(&self, at: usize) -> bool {
-        let Some((first, others)) = self.tallies[at].group.split_first() else { return true };
-        let begun = |at: &usize| self.tallies[*at].begun;
-        at == *first
-            || others.iter().map(begun).sum::<u64>() < begun(first)
-                && others.iter().min_by_key(|at| begun(at)) == Some(&at)
+/// Whether the combination at this position is next among the workloads of its system. The first one gets every other turn.
+pub(super) fn has_turn(tallies: &[CellProgress], at: usize) -> bool {
+    let Some((&first, others)) = tallies[at].group.split_first() else { return true };
+    if at == first {
+        return true;
     }
 
+    // If its recordings used up its turns, all early items would go to the other workloads, which may not even allow chains.
+    // Each of those still gets its first run early.
+    let uncounted = if tallies[at].begun == 0 { 0 } else { tallies[first].for_group };
+    let of_others: u64 = others.iter().map(|other| tallies[*other].begun).sum();
+    of_others + uncounted < tallies[first].begun
+        && others.iter().min_by_key(|other| tallies[**other].begun) == Some(&at)
+}
+
+impl Board {
     /// Whether its next run is the first of its system.
     pub(super) fn is_first(&self, at: usize) -> bool {
         let CellProgress { group, begun, has_verdict, .. } = &self.tallies[at];
@@ -102,6 +110,10 @@ impl WorkerPool<'_> {
                 thread::sleep(left.min(LOOK / 2));
                 break;
             };
+            if chosen.is_for_all_workloads() {
+                self.board().tallies[turn.at].for_group += 1;
+            }
+
             let Some(Attempt { mut line, observed, .. }) = self.decide(searcher, k, &turn, &chosen)? else { break };
             // No other plan mends a set-up that has been wrong with each seed of the first run.
             let has_mistake = observed.as_ref().is_some_and(|observed| observed.has_mistake);
@@ -259,4 +271,22 @@ fn allowance(cell: &Cell, expected: Duration, shortest: Option<Duration>) -> Dur
         cell.system.search.as_ref().and_then(|search| search.table.settle).unwrap_or(real.description.model.settle);
     2 * (expected + Duration::from_micros(settle))
         + shortest.map_or(Duration::from_micros(cell.init_timeout_us), |shortest| 4 * shortest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CellProgress, has_turn};
+
+    #[test]
+    fn recordings_give_another_workload_only_its_first_turn() {
+        for (runs, recordings, of_second, expected) in
+            [(1, 1, 0, true), (5, 4, 1, false), (5, 3, 1, true), (1, 0, 1, false)]
+        {
+            let first = CellProgress { group: vec![0, 1], begun: runs, for_group: recordings, ..Default::default() };
+            let second = CellProgress { begun: of_second, for_group: 0, ..first.clone() };
+            let tallies = [first, second];
+            assert!(has_turn(&tallies, 0));
+            assert_eq!(has_turn(&tallies, 1), expected, "{runs} runs with {recordings} recordings");
+        }
+    }
 }

@@ -132,7 +132,7 @@ impl Searcher {
 
     /// Whether some worklist has yet to try each fault at each step.
     pub(super) fn is_at_first_level(&self) -> bool {
-        self.state().known.is_at_first_level.values().any(|is_open| *is_open)
+        self.state().known.lists.values().any(|list| list.is_at_first_level)
     }
 
     /// What screens the crash states of the combination at this position.

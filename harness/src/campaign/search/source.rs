@@ -65,14 +65,8 @@ pub(super) trait Source: Send {
 #[derive(Default)]
 pub(super) struct Knowledge {
     pub learned: Learned,
-    /// The items that are being tried, by worklist and key, each with whether it is a recording.
-    pub taken: BTreeMap<String, BTreeMap<String, bool>>,
-    /// The time of the runs so far, by worklist.
-    pub spent: BTreeMap<(String, Work), Duration>,
-    /// By worklist, the keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
-    pub alone: BTreeMap<String, BTreeSet<String>>,
-    /// By worklist, whether some pair of a step and a fault had yet to be tried at its last turn.
-    pub is_at_first_level: BTreeMap<String, bool>,
+    /// By the names of the worklists.
+    pub lists: BTreeMap<String, ListState>,
     /// How many recordings this session has made.
     pub recorded: u64,
     /// By worklist.
@@ -80,6 +74,19 @@ pub(super) struct Knowledge {
     /// The draws that this session avoids.
     pub invalid_draws: Vec<InvalidDraw>,
     pub sightings: Sightings,
+}
+
+/// What the workloads of one worklist share during a search. None of it is saved.
+#[derive(Default)]
+pub(super) struct ListState {
+    /// The keys of the items that are being tried, each with whether it is a recording.
+    pub taken: BTreeMap<String, bool>,
+    /// The time of the runs so far. A run counts with its expected time until it ends.
+    pub spent: BTreeMap<Work, Duration>,
+    /// The keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
+    pub alone: BTreeSet<String>,
+    /// Whether some pair of a step and a fault had yet to be tried with the default settings, at the last turn.
+    pub is_at_first_level: bool,
 }
 
 /// The kinds of work that share the time of a search.
@@ -216,6 +223,12 @@ impl Chosen {
                 .take_recording(cell)
                 .map_or(Some(false), |run| screener.is_of_kind(&run, &goal.state, goal.id, site));
         }
+    }
+
+    /// Whether the run is work that a system's first workload does on behalf of all.
+    pub(crate) fn is_for_all_workloads(&self) -> bool {
+        let is_of_calls = self.items.as_ref().is_some_and(|(items, _)| items[0].is_of_calls());
+        matches!(self.work, Work::Recordings | Work::Values) && !is_of_calls
     }
 
     /// Whether it is the first full run of a suspect, which the deadline does not cut short.

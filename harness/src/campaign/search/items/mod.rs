@@ -16,7 +16,7 @@ use temblor_workloads::draw::items::{ChainPosition, Item, ItemPlan, ItemPlanner}
 use self::results::Miss;
 use super::chains;
 use super::learned::Progress;
-use super::source::{Chosen, Knowledge, Part, Turn, Work, finished, progress_name, with_value};
+use super::source::{Chosen, Knowledge, ListState, Part, Turn, Work, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
@@ -55,9 +55,7 @@ pub(super) struct Worklist {
     planner: ItemPlanner,
     part: Part,
     screener: Arc<Screener>,
-    items: Vec<(Entry, Item)>,
-    /// Those of the last items, which screening has added.
-    goals: Vec<Goal>,
+    items: Vec<Listed>,
     /// What they were listed from: the number of recordings, and whether a first start had succeeded.
     listed: Option<(u64, bool)>,
     /// The keys of the items whose cluster has failed to start.
@@ -68,6 +66,14 @@ pub(super) struct Worklist {
     /// How much longer than its plan the run of one item takes, and how long an episode of a chain takes in all.
     overhead: Option<Duration>,
     episode_time: Option<Duration>,
+}
+
+/// An item of a worklist.
+struct Listed {
+    entry: Entry,
+    item: Item,
+    /// What the item has to bring about, if screening has added it.
+    goal: Option<Goal>,
 }
 
 /// Selects the items that a turn may take.
@@ -152,7 +158,6 @@ impl Worklist {
             planner,
             part,
             screener,
-            goals: Vec::new(),
             items: Vec::new(),
             listed: None,
             unstarted: BTreeSet::new(),
@@ -181,14 +186,18 @@ impl Worklist {
         known.learned.worklists.entry(self.name.clone()).or_default()
     }
 
+    fn state<'k>(&self, known: &'k mut Knowledge) -> &'k mut ListState {
+        known.lists.entry(self.name.clone()).or_default()
+    }
+
     /// Lists the items again, if there is news.
     fn refresh(&mut self, known: &mut Knowledge, cell: &Cell) {
         self.planner.has_first_start = known.memory(cell).start_us().is_some();
         let state = (known.recorded, self.planner.has_first_start);
         self.progress(known);
-        known.taken.entry(self.name.clone()).or_default();
+        self.state(known);
         let progress = &known.learned.worklists[&self.name];
-        self.items.truncate(self.items.len() - std::mem::take(&mut self.goals).len());
+        self.items.retain(|listed| listed.goal.is_none());
         Arc::clone(&self.screener).with_findings(|findings| {
             if self.listed.replace(state) != Some(state) {
                 // The files of an earlier build keep their items until they are recorded again.
@@ -198,26 +207,21 @@ impl Worklist {
                     progress.recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
                 let mut items = self.planner.list(&recordings);
                 self.value.iter().for_each(|value| value.keep_new(&mut items, &recordings, &known.learned));
-                self.items = items.into_iter().map(|item| (self.entry(&item, progress, findings), item)).collect();
+                self.items = items.into_iter().map(|item| self.list(item, progress, findings)).collect();
             }
-            let recordings = Vec::from_iter(self.items.iter().map(|(_, item)| item).filter(|item| item.is_recording()));
+
+            let items = self.items.iter().map(|listed| &listed.item);
+            let recordings = Vec::from_iter(items.filter(|item| item.is_recording()));
             for (item, goal) in suspects::items(findings, &progress.results, &self.planner, &recordings) {
                 let entry = Entry { key: suspects::key(goal.id), expiry: Expiry::NewBuild, is_own: true };
-                self.items.push((entry, item));
-                self.goals.push(goal);
+                self.items.push(Listed { entry, item, goal: Some(goal) });
             }
         });
     }
 
-    /// The goal of the item at this position, if screening has added it.
-    fn goal(&self, at: usize) -> Option<&Goal> {
-        self.goals.get((at + self.goals.len()).checked_sub(self.items.len())?)
-    }
-
-    /// What has to be kept of the victim's disk in the run of the item at this position.
-    fn capture(&self, at: usize, drawn: &ItemPlan) -> Option<Capture> {
-        let (_, item) = &self.items[at];
-        if self.goal(at).is_some() {
+    /// What has to be kept of the victim's disk in the run of an item.
+    fn capture(&self, item: &Item, goal: Option<&Goal>, drawn: &ItemPlan) -> Option<Capture> {
+        if goal.is_some() {
             return Some(Capture::new(processes::Wanted::AfterFault(drawn.faults[0][0])));
         }
         let wanted = processes::Wanted::Points {
@@ -229,7 +233,7 @@ impl Worklist {
             .then(|| Capture::new(wanted))
     }
 
-    fn entry(&self, item: &Item, progress: &Progress, findings: &Findings) -> Entry {
+    fn list(&self, item: Item, progress: &Progress, findings: &Findings) -> Listed {
         let lacks_states = self.planner.has_disks
             && self.value.is_none()
             && progress.recordings.contains_key(&item.situation)
@@ -237,10 +241,10 @@ impl Worklist {
         // Tests and clients change more often than their build shows, and crash states are not saved.
         let is_fleeting = item.is_sweep() || item.is_recording() && (item.is_of_calls() || lacks_states);
         let expiry = if is_fleeting { Expiry::NewSearch } else { Expiry::NewBuild };
-        let key = key(item);
+        let key = key(&item);
         // Every shard needs the recordings.
         let is_own = item.is_recording() || self.part.has(&key);
-        Entry { key, expiry, is_own }
+        Listed { entry: Entry { key, expiry, is_own }, item, goal: None }
     }
 
     fn shortest(&self, cell: &Cell) -> Duration {
@@ -250,31 +254,29 @@ impl Worklist {
     }
 
     fn is_recording(&self, known: &Knowledge) -> bool {
-        known.taken.get(&self.name).is_some_and(|taken| taken.values().any(|is_recording| *is_recording))
+        known.lists.get(&self.name).is_some_and(|list| list.taken.values().any(|is_recording| *is_recording))
     }
 
     /// The items that may run now.
     fn queue(&self, known: &Knowledge, seed: u64) -> Queue<'_> {
         let results = &known.learned.worklists[&self.name].results;
+        let ListState { taken, alone, .. } = &known.lists[&self.name];
         let mut queue = Queue::new(self.picks, seed);
         queue.has_other_requests = !self.context.is_first_workload;
-        for (at, (entry, item)) in self.items.iter().enumerate() {
-            let is_taken = known.taken[&self.name].contains_key(&entry.key);
-            let urgency = results.urgency(entry, &self.context).filter(|_| !is_taken);
+        for (at, Listed { entry, item, goal }) in self.items.iter().enumerate() {
+            let urgency = results.urgency(entry, &self.context).filter(|_| !taken.contains_key(&entry.key));
             queue.count(item, urgency);
 
-            let goal = self.goal(at);
             let urgency = match (urgency, goal) {
                 (Some(urgency), Some(goal)) if goal.is_open => urgency.min(Urgency::Untried),
                 // Random plans repeat the plain faults.
                 (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
                 _ => continue,
             };
-            let is_alone =
-                urgency == Urgency::Missed || known.alone.get(&self.name).is_some_and(|keys| keys.contains(&entry.key));
+            let is_alone = urgency == Urgency::Missed || alone.contains(&entry.key);
             let position = if is_alone { ChainPosition::Alone } else { item.position };
             let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
-            queue.waiting.push(Queued { at, item, goal, urgency, tries, position });
+            queue.waiting.push(Queued { at, item, goal: goal.as_ref(), urgency, tries, position });
         }
 
         // A recording brings new items, which are better than any repetition.
@@ -292,7 +294,7 @@ impl Worklist {
         let fitting = (turn.left / 2).min(CHAIN_TIME_MAX).div_duration_f64(episode_time) as usize;
 
         let mut queue = self.queue(known, turn.seed);
-        known.is_at_first_level.insert(self.name.clone(), queue.is_at_first_level());
+        self.state(known).is_at_first_level = self.value.is_none() && queue.is_at_first_level();
         queue.keep(wanted);
         for _ in 0..DRAWS {
             let chain = queue.take_chain(self.chain_length.min(fitting));
@@ -310,7 +312,7 @@ impl Worklist {
             let may_overrun = goal.is_some_and(|goal| goal.is_owed() || goal.is_urgent && !turn.left.is_zero());
             if chosen.expected * 5 / 4 <= turn.left || turn.is_first || may_overrun {
                 let taken = items.iter().map(|item| (key_for(item, goal), item.is_recording()));
-                known.taken.entry(self.name.clone()).or_default().extend(taken);
+                self.state(known).taken.extend(taken);
                 self.picks = queue.picks;
                 return Some(chosen);
             }
@@ -320,7 +322,7 @@ impl Worklist {
 
     /// The plan of a chain; `None` if the model does not allow it.
     fn draw(&self, known: &mut Knowledge, turn: &Turn<'_>, chain: &[Queued<'_>]) -> Option<Chosen> {
-        let Queued { at, item, goal, urgency, .. } = chain[0];
+        let Queued { item, goal, urgency, .. } = chain[0];
         // Only a repetition gets other requests than the recording had.
         let is_varied = urgency >= Urgency::Repeated || item.is_of_calls();
         let round = if is_varied { self.progress(known).results.tries(&key(item), &self.context) } else { 0 };
@@ -333,7 +335,7 @@ impl Worklist {
         plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
         Some(Chosen {
             work: if self.value.is_some() { Work::Values } else { chain[0].work() },
-            capture: self.capture(at, &drawn).into(),
+            capture: self.capture(item, goal, &drawn).into(),
             goal: goal.cloned(),
             items: Some((items, drawn)),
             value: self.label().map(str::to_owned),
@@ -347,8 +349,9 @@ impl Worklist {
         let Some((items, drawn)) = &chosen.items else { return };
         let goal = chosen.goal.as_ref();
         let has_failed_start = result.is_some_and(|(line, _)| line.outcome().never_started());
+        let taken = &mut self.state(known).taken;
         for (at, item) in items.iter().enumerate() {
-            let (taken, key) = (known.taken.entry(self.name.clone()).or_default(), key_for(item, goal));
+            let key = key_for(item, goal);
             taken.remove(&key);
             // After its second failed start, an item stays taken for the rest of this search. Its own plan may be the cause.
             if has_failed_start && at == 0 && !self.unstarted.insert(key.clone()) {
@@ -379,7 +382,7 @@ impl Worklist {
         let results = &self.progress(known).results;
         // The items of a value are listed with those of the defaults.
         let system = self.name.strip_suffix(&with_value("", self.label())).unwrap_or(&self.name);
-        let row = |(entry, item): &(Entry, Item)| {
+        let row = |Listed { entry, item, .. }: &Listed| {
             let (outcome, old) = results.outcome(&entry.key, &self.context.build);
             Row {
                 system: system.to_owned(),

@@ -69,7 +69,7 @@ impl Worklist {
                 Some(blamed) if at > *blamed.end() || at < *blamed.start() && lacks_reads => continue,
                 Some(blamed) if at < *blamed.start() => RunMark::Held,
                 Some(blamed) if blamed.start() < blamed.end() => {
-                    known.alone.entry(self.name.clone()).or_default().insert(key(item));
+                    self.state(known).alone.insert(key(item));
                     continue;
                 }
                 _ => line.mark,

@@ -45,9 +45,9 @@ impl Schedule {
         Duration::from_micros(chosen.choice.plan.length_us) + overhead * episodes
     }
 
-    /// The time that some work has had under all workloads. A run counts with its expected time until it ends.
+    /// The time that some work has had under all workloads.
     fn spent<'k>(&self, known: &'k mut Knowledge, work: Work) -> &'k mut Duration {
-        known.spent.entry((self.defaults.name.clone(), work)).or_default()
+        self.defaults.state(known).spent.entry(work).or_default()
     }
 
     fn next_of_values(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
