@@ -10,8 +10,12 @@ const FILES: [&str; 4] = ["a", "b", "c", "d"];
 
 pub fn trials() -> Vec<Trial> {
     let all = [
-        trial("chains: items hold in one run, but not one whose node refused its reads", || refusal("refuses")),
-        trial("chains: an item does not hold if it left a key that refuses writes", || refusal("locks")),
+        trial("chains: items hold in one run, but not one whose node refused its reads", refused_reads),
+        trial("chains: a key that refuses writes until the next restart is found", locked_key),
+        trial("chains: a divergence on overwriting is blamed on its item", divergence_on_write),
+        trial("chains: a peer that refuses reads for a while is asked again", || {
+            blame(&store("misleads-peer-late"), "linearizable");
+        }),
         trial("chains: a crash is blamed on its item", || late_flaw("panics", "c and d differ", 1)),
         trial("chains: the loss of an old key is blamed on its item", || late_flaw("forgets", "linearizable", 1)),
         trial("chains: a divergence is blamed on its item", || late_flaw("diverges", "n3 has diverged", 1)),
@@ -19,7 +23,7 @@ pub fn trials() -> Vec<Trial> {
             late_flaw("wears-out", "c and d differ", 2)
         }),
         trial("chains: wrong reads of a peer are blamed on their item", || {
-            blame("misleads-peer", "linearizable");
+            blame(&store("misleads-peer"), "linearizable");
         }),
         trial("chains: items run alone if a test judges the end of a run", with_test),
         trial("chains: an item does not hold if the event before its step did not recur", no_recurrence),
@@ -68,8 +72,8 @@ fn item(temblor: &Temblor, file: &str) -> Value {
     items.into_iter().find(|item| item["item"] == format!("crash after rename {file}")).unwrap()
 }
 
-fn refusal(flaw: &str) {
-    let temblor = store(flaw);
+fn refused_reads() {
+    let temblor = store("refuses");
     assert_says(&temblor.in_time(|| search_renames(&temblor), 0), "faults tried: at each step 4 of");
     assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "not-met", "held"]);
 }
@@ -84,16 +88,25 @@ fn with_test() {
     );
 }
 
-fn blame(flaw: &str, symptom: &str) -> Temblor {
-    let temblor = store(flaw);
-    let ended = search_renames(&temblor).expect(1);
-    assert_says(&ended, symptom);
-    assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "failed", "not-tried"]);
-    temblor
+fn locked_key() {
+    blame(&store("locks"), "no write of");
+}
+
+fn divergence_on_write() {
+    let temblor = store("diverges-on-write");
+    let command = "['sh', '-c', '[ {name} = n3 ] && cat $(dirname {data})/diverged 2>/dev/null || cat {data}/copy']";
+    temblor.write("store.toml", temblor.read("store.toml").replace("['cat', '{data}/copy']", command));
+    blame(&temblor, "n3 has diverged");
+}
+
+fn blame(temblor: &Temblor, symptom: &str) {
+    assert_says(&search_renames(temblor).expect(1), symptom);
+    assert_eq!(FILES.map(|file| item(temblor, file)["outcome"].take()), ["held", "held", "failed", "not-tried"]);
 }
 
 fn late_flaw(flaw: &str, symptom: &str, faults: usize) {
-    let temblor = blame(flaw, symptom);
+    let temblor = store(flaw);
+    blame(&temblor, symptom);
 
     // The episodes go first. The rest of shrinking has its own tests.
     let shrinking = temblor.start("shrink results/latest/runs/000001 --out shrunk");

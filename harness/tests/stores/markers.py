@@ -5,6 +5,7 @@ A crash between c and d sets the flaw off, until the next start repairs it. The 
 import json
 import os
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -12,25 +13,29 @@ FLAW = sys.argv[1]
 DATA = Path(os.environ["TEMBLOR_DATA_DIR"])
 LOG = DATA.parent / "log"
 MISLED = DATA.parent / "misled"
-LOCKED = DATA.parent / "locked"
+DAMAGED_KEYS = DATA.parent / "damaged-keys"
 
 
 def marker(name: str) -> str:
     return (DATA / name).read_text() if (DATA / name).exists() else ""
 
 
-def entries() -> list[tuple[int, int]]:
-    return [(key, value) for key, value in map(json.loads, LOG.read_text().split("\n")[:-1])]
+def entries() -> list[Any]:
+    """The key, the value and the node of each write."""
+    return [json.loads(line) for line in LOG.read_text().split("\n")[:-1]]
 
 
 def answer(body: dict[str, Any], is_damaged: bool) -> dict[str, Any]:
     if body["type"] == "init":
         return {"type": "init_ok"}
-    if body["type"] == "write" and FLAW == "locks" and str(body["key"]) in LOCKED.read_text().split():
-        return {"type": "error", "code": 11}
     if body["type"] == "write":
+        is_hit = str(body["key"]) in DAMAGED_KEYS.read_text().split()
+        if is_hit and FLAW == "locks":
+            return {"type": "error", "code": 11}
+        if is_hit and FLAW == "diverges-on-write":
+            (DATA.parent / "diverged").write_text(json.dumps({"position": 1, "state": True}))
         with LOG.open("a") as log:
-            log.write(json.dumps([body["key"], body["value"]]) + "\n")
+            log.write(json.dumps([body["key"], body["value"], DATA.name]) + "\n")
         for name in "abcd":
             (DATA / "new").write_text(str(body["msg_id"]))
             (DATA / "new").replace(DATA / name)
@@ -41,8 +46,10 @@ def answer(body: dict[str, Any], is_damaged: bool) -> dict[str, Any]:
     if is_damaged and FLAW == "refuses":
         return {"type": "error", "code": 14}
     if DATA.name == "n1" and MISLED.exists():
+        if FLAW == "misleads-peer-late" and time.time() < MISLED.stat().st_mtime + 1.5:
+            return {"type": "error", "code": 11}
         return {"type": "read_ok", "value": None}
-    values = dict(entries())
+    values = {key: value for key, value, _ in entries()}
     return {"type": "read_ok", "value": None if is_damaged and FLAW == "forgets" and body["key"] == 0 else values.get(body["key"])}
 
 
@@ -57,12 +64,15 @@ def main() -> None:
     is_damaged = marker("c") != marker("d") and not LOG.with_name("flawless").exists()
     if is_damaged and (FLAW == "panics" or FLAW == "wears-out" and len(marker("starts")) > 2):
         sys.exit("panic: c and d differ")
-    if is_damaged and FLAW == "misleads-peer":
+    if is_damaged and FLAW.startswith("misleads-peer"):
         MISLED.touch()
     else:
         MISLED.unlink(missing_ok=True)
-    latest = entries()[-6:] if is_damaged else []
-    LOCKED.write_text(" ".join(str(key) for key, _ in latest))
+    # The last write that was acknowledged before the crash is the one whose key clients avoid afterwards.
+    writes = entries()
+    interrupted = max((at for at, (_, _, node) in enumerate(writes) if node == DATA.name), default=0)
+    DAMAGED_KEYS.write_text(str(writes[interrupted - 1][0]) if is_damaged else "")
+    (DATA.parent / "diverged").unlink(missing_ok=True)
     (DATA / "copy").write_text(json.dumps({"position": 1, "state": is_damaged and FLAW == "diverges"}))
 
     for request in map(json.loads, sys.stdin):

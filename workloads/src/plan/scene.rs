@@ -38,7 +38,7 @@ pub struct Scene {
 pub enum SceneCheck {
     /// No two replicas keep different states at the same position. They may lag.
     NoDivergence,
-    /// The system works, and all replicas agree. Such a scene begins a new *episode*.
+    /// The system works, all replicas agree, and the latest registers can be written again. Such a scene begins a new *episode*.
     Recovered,
 }
 

@@ -6,6 +6,7 @@ mod catch_up;
 pub(super) mod closing;
 mod conditions;
 mod drain;
+mod episode_keys;
 mod faulty_nodes;
 mod final_reads;
 mod first_start;

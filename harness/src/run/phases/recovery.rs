@@ -154,7 +154,7 @@ impl Conductor<'_> {
         !self.phases.recovery.unread.is_empty() || self.phases.recovery.owes_every_node && !self.is_every_node_read()
     }
 
-    fn is_every_node_read(&self) -> bool {
+    pub(super) fn is_every_node_read(&self) -> bool {
         (0..self.nodes.len())
             .all(|node| self.phases.recovery.readers.contains(&node) || !self.cluster().takes_requests(node))
     }

@@ -59,11 +59,37 @@ impl Conductor<'_> {
         }
         let is_series = matches!(self.workload.finals, Finals::Series(_));
         let unpolled = self.keys().into_iter().filter(|key| is_series && !self.phases.finals.answered.contains(key));
-        let used = self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64;
         // Transactions count their own values.
-        let number = self.task.plan.bodies.values().map(largest).fold(used, u64::max);
+        let number = self.task.plan.bodies.values().map(largest).fold(self.last_probe_number(), u64::max);
         self.phases.rewrite = Rewrite { waiting: unpolled.collect(), number, ..Rewrite::default() };
         true
+    }
+
+    /// Begins to write these registers again, in the middle of a plan.
+    pub(super) fn begin_early_rewrite(&mut self, keys: BTreeSet<u64>) {
+        let waiting = keys.into_iter().collect();
+        self.phases.rewrite =
+            Rewrite { waiting, number: self.last_probe_number(), is_writing: true, ..Rewrite::default() };
+    }
+
+    /// Sends those of these writes that are due. Returns whether all have succeeded, which ends the rewrite.
+    pub(super) fn look_at_early_rewrite(&mut self) -> bool {
+        self.look_at_rewrite();
+
+        // Later probes must not write the same values.
+        let used = self.phases.rewrite.number - self.phases.extent.last_number;
+        self.phases.probe_rounds = self.phases.probe_rounds.max(used.div_ceil(self.nodes.len() as u64));
+
+        let is_done = self.phases.rewrite.waiting.is_empty() && self.phases.rewrite.tried.is_empty();
+        if is_done {
+            self.phases.rewrite = Rewrite::default();
+        }
+        is_done
+    }
+
+    /// No operation or probe so far has a greater number than this.
+    fn last_probe_number(&self) -> u64 {
+        self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
     }
 
     /// Whether its writes may replace stored values. Those to logs and locks don't.

@@ -7,10 +7,13 @@ use temblor_workloads::plan::{Condition, SceneCheck};
 
 use super::Phase;
 use super::conditions::Progress;
+use super::episode_keys::EpisodeKeys;
 use super::replicas::scenes::CheckState;
+use super::rewrite::Rewrite;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
+use crate::run::requests::clients::Pending;
 use crate::run::schedule::position;
 
 /// The interval at which the wait checks its condition, in ns.
@@ -26,6 +29,7 @@ pub(in crate::run) struct Scenes {
     /// How many have begun.
     pub begun: usize,
     pub faults: Progress,
+    pub keys: EpisodeKeys,
     /// The number of the last request before the latest one.
     pub first_request: u64,
     /// How many of them began although the system did not work.
@@ -51,8 +55,17 @@ pub(in crate::run) struct Wait {
     since: u64,
     /// Whether they were from its beginning on.
     was_ready: bool,
-    /// The check of the replicas, once all other waiting is over.
-    check: Option<SceneCheck>,
+    /// The check that is under way, once all other waiting is over.
+    check: Option<Check>,
+}
+
+/// The checks before a scene, in their order.
+#[derive(Clone, Copy, Debug)]
+enum Check {
+    Replicas(SceneCheck),
+    Keys,
+    /// A replica may diverge only when a damaged key is overwritten.
+    ReplicasAfterKeys,
 }
 
 impl Conductor<'_> {
@@ -111,6 +124,7 @@ impl Conductor<'_> {
     /// Leaves out the rest of a real system's scenes, because they could show nothing more.
     pub(in crate::run) fn cut_short(&mut self, why: &str) {
         self.phases.scenes.is_cut_short = true;
+        self.phases.rewrite = Rewrite::default();
         self.report.notes.push(format!("the rest of the plan was skipped because {why}"));
         self.phases.current = Phase::Main(self.now_ns);
     }
@@ -235,22 +249,46 @@ impl Conductor<'_> {
         self.phases.current = Phase::Waiting(wait);
     }
 
-    /// Begins the next scene, or first the check of the replicas that it asks for.
+    /// Begins the next scene, or first the checks that it asks for.
     fn end_wait(&mut self, wait: Wait) {
         match self.task.plan.scenes[self.phases.scenes.begun].check {
             Some(check) if self.is_check_due(check) => {
                 self.begin_scene_check();
-                self.look_at_check(wait, check);
+                self.look_at_check(wait, Check::Replicas(check));
             }
-            _ => self.begin_scene(),
+            _ => self.check_keys(wait),
         }
     }
 
-    fn look_at_check(&mut self, wait: Wait, check: SceneCheck) {
-        match self.advance_scene_check(check) {
-            CheckState::Passed => self.begin_scene(),
-            CheckState::Failed => self.cut_short("the replicas did not agree, and more load could have hidden that"),
-            CheckState::Pending => {
+    fn check_keys(&mut self, wait: Wait) {
+        if self.begin_key_check() {
+            self.look_at_check(wait, Check::Keys);
+        } else {
+            self.begin_scene();
+        }
+    }
+
+    fn look_at_check(&mut self, wait: Wait, check: Check) {
+        let state = match check {
+            Check::Replicas(wanted) => self.advance_scene_check(wanted),
+            Check::Keys => self.advance_key_check(),
+            Check::ReplicasAfterKeys => self.advance_scene_check(SceneCheck::Recovered),
+        };
+
+        match (state, check) {
+            (CheckState::Passed, Check::Replicas(_)) => self.check_keys(wait),
+            (CheckState::Passed, Check::Keys) if self.is_check_due(SceneCheck::Recovered) => {
+                self.begin_scene_check();
+                self.look_at_check(wait, Check::ReplicasAfterKeys);
+            }
+            (CheckState::Passed, _) => self.begin_scene(),
+            (CheckState::Failed, Check::Keys) => {
+                self.cut_short("a key refused writes, and a restart could have hidden that")
+            }
+            (CheckState::Failed, _) => {
+                self.cut_short("the replicas did not agree, and more load could have hidden that")
+            }
+            (CheckState::Pending, _) => {
                 self.phases.current =
                     Phase::Waiting(Wait { check: Some(check), look_ns: self.now_ns + LOOK_NS, ..wait });
             }
@@ -261,10 +299,22 @@ impl Conductor<'_> {
         matches!(self.phases.current, Phase::Waiting(Wait { check: Some(_), .. }))
     }
 
-    /// Notes whether a node has served the request with this number, if the present scene has sent it.
-    pub(in crate::run) fn note_service(&mut self, node: usize, request: u64, is_served: bool) {
-        if self.task.is_real && request > self.phases.scenes.first_request {
-            let key = (self.phases.scenes.begun, self.cluster().meant(self.name(node)));
+    /// Notes a moment at which the system may lose data, so that earlier reads don't count for the episode.
+    pub(in crate::run) fn forget_episode_reads(&mut self) {
+        self.phases.scenes.keys.forget_reads(self.requests.clients().latest());
+    }
+
+    /// Notes whether a real system has served a request.
+    pub(in crate::run) fn note_service(&mut self, pending: Pending, is_served: bool) {
+        if !self.task.is_real {
+            return;
+        }
+
+        if is_served {
+            self.phases.scenes.keys.note_served(pending);
+        }
+        if pending.msg_id > self.phases.scenes.first_request {
+            let key = (self.phases.scenes.begun, self.cluster().meant(self.name(pending.node)));
             *self.sightings.served.entry(key).or_insert(true) &= is_served;
         }
     }
@@ -275,6 +325,9 @@ impl Conductor<'_> {
         if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
             let role = self.layout.role_of(node);
             self.phases.scenes.swapped.extend(self.cluster().leader_of(role).map(|leader| (role, (node, leader))));
+        }
+        if scene.check == Some(SceneCheck::Recovered) {
+            self.phases.scenes.keys.begun_after = self.requests.clients().latest();
         }
         (self.phases.scenes.begun, self.phases.scenes.first_request) =
             (self.phases.scenes.begun + 1, self.requests.clients().latest());

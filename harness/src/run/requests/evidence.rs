@@ -1,11 +1,14 @@
 //! Tells the workload's [`Evidence`] about requests and disruptions, and sends the reads that it asks for.
 
+use std::collections::BTreeSet;
+
 use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::request::Effect;
 use temblor_workloads::workloads::{Evidence, Finals, RequestEnd, Route, Workload};
 
 use super::clients::Pending;
 use super::{NO_SUCH_KEY, NOT_SUPPORTED, UNAVAILABLE};
+use crate::run::client_op::Asked;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::nodes::state::Stage;
 use crate::run::recorder::Type;
@@ -18,6 +21,7 @@ pub(in crate::run) fn of(task: &Task<'_>, workload: &'static Workload) -> Option
 impl Conductor<'_> {
     /// Notes a moment at which the system may lose data. After the heal, the final reads see to that.
     pub(in crate::run) fn note_disruption(&mut self) {
+        self.forget_episode_reads();
         if let Some(evidence) = self.evidence_until_drain() {
             evidence.disrupted();
         }
@@ -33,7 +37,8 @@ impl Conductor<'_> {
     }
 
     fn evidence_until_drain(&mut self) -> Option<&mut Evidence> {
-        self.requests.evidence.as_mut().filter(|_| self.phases.is_before_drain())
+        // A rewrite asks node after node, so refusals are normal then, and its keys have just been read.
+        self.requests.evidence.as_mut().filter(|_| self.phases.is_before_drain() && !self.phases.is_rewriting())
     }
 
     /// Where the operation with this number and key goes.
@@ -64,7 +69,7 @@ impl Conductor<'_> {
             evidence.ended(pending.msg_id, end);
         }
 
-        self.note_service(pending.node, pending.msg_id, end == RequestEnd::Served);
+        self.note_service(pending, end == RequestEnd::Served);
         if matches!(end, RequestEnd::Unavailable | RequestEnd::Unknown) {
             self.note_outage(pending);
         }
@@ -90,6 +95,16 @@ impl Conductor<'_> {
         for asked in evidence.map(Evidence::missing_reads).unwrap_or_default() {
             self.serving().into_iter().for_each(|node| self.read_soon(node, asked));
         }
+    }
+
+    /// The reads that have to succeed before their keys may be overwritten.
+    pub(in crate::run) fn missing_evidence_reads(&self) -> BTreeSet<Asked> {
+        self.requests.evidence.as_ref().map(Evidence::missing_reads).unwrap_or_default()
+    }
+
+    /// The keys and substitutes that were written after the request with this number.
+    pub(in crate::run) fn keys_written_since(&self, request: u64) -> BTreeSet<u64> {
+        self.requests.evidence.iter().flat_map(|evidence| evidence.written_since(request)).collect()
     }
 
     /// The keys that have stood in for those of the plan.

@@ -39,8 +39,6 @@ pub struct Episode {
     pub ending: Vec<usize>,
     /// The nodes that have to serve the reads before its last scene, because another episode follows.
     pub readers: Vec<String>,
-    /// The scene of the next episode that waits until the registers of this one are written again. Some node has to accept that.
-    pub rewrite: Option<usize>,
     /// The ids of the faults that have to take effect.
     pub(super) faults: Vec<u32>,
     /// Whether the victim's calls are counted from its next start.
@@ -89,7 +87,7 @@ impl<'a> Script<'a> {
 
     /// Adds the episodes of these items.
     pub fn play_all(&mut self, items: &'a [Item], round: u32) -> Vec<Episode> {
-        let mut episodes: Vec<Episode> = Vec::new();
+        let mut episodes = Vec::new();
         for (at, item) in items.iter().enumerate() {
             let first_scene = self.draft.plan.scenes.len();
             self.begin_episode(&item.place, at);
@@ -102,10 +100,6 @@ impl<'a> Script<'a> {
                 Task::Sweep { target } => (vec![self.play_plain(*target)], 0..0),
             };
 
-            if let Some(previous) = episodes.last_mut() {
-                previous.rewrite = self.rewrite.take();
-            }
-
             let readers = if at + 1 < items.len() { self.end_episode() } else { Vec::new() };
             let ending = if item.is_recording() { Vec::new() } else { std::mem::take(&mut self.ending) };
             let scenes = first_scene..self.draft.plan.scenes.len();
@@ -115,32 +109,11 @@ impl<'a> Script<'a> {
                 situation,
                 ending,
                 readers,
-                rewrite: None,
                 faults,
                 counts_from_start: self.counts_from_start,
             });
         }
         episodes
-    }
-
-    /// Writes the registers of the previous episode again, as the end of a run would. A key may refuse writes only until the next
-    /// restart. This follows the comparison of the replicas, because a write repairs a wrong copy.
-    pub fn rewrite_previous_keys(&mut self) {
-        let setting = self.draft.setting;
-        // If only final reads are judged, the old values have to stay.
-        if setting.asks != Ask::Write || !self.planner.judges_each_read || !self.allows_chains() {
-            return;
-        }
-
-        let knows_primary = setting.leader || setting.features.fixed_primary;
-        let nodes = self.addressees(if knows_primary { &self.nodes()[..1] } else { self.nodes() });
-        for key in self.previous_keys.clone() {
-            for node in &nodes {
-                self.draft.add_request(self.now(), node.clone(), Ask::Write, key);
-            }
-        }
-        self.rewrite = Some(self.draft.plan.scenes.len());
-        self.wait(Condition::Answered(nodes), None);
     }
 
     /// Brings all nodes back and reads the episode's keys. Returns the nodes that have to serve those reads.

@@ -64,6 +64,12 @@ impl Script<'_> {
 
         let victim = self.victim.clone();
         let rounds = if self.situation.allows_damage() { self.nodes().len() - 1 } else { 0 };
+        // Such an action may also be maintenance, and repair damage that only the next start would meet.
+        if !has_leader_action && rounds > 0 && !actions.is_empty() {
+            self.restart(&victim);
+            self.serve();
+        }
+
         for action in (0..rounds).flat_map(|_| &actions) {
             let id = if has_leader_action {
                 let peer = Some(victim.clone());

@@ -1,7 +1,6 @@
 //! Writes the plan of an item from beginning to end: requests, faults, and the waits between them.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use super::ItemPlanner;
 use super::situations::Situation;
@@ -26,7 +25,7 @@ const REGISTERS_MAX: u64 = 40;
 /// Locks are held for a while, so many requests need more of them.
 const LOCKS: u64 = 12;
 /// The locks that are held throughout, their most renewals, and how often each is asked for after a fault.
-const HELD: Range<u64> = 1_000_000..1_000_008;
+const HELD: std::ops::Range<u64> = 1_000_000..1_000_008;
 const RENEWALS: u64 = 200;
 const CONTENDERS: u64 = 4;
 
@@ -48,10 +47,7 @@ pub(super) struct Script<'a> {
     pub counts_from_start: bool,
     /// How many episodes came before the present one.
     pub episode: usize,
-    /// The registers of the previous episode, and the position of the scene that waits until they are written again.
-    pub previous_keys: Range<u64>,
-    pub rewrite: Option<usize>,
-    /// The first key and the position of the first operation of the present episode.
+    /// The first key and the position of the first operation of that episode.
     first_key: u64,
     first_operation: usize,
     /// The first key that no request has used.
@@ -79,8 +75,6 @@ impl<'a> Script<'a> {
             ending: Vec::new(),
             counts_from_start: false,
             episode: 0,
-            previous_keys: 0..0,
-            rewrite: None,
             first_key: 0,
             first_operation: 0,
             next_key: 0,
@@ -92,7 +86,6 @@ impl<'a> Script<'a> {
         self.situation = situation;
         self.victim = situation.victim(self.nodes());
         self.episode = number;
-        self.previous_keys = self.first_key..self.next_key;
         self.first_key = self.next_key;
         self.first_operation = self.draft.plan.operations.len();
         self.draft.chance = Generator::new(mix(0, &[self.round.into()]));

@@ -220,7 +220,6 @@ impl Script<'_> {
             self.hold_locks();
         } else {
             self.draft.plan.scenes.last_mut().expect("one has begun").check = Some(SceneCheck::Recovered);
-            self.rewrite_previous_keys();
             if self.situation.needs_fresh_nodes() {
                 self.nodes().iter().for_each(|node| self.restart(node));
                 self.wait_until_it_works(true);

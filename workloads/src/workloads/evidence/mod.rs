@@ -244,6 +244,12 @@ impl Evidence {
         keys.filter(|key| key.1 > 0 && !self.storage.has_named_keys).map(|key| self.number(key))
     }
 
+    /// The numeric keys, substitutes included, that may have data from after the request with this number.
+    pub fn written_since(&self, request: u64) -> impl Iterator<Item = u64> {
+        let written = self.keys.all().filter(move |(_, state)| state.last_write > request && state.may_have_data());
+        written.map(|(key, _)| self.number(key))
+    }
+
     /// Whether the last acknowledged write of each key was read after each disruption, before it was overwritten.
     pub fn is_complete(&self) -> bool {
         !self.has_overwritten_unread

@@ -42,7 +42,7 @@ impl Miss {
             Self::HardlyTested => "its run tested too little",
             Self::NoVerdict => "its run had no verdict",
             Self::OtherCall => "its fault may have hit another call",
-            Self::UnreadEpisode => "its keys could not be read, or written again, before the next item of its chain",
+            Self::UnreadEpisode => "some node did not serve its reads before the next item of its chain",
             Self::UnreadWrites => "some writes from before its fault were never read",
         }
     }
@@ -185,12 +185,12 @@ fn was_met(scene: usize, observed: &Observed) -> bool {
     scene < observed.scenes && !observed.expired.contains(&scene)
 }
 
-/// Whether the keys of an episode were read, and written again, before the next episode's fault.
+/// Whether the keys of an episode were read before the next episode's fault.
 fn has_served_its_keys(episode: &Episode, observed: &Observed) -> bool {
     let last = episode.scenes.end - 1;
     let has_read = |node: &String| was_met(last, observed) && observed.served.contains(&(last, node.clone()));
-    let was_written = |scene| was_met(scene, observed) && observed.served.iter().any(|(its, _)| *its == scene);
-    episode.readers.iter().all(has_read) && episode.rewrite.is_none_or(was_written)
+    // The wait before the next episode expires if a peer does not serve them.
+    episode.readers.iter().all(has_read) && was_met(episode.scenes.end, observed)
 }
 
 /// Whether the victim of an episode showed this event in its situation. What it does after a crash does not count.
@@ -251,6 +251,10 @@ mod tests {
                 actions,
                 "{text}"
             );
+
+            // An action could repair what the second start would meet.
+            let before_actions = plan.faults.iter().take_while(|fault| !fault.is_meant_by("stream-step-down"));
+            assert_eq!(before_actions.count(), actions, "{text}");
         }
     }
 

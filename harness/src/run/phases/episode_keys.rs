@@ -1,0 +1,130 @@
+//! Between two episodes, the registers of the first are read and written again, as at the end of a run.
+//!
+//! A key may refuse writes only until the next restart, which the next episode brings. A write repairs a wrong copy, so each node has
+//! to serve the old value first.
+
+use std::collections::BTreeSet;
+
+use temblor_workloads::plan::{Ask, SceneCheck};
+
+use super::replicas::scenes::CheckState;
+use crate::run::client_op::Asked;
+use crate::run::conductor::Conductor;
+use crate::run::requests::clients::Pending;
+use crate::store::event_logs::judges;
+
+/// The longest wait for the reads, and then for the writes, in ns. A new cluster is cheaper than a longer one.
+const WAIT_NS: u64 = 10_000_000_000;
+/// The interval between two attempts to read, in ns.
+const RETRY_NS: u64 = 250_000_000;
+
+/// The state of the check of an episode's keys.
+#[derive(Debug, Default)]
+pub(in crate::run) struct EpisodeKeys {
+    /// The number of the last request before the episode, and before the latest disruption.
+    pub begun_after: u64,
+    disrupted_after: u64,
+    /// Each node and key for which a read was served since that disruption.
+    served: BTreeSet<(usize, u64)>,
+    keys: BTreeSet<u64>,
+    next_read_ns: u64,
+    deadline_ns: u64,
+}
+
+impl EpisodeKeys {
+    /// Forgets the reads up to the request with this number, because the system may have lost data since.
+    pub fn forget_reads(&mut self, latest: u64) {
+        self.disrupted_after = latest;
+        self.served.clear();
+    }
+
+    /// Notes a request that succeeded.
+    pub fn note_served(&mut self, pending: Pending) {
+        if let Asked::Read(key) = pending.asked
+            && pending.msg_id > self.disrupted_after
+        {
+            self.served.insert((pending.node, key));
+        }
+    }
+}
+
+impl Conductor<'_> {
+    /// Begins the check, if an episode with registers ends before the next scene. Returns whether it did.
+    pub(super) fn begin_key_check(&mut self) -> bool {
+        let begun = self.phases.scenes.begun;
+        let ends_episode = begun > 0 && self.task.plan.scenes[begun].check == Some(SceneCheck::Recovered);
+        // If only the final reads are judged, the old values have to stay.
+        let may_overwrite = self.workload.asks == Ask::Write && judges(self.task.header, "linearizable");
+        if !ends_episode || !may_overwrite || !self.task.is_real {
+            return false;
+        }
+
+        // One key stands for those of earlier episodes. The others keep their old values, which a later fault may lose.
+        let mut keys = self.keys_written_since(self.phases.scenes.keys.begun_after);
+        keys.extend(self.phases.extent.keys.first());
+        self.phases.scenes.keys.keys = keys;
+        self.set_key_deadline();
+        true
+    }
+
+    /// Sends the reads or writes that are due. The check fails if some key can't be written.
+    pub(super) fn advance_key_check(&mut self) -> CheckState {
+        if !self.phases.is_rewriting() {
+            return self.advance_reads();
+        }
+
+        if self.look_at_early_rewrite() {
+            CheckState::Passed
+        } else if self.now_ns >= self.phases.scenes.keys.deadline_ns {
+            CheckState::Failed
+        } else {
+            CheckState::Pending
+        }
+    }
+
+    fn advance_reads(&mut self) -> CheckState {
+        let mut missing = self.missing_episode_reads();
+        if missing.is_empty() {
+            let keys = std::mem::take(&mut self.phases.scenes.keys.keys);
+            self.begin_early_rewrite(keys);
+            self.set_key_deadline();
+            return CheckState::Pending;
+        }
+
+        // A node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing.
+        if self.now_ns >= self.phases.scenes.keys.deadline_ns {
+            self.sightings.expired.push(self.phases.scenes.begun);
+            return CheckState::Passed;
+        }
+
+        if self.now_ns >= self.phases.scenes.keys.next_read_ns {
+            self.phases.scenes.keys.next_read_ns = self.now_ns + RETRY_NS;
+            missing.retain(|(node, _)| !self.is_busy_since(*node, self.phases.scenes.first_request));
+            for (node, key) in missing {
+                self.read(node, Asked::Read(key));
+            }
+        }
+        CheckState::Pending
+    }
+
+    /// The nodes and keys that still need a read. Unless all nodes serve reads, any one of them is enough for a key.
+    fn missing_episode_reads(&self) -> Vec<(usize, u64)> {
+        let EpisodeKeys { keys, served, .. } = &self.phases.scenes.keys;
+        let needs_every_node = self.is_every_node_read();
+        let unread = self.missing_evidence_reads();
+
+        let mut missing = Vec::new();
+        for node in (0..self.nodes.len()).filter(|node| self.cluster().takes_requests(*node)) {
+            for &key in keys {
+                if unread.contains(&Asked::Read(key)) || needs_every_node && !served.contains(&(node, key)) {
+                    missing.push((node, key));
+                }
+            }
+        }
+        missing
+    }
+
+    fn set_key_deadline(&mut self) {
+        self.phases.scenes.keys.deadline_ns = self.now_ns + WAIT_NS.min(self.task.bound_ms * 1_000_000);
+    }
+}
