@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::explore::{counts, example};
 use super::{assert_says, trial};
@@ -24,9 +24,10 @@ pub fn trials() -> Vec<Trial> {
     let found = FLAWS.map(|(flaws, fault, cause)| {
         trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
     });
-    let others: [(&str, fn()); 11] = [
+    let others: [(&str, fn()); 12] = [
         ("linux: O_DSYNC does not sync the other writes to a file", synchronous_header),
         ("linux: a kill can't come between a write with O_DSYNC and its sync", killed_synchronous_write),
+        ("linux: a write with O_DSYNC is also synced if only its process is killed", killed_synchronous_writer),
         ("linux: a file that replaces another needs a sync, except with dioread_lock", replacement),
         ("linux: a failed sync is also reported to a second descriptor", two_descriptors),
         ("exploring retries only the saved plans whose faults were requested", plans_in_scope),
@@ -167,6 +168,37 @@ fn killed_synchronous_write() {
     temblor.write("store.toml", temblor.read("store.toml").replace("'serves-at-once'", "'serves-at-once', 'dsync'"));
     temblor.run_in_time(&format!("run store.toml --plan {}/plan.json --out again", example(&temblor)), 0);
     explore("serves-at-once dsync", flags, 0);
+}
+
+fn killed_synchronous_writer() {
+    let temblor = Temblor::new();
+    temblor.write("store.py", include_str!("synchronous.py"));
+    temblor.write(
+        "store.toml",
+        "format = 1\nabout = 'a'\nnodes = 1\nsurvives = ['disk', 'io']\nmodel.settle = '5s'\npromises.lin-kv = ['linearizable']\n\
+         adapter = { asks = ['lin-kv'], command = ['python3', '-S', '{here}/store.py'] }\n\
+         process = [{ name = 'db', command = ['python3', '-S', '{here}/store.py', '{data}'] }, \
+                    { name = 'idle', command = ['sleep', '600'] }]",
+    );
+
+    // The kill comes during the last write. The restarted server serves its value, and then the power fails.
+    let mut operations = Vec::new();
+    for (number, at_ms) in (1..).zip([10, 15, 20, 25, 30, 35, 150, 2_200, 2_210, 2_220, 2_230, 2_240, 2_250]) {
+        let ask = if at_ms < 1_000 { "write" } else { "read" };
+        operations.push(json!({ "when": { "at_us": at_ms * 1_000 }, "node": "n1", ask: number, "key": 0 }));
+    }
+    let slow = json!({ "disk-slow": { "node": "n1", "delay_us": 300_000, "writes": true } });
+    let faults = json!([
+        { "id": 1, "when": { "at_us": 100_000 }, "for_us": 500_000, "fault": slow },
+        { "id": 2, "when": { "at_us": 300_000 }, "for_us": 400_000, "on": "node.db", "fault": { "kill": { "node": "n1" } } },
+        { "id": 3, "when": { "at_us": 2_500_000 }, "for_us": 50_000, "fault": { "power-failure": { "keep_ppm": 0 } } },
+    ]);
+    let plan = json!({
+        "format": 1, "algorithm": "store.toml", "workload": "lin-kv", "seed": 1, "nodes": ["n1"], "length_us": 2_900_000,
+        "operations": operations, "faults": faults,
+    });
+    temblor.write("plan.json", plan.to_string());
+    temblor.run_in_time("run store.toml --plan plan.json", 0);
 }
 
 fn replacement() {

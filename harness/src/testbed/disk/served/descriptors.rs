@@ -27,8 +27,9 @@ impl Descriptors {
         self.open.insert(handle, Descriptor { ino, has_error: false, unsynced: BTreeMap::new() });
     }
 
-    pub fn close(&mut self, handle: u64) {
-        self.open.remove(&handle);
+    /// Forgets a handle. Returns the bytes of the synchronous writes whose threads were killed before their syncs.
+    pub fn close(&mut self, handle: u64) -> Vec<Range<u64>> {
+        self.open.remove(&handle).into_iter().flat_map(|descriptor| descriptor.unsynced.into_values()).collect()
     }
 
     /// Records a piece of a synchronous write. The kernel splits large ones.

@@ -341,13 +341,12 @@ impl Filesystem for Mount {
         let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
         // `O_SYNC` includes this bit, and the kernel also sets it for a write with `RWF_DSYNC`.
         let is_synchronous = !is_mapped && opened.0 & libc::O_DSYNC != 0;
-        let extent = if opened.0 & libc::O_SYNC == libc::O_SYNC { Extent::All } else { Extent::Data };
         let (thread, descriptors) = (request.pid(), Arc::clone(&self.descriptors));
         let effect = move |volume: &mut Volume| {
             let count = write(volume, ino.0, from, &bytes)?;
             if is_synchronous && count > 0 {
                 locked(&descriptors).wrote_synchronously(handle.0, thread, from..from + count as u64);
-                volume.expect_sync(ino.0, from..from + count as u64, extent);
+                volume.expect_sync(ino.0, from..from + count as u64, sync_extent(opened));
             }
             Ok(count)
         };
@@ -366,7 +365,9 @@ impl Filesystem for Mount {
     ) {
         let descriptors = Arc::clone(&self.descriptors);
         self.empty(None, reply, move |volume| {
-            locked(&descriptors).close(handle.0);
+            for bytes in locked(&descriptors).close(handle.0) {
+                volume.sync_range(ino.0, &bytes, sync_extent(flags));
+            }
             if flags.0 & libc::O_ACCMODE != libc::O_RDONLY {
                 volume.close(ino.0);
             }
@@ -464,6 +465,11 @@ impl Filesystem for Mount {
 
 fn locked(descriptors: &Mutex<Descriptors>) -> MutexGuard<'_, Descriptors> {
     descriptors.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// What the sync of a synchronous write covers.
+fn sync_extent(opened: OpenFlags) -> Extent {
+    if opened.0 & libc::O_SYNC == libc::O_SYNC { Extent::All } else { Extent::Data }
 }
 
 /// With `O_DIRECT`, a disk takes whole sectors only.
