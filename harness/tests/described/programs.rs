@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{IDLE, assert_says, daemon, describe, registers, trial};
 use crate::command::Temblor;
-use crate::runner::Trial;
+use crate::runner::{Need, Trial};
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 
@@ -15,6 +15,8 @@ pub fn trials() -> Vec<Trial> {
         trial("scripts run with a Python that has their modules, wherever those are", modules),
         trial("two roles have actions of one name, and the heal waits for an action's limit", actions),
         trial("--bin replaces a program, but not an argument that is spelled like it", same_word),
+        trial("--bin runs a file named *.py as it is in a bundled system", script_as_program)
+            .and([Need::Program("redis-server")]),
     ]
 }
 
@@ -86,4 +88,12 @@ fn same_word() {
         format!("format = 1\nabout = 'a'\nprograms = ['sleep']\nnodes = 1\nmodel.settle = '500ms'\n{daemons}\n{test}"),
     );
     temblor.run_in_time("run s.toml --nemesis none --time-limit 100ms --bin other/sleep", 0);
+}
+
+fn script_as_program() {
+    let temblor = Temblor::new();
+    temblor
+        .shell(r#"printf '#!/bin/sh\nexec %s "$@"\n' "$(command -v redis-server)" >wrap.py && chmod +x wrap.py"#)
+        .expect(0);
+    temblor.run_in_time("run redis --bin redis-server=./wrap.py --nemesis none --time-limit 1s", 0);
 }

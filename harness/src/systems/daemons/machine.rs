@@ -329,9 +329,9 @@ impl Real {
         words: &Words,
     ) -> Program {
         environment.extend(own.iter().map(|(name, value)| (name.clone(), self.with_chosen(value, words))));
-        let mut command = self.command(command, words);
-        self.use_python(&mut command, &mut environment);
-        Program { name: name.to_owned(), command, environment }
+        let mut filled = self.command(command, words);
+        self.use_python(command, &mut filled, &mut environment);
+        Program { name: name.to_owned(), command: filled, environment }
     }
 
     /// The base environment of all programs: a `PATH` in which the programs that the user chose come first.

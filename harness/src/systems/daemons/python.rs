@@ -68,14 +68,22 @@ impl Real {
         Some(format!("a python3 with {}", modules.join(" and ")))
     }
 
-    /// Makes a command run with the chosen Python, if the command is a Python script.
-    pub(super) fn use_python(&self, command: &mut Vec<String>, environment: &mut BTreeMap<String, String>) {
+    /// Makes a command run with the chosen Python, if the command is a Python script. `described` is the command before `--bin`
+    /// and the placeholders changed it.
+    pub(super) fn use_python(
+        &self,
+        described: &[String],
+        command: &mut Vec<String>,
+        environment: &mut BTreeMap<String, String>,
+    ) {
         let is_script = command.first().is_some_and(|program| program.ends_with(".py") && program.contains('/'));
         if !is_script {
             return;
         }
+
         // These scripts need only the standard library. Without -S, each start would run the hooks of all installed packages.
-        if !self.is_own() && self.description.python_modules.is_empty() {
+        let is_bundled = !self.is_own() && described.first().is_some_and(|program| program.starts_with("{here}/"));
+        if is_bundled && self.description.python_modules.is_empty() {
             command.splice(0..0, ["python3", "-S"].map(str::to_owned));
             return;
         }
