@@ -25,6 +25,16 @@ pub fn trials() -> Vec<Trial> {
         trial("chains: wrong reads of a peer are blamed on their item", || {
             blame(&store("misleads-peer"), "linearizable");
         }),
+        trial("chains: keys are read before they are written again", || {
+            assert_says(&two_episodes("forgets-at-start", &[200]).expect(1), "linearizable");
+        }),
+        trial("chains: an old value stays for the next restart to lose", || {
+            assert_says(&two_episodes("forgets-later", &[200, 700]).expect(1), "linearizable");
+            two_episodes("none", &[200, 700]).expect(0);
+        }),
+        trial("chains: no restart hides a key that nobody can read", || {
+            assert_says(&two_episodes("unreadable", &[200, 700]).expect(1), "recovers");
+        }),
         trial("chains: items run alone if a test judges the end of a run", with_test),
         trial("chains: an item does not hold if the event before its step did not recur", no_recurrence),
     ];
@@ -61,6 +71,31 @@ fn search(temblor: &Temblor, situation: &str, events: &[&str]) -> Ended {
         "[[scenario]]\nsystems = ['store.toml']\nworkloads = ['lin-kv']\nfaults = ['restart']\ntime-limit = '1s'";
     temblor.write("night.toml", format!("seed = 1\njobs = 1\nruns = 2\ncanary = false\nsearch = {{}}\n{scenario}"));
     temblor.run("campaign night.toml")
+}
+
+/// Runs a written plan on one node, with kills at these times in ms. Its second episode begins at 500 ms, and uses another key.
+fn two_episodes(flaw: &str, kills_ms: &[u64]) -> Ended {
+    let mut operations = Vec::new();
+    for nth in 1..=9 {
+        operations.push(json!({ "when": { "at_us": nth * 10_000 }, "node": "n1", "write": nth, "key": nth % 3 }));
+    }
+    for nth in 10..20 {
+        let ask = if nth % 2 == 0 { "write" } else { "read" };
+        operations.push(json!({ "when": { "at_us": 420_000 + nth * 10_000 }, "node": "n1", ask: nth, "key": 5 }));
+    }
+    let kill = |(id, at_ms): (u32, &u64)| {
+        let fault = json!({ "kill": { "node": "n1" } });
+        json!({ "id": id, "when": { "at_us": at_ms * 1_000 }, "for_us": 50_000, "fault": fault })
+    };
+    let plan = json!({
+        "format": 1, "algorithm": "store.toml", "workload": "lin-kv", "seed": 1, "nodes": ["n1"], "length_us": 1_000_000,
+        "operations": operations, "faults": Vec::from_iter((1..).zip(kills_ms).map(kill)),
+        "scenes": [{ "at_us": 0, "wait_us": 5_000_000 }, { "at_us": 500_000, "wait_us": 5_000_000, "check": "recovered" }],
+    });
+
+    let temblor = store(flaw);
+    temblor.write("plan.json", plan.to_string());
+    temblor.run("run store.toml --plan plan.json")
 }
 
 fn search_renames(temblor: &Temblor) -> Ended {

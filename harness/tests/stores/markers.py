@@ -14,6 +14,9 @@ DATA = Path(os.environ["TEMBLOR_DATA_DIR"])
 LOG = DATA.parent / "log"
 MISLED = DATA.parent / "misled"
 DAMAGED_KEYS = DATA.parent / "damaged-keys"
+# How many entries of the log the next start drops, and how many are dropped.
+DOOMED = DATA / "doomed"
+DROPPED = DATA.parent / "dropped"
 
 
 def marker(name: str) -> str:
@@ -45,11 +48,14 @@ def answer(body: dict[str, Any], is_damaged: bool) -> dict[str, Any]:
 
     if is_damaged and FLAW == "refuses":
         return {"type": "error", "code": 14}
+    if FLAW == "unreadable" and marker("starts") == "xx" and body["key"] == 1:
+        return {"type": "error", "code": 11}
     if DATA.name == "n1" and MISLED.exists():
         if FLAW == "misleads-peer-late" and time.time() < MISLED.stat().st_mtime + 1.5:
             return {"type": "error", "code": 11}
         return {"type": "read_ok", "value": None}
-    values = {key: value for key, value, _ in entries()}
+    dropped = int(DROPPED.read_text()) if DROPPED.exists() else 0
+    values = {key: value for key, value, _ in entries()[dropped:]}
     return {"type": "read_ok", "value": None if is_damaged and FLAW == "forgets" and body["key"] == 0 else values.get(body["key"])}
 
 
@@ -72,6 +78,12 @@ def main() -> None:
     writes = entries()
     interrupted = max((at for at, (_, _, node) in enumerate(writes) if node == DATA.name), default=0)
     DAMAGED_KEYS.write_text(str(writes[interrupted - 1][0]) if is_damaged else "")
+    if DOOMED.exists():
+        DOOMED.replace(DROPPED)
+    if FLAW == "forgets-at-start":
+        LOG.write_text("")
+    if FLAW == "forgets-later" and marker("starts") == "xx":
+        DOOMED.write_text(str(len(writes)))
     (DATA.parent / "diverged").unlink(missing_ok=True)
     (DATA / "copy").write_text(json.dumps({"position": 1, "state": is_damaged and FLAW == "diverges"}))
 

@@ -1,7 +1,7 @@
 //! Between two episodes, the registers of the first are read and written again, as at the end of a run.
 //!
 //! A key may refuse writes only until the next restart, which the next episode brings. A write repairs a wrong copy, so each node has
-//! to serve the old value first.
+//! to serve the old value first. A few keys are only read, because a later restart may still lose their values.
 
 use std::collections::BTreeSet;
 
@@ -17,6 +17,8 @@ use crate::store::event_logs::judges;
 const WAIT_NS: u64 = 10_000_000_000;
 /// The interval between two attempts to read, in ns.
 const RETRY_NS: u64 = 250_000_000;
+/// With fewer keys, all are written again.
+const KEYS_TO_SPARE_ONE: usize = 3;
 
 /// The state of the check of an episode's keys.
 #[derive(Debug, Default)]
@@ -46,6 +48,11 @@ impl EpisodeKeys {
             self.served.insert((pending.node, key));
         }
     }
+
+    /// Whether any node has served this key since the latest disruption.
+    fn was_read(&self, key: u64) -> bool {
+        self.served.iter().any(|(_, served)| *served == key)
+    }
 }
 
 impl Conductor<'_> {
@@ -67,7 +74,7 @@ impl Conductor<'_> {
         true
     }
 
-    /// Sends the reads or writes that are due. The check fails if some key can't be written.
+    /// Sends the reads or writes that are due. The check fails if some key can't be read or written.
     pub(super) fn advance_key_check(&mut self) -> CheckState {
         if !self.phases.is_rewriting() {
             return self.advance_reads();
@@ -85,14 +92,22 @@ impl Conductor<'_> {
     fn advance_reads(&mut self) -> CheckState {
         let mut missing = self.missing_episode_reads();
         if missing.is_empty() {
-            let keys = std::mem::take(&mut self.phases.scenes.keys.keys);
-            self.begin_early_rewrite(keys);
+            self.begin_early_rewrite(self.keys_to_rewrite());
             self.set_key_deadline();
             return CheckState::Pending;
         }
 
-        // A node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing.
         if self.now_ns >= self.phases.scenes.keys.deadline_ns {
+            if missing.iter().any(|(_, key)| !self.phases.scenes.keys.was_read(*key)) {
+                return CheckState::Failed;
+            }
+
+            // One node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing.
+            let node = self.name(missing[0].0);
+            let note = format!("{node} did not serve the keys of an episode, so they were not written again");
+            if !self.report.notes.contains(&note) {
+                self.report.notes.push(note);
+            }
             self.sightings.expired.push(self.phases.scenes.begun);
             return CheckState::Passed;
         }
@@ -107,16 +122,32 @@ impl Conductor<'_> {
         CheckState::Pending
     }
 
+    /// The keys of the check, except for an old one and a deleted one.
+    fn keys_to_rewrite(&self) -> BTreeSet<u64> {
+        let mut keys = self.phases.scenes.keys.keys.clone();
+        if keys.len() < KEYS_TO_SPARE_ONE {
+            return keys;
+        }
+
+        // The first key stands for the earlier episodes, so the second is the oldest of this one.
+        let oldest = keys.iter().nth(1).copied();
+        let deleted = self.deleted_keys().into_iter().rfind(|key| keys.contains(key));
+        keys.retain(|key| ![oldest, deleted].contains(&Some(*key)));
+        keys
+    }
+
     /// The nodes and keys that still need a read. Unless all nodes serve reads, any one of them is enough for a key.
     fn missing_episode_reads(&self) -> Vec<(usize, u64)> {
-        let EpisodeKeys { keys, served, .. } = &self.phases.scenes.keys;
+        let episode = &self.phases.scenes.keys;
         let needs_every_node = self.is_every_node_read();
         let unread = self.missing_evidence_reads();
 
         let mut missing = Vec::new();
         for node in (0..self.nodes.len()).filter(|node| self.cluster().takes_requests(*node)) {
-            for &key in keys {
-                if unread.contains(&Asked::Read(key)) || needs_every_node && !served.contains(&(node, key)) {
+            for &key in &episode.keys {
+                let is_served =
+                    if needs_every_node { episode.served.contains(&(node, key)) } else { episode.was_read(key) };
+                if !is_served || unread.contains(&Asked::Read(key)) {
                     missing.push((node, key));
                 }
             }

@@ -67,9 +67,15 @@ impl Conductor<'_> {
 
     /// Begins to write these registers again, in the middle of a plan.
     pub(super) fn begin_early_rewrite(&mut self, keys: BTreeSet<u64>) {
-        let waiting = keys.into_iter().collect();
-        self.phases.rewrite =
-            Rewrite { waiting, number: self.last_probe_number(), is_writing: true, ..Rewrite::default() };
+        // Time is short, and the other nodes may let each write time out.
+        let last_writer = self.phases.recovery.writes.iter().max_by_key(|(_, request)| **request);
+        self.phases.rewrite = Rewrite {
+            waiting: keys.into_iter().collect(),
+            server: last_writer.map_or(0, |(node, _)| *node),
+            number: self.last_probe_number(),
+            is_writing: true,
+            ..Rewrite::default()
+        };
     }
 
     /// Sends those of these writes that are due. Returns whether all have succeeded, which ends the rewrite.

@@ -283,7 +283,7 @@ impl Conductor<'_> {
             }
             (CheckState::Passed, _) => self.begin_scene(),
             (CheckState::Failed, Check::Keys) => {
-                self.cut_short("a key refused writes, and a restart could have hidden that")
+                self.cut_short("a key could not be read or written in time, and a restart could have hidden that")
             }
             (CheckState::Failed, _) => {
                 self.cut_short("the replicas did not agree, and more load could have hidden that")

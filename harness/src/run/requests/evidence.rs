@@ -107,6 +107,11 @@ impl Conductor<'_> {
         self.requests.evidence.iter().flat_map(|evidence| evidence.written_since(request)).collect()
     }
 
+    /// The keys and substitutes whose last acknowledged write was a delete.
+    pub(in crate::run) fn deleted_keys(&self) -> BTreeSet<u64> {
+        self.requests.evidence.iter().flat_map(Evidence::deleted).collect()
+    }
+
     /// The keys that have stood in for those of the plan.
     pub(in crate::run) fn substitute_keys(&self) -> impl Iterator<Item = u64> {
         self.requests.evidence.iter().flat_map(Evidence::substitutes)

@@ -57,14 +57,15 @@ impl Situation {
 impl<'a> Script<'a> {
     pub fn chain_position(&self, injection: &Injection) -> ChainPosition {
         let Situation { state, prelude, .. } = self.situation;
-        if !self.allows_chains() || *state == State::FirstStart {
+        // A node that joins is absent until then, so earlier episodes would lack their victim.
+        if !self.allows_chains() || matches!(state, State::FirstStart | State::Joins) {
             return ChainPosition::Alone;
         }
 
         let is_first = !prelude.is_short() || self.situation.needs_fresh_nodes() && self.crash().is_none();
         // Much data would slow down every later episode.
         let is_last = !prelude.is_short()
-            || matches!(state, State::Joins | State::Leaves)
+            || *state == State::Leaves
             || matches!(injection.mode, Mode::Error | Mode::Exact(CrashState::Damaged { .. }));
         match (is_first, is_last) {
             (true, true) => ChainPosition::Alone,

@@ -250,6 +250,12 @@ impl Evidence {
         written.map(|(key, _)| self.number(key))
     }
 
+    /// The numeric keys, substitutes included, whose last acknowledged write was a delete.
+    pub fn deleted(&self) -> impl Iterator<Item = u64> {
+        let deleted = self.keys.all().filter(|(_, state)| state.is_acknowledged && !state.has_value);
+        deleted.map(|(key, _)| self.number(key))
+    }
+
     /// Whether the last acknowledged write of each key was read after each disruption, before it was overwritten.
     pub fn is_complete(&self) -> bool {
         !self.has_overwritten_unread

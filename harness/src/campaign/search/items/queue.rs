@@ -171,9 +171,14 @@ mod tests {
 
     /// The aimed items of a system that takes the same steps in all situations.
     fn list() -> (ItemPlanner, Vec<Item>) {
+        list_under(&["all"])
+    }
+
+    fn list_under(faults: &[&str]) -> (ItemPlanner, Vec<Item>) {
         let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
         let system = System::find(&args, None).unwrap();
-        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
+        let nemesis = faults.iter().map(|name| (*name).to_owned()).collect();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis, ..Wishes::default() };
         let mut planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
         planner.has_disks = true;
         planner.compares_replicas = true;
@@ -238,6 +243,26 @@ mod tests {
             let mut drawn = picks.iter().skip(1).step_by(2);
             assert_eq!(drawn.any(|item| item.counts_steps()), !has_other_requests);
         }
+    }
+
+    #[test]
+    fn another_workload_records_only_if_it_has_nothing_else_to_try() {
+        let (planner, aimed) = list();
+        let recording = planner.list(&Recordings::new()).into_iter().find(Item::is_recording).unwrap();
+        let items = [recording, aimed[0].clone()];
+        for (has_other_requests, listed, records) in [(false, 2, true), (true, 2, false), (true, 1, true)] {
+            let mut queue = Queue { has_other_requests, ..queue(&items[..listed]) };
+            queue.keep(&|_| true);
+            assert_eq!(queue.waiting.iter().any(|queued| queued.item.is_recording()), records);
+        }
+    }
+
+    #[test]
+    fn no_episode_precedes_the_join_of_its_victim() {
+        let (_, items) = list_under(&["all", "membership"]);
+        let joins = Vec::from_iter(items.iter().filter(|item| item.situation.starts_with("joins")));
+        assert_ne!(joins.len(), 0);
+        assert!(joins.iter().all(|item| item.position == ChainPosition::Alone));
     }
 
     #[test]

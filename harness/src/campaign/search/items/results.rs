@@ -208,12 +208,86 @@ mod tests {
     use std::time::Duration;
 
     use temblor_workloads::draw::Wishes;
-    use temblor_workloads::draw::items::ItemPlanner;
+    use temblor_workloads::draw::items::{Item, ItemPlanner};
 
-    use super::{Chosen, Miss, Observed, Outcome, RunMark, Worklist};
+    use super::{Chosen, Miss, Observed, Outcome, RunMark, Worklist, chains};
     use crate::config::options::SystemArgs;
     use crate::runner::sources::feedback::Choice;
     use crate::systems::System;
+
+    /// A chain of etcd with a crash at the end of each situation, and a run of it in which everything happened, one scene per ns.
+    fn chain(situations: &[&str]) -> (Chosen, Observed) {
+        let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
+        let mut planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        planner.has_disks = true;
+        planner.compares_replicas = true;
+
+        let listed = planner.list(&situations.iter().map(|name| ((*name).to_owned(), Vec::new())).collect());
+        let mut items: Vec<Item> = Vec::new();
+        for name in situations {
+            let crash =
+                listed.iter().find(|item| item.situation == *name && item.text == "power loss at the last step");
+            items.push(crash.unwrap_or_else(|| panic!("no item for {name}")).clone());
+        }
+        let drawn = planner.draw(&items, 0, 1).unwrap();
+
+        let scenes = drawn.plan.scenes.len();
+        let observed = Observed {
+            effective: drawn.plan.faults.iter().map(|fault| fault.id).collect(),
+            scenes,
+            scenes_ns: (0..scenes as u64).collect(),
+            served: (0..scenes)
+                .flat_map(|scene| drawn.plan.nodes.iter().map(move |node| (scene, node.clone())))
+                .collect(),
+            ..Observed::default()
+        };
+        let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
+        (Chosen { items: Some((items, drawn)), ..chosen }, observed)
+    }
+
+    #[test]
+    fn an_item_is_not_held_if_its_chain_stopped_after_it() {
+        let (chosen, mut observed) = chain(&["follows", "leads", "follows"]);
+        assert_eq!(Worklist::outcome(&chosen, 1, RunMark::Held, &observed), Ok(Outcome::Held));
+
+        observed.scenes = chosen.items.as_ref().unwrap().1.episodes[2].scenes.start;
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
+        assert_eq!(Worklist::outcome(&chosen, 1, RunMark::Held, &observed), Err(Miss::NoEnding));
+    }
+
+    #[test]
+    fn a_fault_after_a_refused_action_is_not_held() {
+        let (chosen, mut observed) = chain(&["runs defragment"]);
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
+
+        let action = chosen.choice.plan.faults.iter().find(|fault| fault.is_meant_by("defragment")).unwrap();
+        observed.effective.retain(|id| *id != action.id);
+        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Err(Miss::NoEffect));
+    }
+
+    #[test]
+    fn one_item_is_blamed_only_if_no_earlier_one_may_be_the_cause() {
+        let (chosen, mut observed) = chain(&["follows", "leads", "follows"]);
+        let (_, drawn) = chosen.items.as_ref().unwrap();
+        let third_ns = drawn.episodes[2].scenes.start as u64;
+        for (harm_ns, blamed, is_one_item) in [
+            (third_ns..=third_ns + 1, 2..=2, true),
+            (third_ns - 1..=third_ns + 1, 1..=2, false),
+            (third_ns - 1..=third_ns - 1, 1..=1, true),
+        ] {
+            observed.harm_ns = Some(harm_ns);
+            assert_eq!(chains::blamed(drawn, &observed), blamed);
+            assert_eq!(
+                chosen.item(Some(&observed)).unwrap().text,
+                match is_one_item {
+                    true => "power loss at the last step",
+                    false => "power loss at the last step, or an earlier item of its chain",
+                }
+            );
+        }
+    }
 
     #[test]
     fn an_item_is_held_only_if_the_writes_before_its_fault_were_read() {
