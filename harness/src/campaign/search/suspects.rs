@@ -12,7 +12,7 @@ use crate::runner::sources::worklist::{Outcome, Results};
 /// The most runs to bring a suspect about, and how many of them come before all other items.
 const TRIES: u32 = 4;
 const URGENT_TRIES: u32 = 2;
-/// The rank of a suspect that is not urgent.
+/// The rank of a suspect that is not urgent. A single node has no peer to repair it, so its first try is not held back.
 const RANK: u32 = 24;
 /// The most suspects in a summary, and the longest words for one's failure.
 const NAMED: usize = 5;
@@ -80,7 +80,8 @@ pub(super) fn items(
         let is_urgent = kind.tries < URGENT_TRIES && !item.is_of_first_start();
         item.fault = "screened state";
         item.text = format!("{} ({})", item.text, key(kind.id));
-        item.rank = if is_urgent { 0 } else { RANK };
+        let is_first_try_alone = kind.tries == 0 && planner.has_one_node();
+        item.rank = if is_urgent || is_first_try_alone { 0 } else { RANK };
         let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < TRIES;
         Some((
             item,

@@ -222,6 +222,11 @@ impl ItemPlanner {
         selection::faults_of(self.targets.iter()).into_iter().map(|fault| fault.name).collect()
     }
 
+    /// Whether the system is a single node.
+    pub fn has_one_node(&self) -> bool {
+        self.setting.nodes.len() == 1
+    }
+
     /// Whether an item is a recording that every search should make early. On a single node, any prelude is long for its run.
     pub fn records_early(&self, item: &Item) -> bool {
         let prelude = item.place.prelude;

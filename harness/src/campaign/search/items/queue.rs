@@ -52,8 +52,9 @@ impl Queued<'_> {
         self.urgency <= Urgency::Missed
     }
 
+    /// Its share of the time. A recording with a long prelude costs as much as a chain, so it waits for its rank among the items.
     pub fn work(&self) -> Work {
-        if self.item.is_recording() && self.is_open() { Work::Recordings } else { Work::Items }
+        if self.item.is_recording() && self.item.is_short() && self.is_open() { Work::Recordings } else { Work::Items }
     }
 }
 
@@ -93,6 +94,12 @@ impl<'a> Queue<'a> {
 
     /// Takes the items of the next plan, in their order.
     pub fn take_chain(&mut self, length_max: usize) -> Vec<Queued<'a>> {
+        if length_max > 1
+            && let Some(alone) = self.take_best_if_alone()
+        {
+            return vec![alone];
+        }
+
         let Some(first) = self.take(|_| true) else { return Vec::new() };
         let mut chain = vec![first];
         while first.position != ChainPosition::Alone && chain.len() < length_max {
@@ -112,6 +119,14 @@ impl<'a> Queue<'a> {
         chain
     }
 
+    /// Takes the best item if it needs a run of its own while others don't. Their chains would pass it over many times.
+    fn take_best_if_alone(&mut self) -> Option<Queued<'a>> {
+        let best = *self.waiting.iter().min_by_key(|queued| self.order(queued))?;
+        let has_chains =
+            self.waiting.iter().any(|queued| queued.position == ChainPosition::Anywhere && !queued.item.is_sweep());
+        (best.position == ChainPosition::Alone && has_chains).then(|| self.remove(best))
+    }
+
     fn take(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
         let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
         let mut chosen = *pool.iter().min_by_key(|queued| self.order(queued))?;
@@ -122,10 +137,13 @@ impl<'a> Queue<'a> {
                 chosen = self.draw(pool).unwrap_or(chosen);
             }
         }
+        Some(self.remove(chosen))
+    }
 
+    fn remove(&mut self, chosen: Queued<'a>) -> Queued<'a> {
         self.waiting.retain(|queued| queued.at != chosen.at);
         self.count(chosen.item, None);
-        Some(chosen)
+        chosen
     }
 
     fn order(&self, queued: &Queued<'_>) -> (Urgency, u32) {
@@ -263,6 +281,19 @@ mod tests {
         let joins = Vec::from_iter(items.iter().filter(|item| item.situation.starts_with("joins")));
         assert_ne!(joins.len(), 0);
         assert!(joins.iter().all(|item| item.position == ChainPosition::Alone));
+    }
+
+    #[test]
+    fn no_chain_passes_over_a_better_item_that_runs_alone() {
+        let (_, mut items) = list();
+        items.iter_mut().for_each(|item| item.rank += 100);
+        for item in &mut items[..3] {
+            (item.rank, item.position) = (0, ChainPosition::Alone);
+        }
+
+        let mut queue = queue(&items);
+        let taken = BTreeSet::from_iter((0..3).flat_map(|_| queue.take_chain(16)).map(|queued| queued.at));
+        assert_eq!(taken, BTreeSet::from([0, 1, 2]));
     }
 
     #[test]
