@@ -68,7 +68,7 @@ class Pools(Case):
 
     def test_a_second_answer_of_nats_does_not_answer_the_next_request(self):
         answers = b"MSG box.1 0 1\r\n1\r\nMSG box.1 0 1\r\n7\r\nMSG box.2 0 1\r\n2\r\n"
-        with patch("uuid.uuid4", return_value=Mock(hex="box")), Nats(HOST, self.scripted(answers)) as client:
+        with patch("os.urandom", return_value=Mock(hex=lambda: "box")), Nats(HOST, self.scripted(answers)) as client:
             self.assertEqual([client.request("a", 0), client.request("a", 0)], [1, 2])
 
 
