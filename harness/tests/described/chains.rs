@@ -124,7 +124,14 @@ fn with_test() {
 }
 
 fn locked_key() {
-    blame(&store("locks"), "no write of");
+    let temblor = store("locks");
+    assert_says(&search_renames(&temblor).expect(1), "no write of");
+
+    // A key that refuses writes is not dated, so the earlier items may be tried again alone. None of them gets the blame.
+    let [a, b, c, d] = FILES.map(|file| item(&temblor, file)["outcome"].take());
+    assert!(a != "failed" && b != "failed", "{a} {b}");
+    assert!(c == "failed" || c == "not-tried", "{c}");
+    assert_eq!(d, "not-tried");
 }
 
 fn divergence_on_write() {
