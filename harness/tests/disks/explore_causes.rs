@@ -227,7 +227,8 @@ fn refuted() {
 
 fn commands() {
     let temblor = Temblor::new();
-    temblor.write("load", "#!/bin/sh\nrm note; ln -s /dev/null note; sleep 0.3");
+    // Only the first load replaces the file. The end of the workload could stop a later one between its two commands.
+    temblor.write("load", "#!/bin/sh\n[ -L note ] || { rm note; ln -s /dev/null note; }; sleep 0.3");
     temblor.write("check", "#!/bin/sh\nls note");
     temblor.shell("chmod +x load check").expect(0);
     temblor.run("new system mine --library --init :>note --load ./load --check ./check").expect(0);
