@@ -80,8 +80,8 @@ pub(super) fn items(
         let is_urgent = kind.tries < URGENT_TRIES && !item.is_of_first_start();
         item.fault = "screened state";
         item.text = format!("{} ({})", item.text, key(kind.id));
-        let is_first_try_alone = kind.tries == 0 && planner.has_one_node();
-        item.rank = if is_urgent || is_first_try_alone { 0 } else { RANK };
+        let is_untried_single_node = kind.tries == 0 && planner.has_one_node();
+        item.rank = if is_urgent || is_untried_single_node { 0 } else { RANK };
         let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < TRIES;
         Some((
             item,
