@@ -11,7 +11,9 @@ const FILES: [&str; 4] = ["a", "b", "c", "d"];
 pub fn trials() -> Vec<Trial> {
     let all = [
         trial("chains: items hold in one run, but not one whose node refused its reads", refused_reads),
-        trial("chains: a key that refuses writes until the next restart is found", locked_key),
+        trial("chains: a key that refuses writes until the next restart is blamed on its item", || {
+            blame(&store("locks"), "no write of");
+        }),
         trial("chains: a divergence on overwriting is blamed on its item", divergence_on_write),
         trial("chains: a peer that refuses reads for a while is asked again", || {
             blame(&store("misleads-peer-late"), "linearizable");
@@ -121,17 +123,6 @@ fn with_test() {
         FILES.map(|file| item(&temblor, file)["outcome"].take()),
         ["held", "not-tried", "not-tried", "not-tried"]
     );
-}
-
-fn locked_key() {
-    let temblor = store("locks");
-    assert_says(&search_renames(&temblor).expect(1), "no write of");
-
-    // A key that refuses writes is not dated, so the earlier items may be tried again alone. None of them gets the blame.
-    let [a, b, c, d] = FILES.map(|file| item(&temblor, file)["outcome"].take());
-    assert!(a != "failed" && b != "failed", "{a} {b}");
-    assert!(c == "failed" || c == "not-tried", "{c}");
-    assert_eq!(d, "not-tried");
 }
 
 fn divergence_on_write() {

@@ -86,6 +86,8 @@ impl Window {
                 window.begin_at_broadcast(material);
                 window.wrong_output = window.first_output(observations).or(window.last_good.clone());
             }
+            // The witness of a key, lock or log that stays without service begins with its last success.
+            "recovers" if ["unreadable", "unwritable"].contains(&material.witness.shape.as_str()) => {}
             // The steps of these show what went wrong, and none shows what was right.
             property if is_self_reported(property) => {
                 window.last_good = None;
