@@ -78,7 +78,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: advisories
-          create-args: cargo-deny
+          # The version in .ci/lint.
+          create-args: cargo-deny=0.19.0
           init-shell: none
       - run: |
           for manifest in Cargo.toml harness/example/openraft/Cargo.toml; do

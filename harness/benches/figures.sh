@@ -17,6 +17,8 @@ measurements=(
   "diagnosis ground_truth diagnosis 140 2000"
   "isolation ground_truth shrink 30 1000"
   "search-pace search"
+  "shards shards"
+  "scheduler scheduler"
   "executors lockstep"
   "machines machines"
   "long-campaigns campaigns growth"

@@ -184,12 +184,6 @@ jobs:
             exit 1
           fi
           echo "${GITHUB_RUN_NUMBER:-1}" > regressions/.cached
-      # What all nights have found, for the next one.
-      - uses: actions/cache/save@v6
-        if: always()
-        with:
-          path: regressions
-          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
       - uses: actions/download-artifact@v8
         if: always()
         with:
@@ -197,6 +191,12 @@ jobs:
           path: .temblor
       - if: always()
         run: chmod +x .temblor/temblor && .temblor/temblor merge shards/*/*-campaign-* --out results
+      # What all nights have found, for the next one. The merge has left one regression for each failure.
+      - uses: actions/cache/save@v6
+        if: always()
+        with:
+          path: regressions
+          key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
       - uses: actions/cache/save@v6
         if: always()
         with:

@@ -7,9 +7,11 @@ metadata:
   name: temblor-merge-$NIGHT
 spec:
   backoffLimit: 0
+  activeDeadlineSeconds: 1200
   template:
     spec:
       restartPolicy: Never
+      automountServiceAccountToken: false
       containers:
         - name: merge
           image: $TEMBLOR_IMAGE
@@ -19,6 +21,12 @@ spec:
               mkdir -p /results/whole
               for found in /results/$NIGHT/*/regressions; do if [ -d "$found" ]; then cp -Rpu "$found" /results/whole; fi; done
               exec temblor merge /results/$NIGHT/*/*-campaign-* --out /results/whole
+          resources:
+            requests:
+              cpu: "1"
+              memory: 1Gi
+            limits:
+              memory: 1Gi
           volumeMounts:
             - name: results
               mountPath: /results

@@ -1,7 +1,10 @@
 //! Tells the faults of a history apart by what happened, and finds those whose victim was read before it was hit again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 
+use anyhow::{Context, Result};
 use serde_json::Value;
 
 /// A node lags if it has missed so many replies of its peers.
@@ -50,8 +53,26 @@ struct Reading {
     judged: BTreeSet<Fault>,
 }
 
+/// The distinct faults of all runs with a verdict, in the folder of a campaign that has kept them.
+pub fn of_campaign(folder: &Path) -> Result<BTreeSet<Fault>> {
+    let mut distinct = BTreeSet::new();
+    for line in json_lines(&folder.join("runs.jsonl"))? {
+        let is_judged = line["line"] == "run" && (line["mark"] == "held" || line["mark"] == "violation");
+        if let Some(run) = line["folder"].as_str().filter(|_| is_judged) {
+            let plan = serde_json::from_str(&fs::read_to_string(folder.join(run).join("plan.json"))?)?;
+            distinct.extend(judged(&plan, &json_lines(&folder.join(run).join("history.jsonl"))?));
+        }
+    }
+    Ok(distinct)
+}
+
+fn json_lines(path: &Path) -> Result<Vec<Value>> {
+    let text = fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
+    Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+}
+
 /// The faults that took effect, and whose victim was read before another fault began there.
-pub fn judged(plan: &Value, history: &[Value]) -> BTreeSet<Fault> {
+fn judged(plan: &Value, history: &[Value]) -> BTreeSet<Fault> {
     let mut reading = Reading::default();
     for op in history {
         let f = op["f"].as_str().unwrap_or_default();

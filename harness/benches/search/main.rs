@@ -8,13 +8,10 @@ mod faults;
 #[path = "../figures/mod.rs"]
 mod figures;
 
-use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Context, Result, bail};
-use serde_json::Value;
+use anyhow::{Result, bail};
 
 fn main() -> Result<()> {
     let words = Vec::from_iter(env::args().skip(1).filter(|word| word != "--bench"));
@@ -49,23 +46,9 @@ fn measure(program: &str, campaign: &str) -> Result<f64> {
     let cpu_minutes = (figures::busy_s() - before_s) / 60.0;
     fs::write(folder.join("output.txt"), [output.stderr, output.stdout].concat())?;
 
-    let results = folder.join("results/latest");
-    let mut distinct = BTreeSet::new();
-    for line in json_lines(&results.join("runs.jsonl"))? {
-        let is_judged = line["line"] == "run" && (line["mark"] == "held" || line["mark"] == "violation");
-        if let Some(run) = line["folder"].as_str().filter(|_| is_judged) {
-            let plan = serde_json::from_str(&fs::read_to_string(results.join(run).join("plan.json"))?)?;
-            distinct.extend(faults::judged(&plan, &json_lines(&results.join(run).join("history.jsonl"))?));
-        }
-    }
-
+    let distinct = faults::of_campaign(&folder.join("results/latest"))?;
     let rate = distinct.len() as f64 / cpu_minutes;
     println!("{program}: {} distinct faults in {cpu_minutes:.1} CPU minutes, {rate:.1} per minute", distinct.len());
     println!("  files: {}", folder.display());
     Ok(rate)
-}
-
-fn json_lines(path: &Path) -> Result<Vec<Value>> {
-    let text = fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
-    Ok(text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use nix::fcntl::OFlag;
 use tempfile::NamedTempFile;
 
@@ -167,6 +168,36 @@ pub(crate) fn by_short_path<T>(socket: &Path, open: impl FnOnce(&Path) -> io::Re
     let Some((folder, name)) = parts else { return open(socket) };
     let folder = std::fs::File::open(folder)?;
     open(&Path::new(&format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name))
+}
+
+/// Deletes a folder with all its files, if it exists.
+pub(crate) fn remove_folder(path: &Path) -> anyhow::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("failed to remove {}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Copies a folder with all its files, without links. It may be absent: CI artifacts and git drop empty folders.
+pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let failed = || format!("failed to copy {} to {}", from.display(), to.display());
+    if !from.try_exists().with_context(failed)? {
+        return Ok(());
+    }
+    fs::create_dir_all(to).with_context(failed)?;
+    for entry in fs::read_dir(from).with_context(failed)? {
+        let entry = entry.with_context(failed)?;
+        let kind = entry.file_type().with_context(failed)?;
+        let target = to.join(entry.file_name());
+        if kind.is_dir() {
+            copy_folder(&entry.path(), &target)?;
+        } else if kind.is_file() {
+            fs::copy(entry.path(), &target).with_context(failed)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

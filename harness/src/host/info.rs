@@ -10,6 +10,7 @@ use memchr::memmem::find;
 use serde_json::{Value, json};
 use temblor_workloads::chance::{mix, of_bytes};
 
+use crate::host::cgroup::{Cgroups, field, read};
 use crate::host::text::counted;
 
 /// The first bytes of a program. The linker writes the build ID there, which is a hash of all the rest.
@@ -98,20 +99,13 @@ pub(crate) fn is_temblor() -> bool {
 
 /// The memory that this process can still get, in bytes, within the limits of the host and of its control groups.
 pub(crate) fn available_memory() -> Option<u64> {
-    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
-    let field = |text: &str, name: &str| {
-        text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok())
-    };
-    let own = read(Path::new("/proc/self/cgroup"));
-    let own =
-        Path::new("/sys/fs/cgroup").join(own.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default());
-    let of_groups = own.ancestors().filter_map(|group| {
-        let most = field(&read(&group.join("memory.max")), "")?;
-        // The kernel can drop the rest, which are copies of files.
-        let used = ["anon ", "shmem "].map(|name| field(&read(&group.join("memory.stat")), name).unwrap_or(0));
-        Some(most.saturating_sub(used.iter().sum()))
-    });
-    of_groups.chain(field(&read(Path::new("/proc/meminfo")), "MemAvailable:").map(|kilobytes| kilobytes << 10)).min()
+    let of_host = field(&read(Path::new("/proc/meminfo")), "MemAvailable:").map(|kilobytes| kilobytes << 10);
+    of_host.into_iter().chain(Cgroups::own().available_memory()).min()
+}
+
+/// How many processes the kernel has killed for lack of memory: in this control group, or else on the whole host.
+pub(crate) fn oom_kills() -> u64 {
+    Cgroups::own().oom_kills().or_else(|| field(&read(Path::new("/proc/vmstat")), "oom_kill")).unwrap_or(0)
 }
 
 /// Kernel, processor and memory, if known.

@@ -1,10 +1,12 @@
 //! The machine on which temblor runs: terminal, files, clock, exit codes, and the containment of processes.
 
+mod cgroup;
 pub mod clock;
 pub mod containment;
 pub mod exit;
 pub mod files;
 pub mod info;
+pub(crate) mod inotify;
 pub(crate) mod load;
 pub(crate) mod memory;
 pub mod paths;

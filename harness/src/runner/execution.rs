@@ -22,6 +22,7 @@ use crate::executor::processes::{
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
+use crate::host::text::counted;
 use crate::report::html;
 use crate::report::html::run::REPORT;
 use crate::report::verdict_json;
@@ -251,6 +252,7 @@ async fn execute_as_is(
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let watch = order.foreign.filter(|_| launch.real.is_some()).map(BinWatch::begin);
     let mut free_space = FreeSpace::of(folder.path());
+    let earlier_oom_kills = (executor == Executor::Processes).then(info::oom_kills);
     let ended = match executor {
         Executor::Processes => {
             let setting = system.real().map(|_| system.setting(plan.nodes.clone()));
@@ -270,6 +272,7 @@ async fn execute_as_is(
         false => error.context(format!("the run in {} failed", folder.path().display())),
     })?;
     ended.facts.find_errors_of_exits(folder.path());
+    add_host_troubles(&mut ended, earlier_oom_kills, watch.as_ref());
     // The facts are written now, in case judging fails or is killed.
     file.run = Some(ended.facts.clone());
     file.notes = Some(ended.notes.clone());
@@ -308,6 +311,16 @@ async fn execute_as_is(
     let mut run = ExecutedRun::new(folder, judged, ended);
     run.failures.extend([kept, written, shown, forgotten].into_iter().filter_map(Result::err));
     Ok(run)
+}
+
+/// Records what the kernel has done to a run, or refused to do for it.
+fn add_host_troubles(ending: &mut Ending, earlier_oom_kills: Option<u64>, watch: Option<&BinWatch>) {
+    ending.facts.oom_kills = earlier_oom_kills.map_or(0, |earlier| info::oom_kills().saturating_sub(earlier));
+    if ending.facts.oom_kills > 0 {
+        let processes = counted(ending.facts.oom_kills, "process", "processes");
+        ending.notes.push(format!("the kernel killed {processes} for lack of memory during this run"));
+    }
+    ending.notes.extend(watch.into_iter().flat_map(BinWatch::refusals));
 }
 
 impl ExecutedRun {

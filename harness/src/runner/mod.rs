@@ -5,6 +5,7 @@ pub(crate) mod engine;
 pub mod execution;
 pub(crate) mod expected;
 pub mod hunt;
+pub(crate) mod out_of_memory;
 pub mod pace;
 mod plan_clock;
 pub mod replay;

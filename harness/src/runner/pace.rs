@@ -31,6 +31,8 @@ struct State {
     now: usize,
     lowest: usize,
     highest: usize,
+    /// The most runs that fit into the memory.
+    limit: usize,
     /// For how many more looks at the processors a late run forbids more runs.
     doubt: u32,
     on_time: u32,
@@ -45,8 +47,15 @@ impl Pace {
 
     /// One that begins with the first number, and may grow.
     pub(crate) fn growing(first: usize, usual: usize, most: usize) -> Self {
-        let state =
-            State { now: first, lowest: first, highest: first, doubt: 0, on_time: 0, is_starting: first < usual };
+        let state = State {
+            now: first,
+            lowest: first,
+            highest: first,
+            limit: usize::MAX,
+            doubt: 0,
+            on_time: 0,
+            is_starting: first < usual,
+        };
         Self { usual, most, state: Mutex::new(state) }
     }
 
@@ -61,14 +70,22 @@ impl Pace {
         *state = State { now: 1, lowest: 1, doubt: DOUBT, on_time: 0, is_starting: false, ..*state };
     }
 
+    /// Keeps the number of runs at or below this one, until the next call.
+    pub(crate) fn limit(&self, limit: usize) {
+        let mut state = self.state();
+        state.limit = limit;
+        state.now = state.now.min(limit);
+        state.lowest = state.lowest.min(state.now);
+    }
+
     /// Takes the share of the processors that was busy lately, in percent. Call it about once a second.
-    pub(crate) fn adapt(&self, busy: u64, has_memory: bool) {
+    pub(crate) fn adapt(&self, busy: u64) {
         let mut state = self.state();
         state.doubt = state.doubt.saturating_sub(1);
-        if busy < IDLE && has_memory && state.doubt == 0 {
-            state.now = (state.now + 1).min(self.most);
+        if busy < IDLE && state.doubt == 0 {
+            state.now = (state.now + 1).min(self.most).min(state.limit);
             state.highest = state.highest.max(state.now);
-        } else if (busy > FULL || !has_memory) && state.now > self.usual {
+        } else if busy > FULL && state.now > self.usual {
             state.now -= 1;
         }
     }
@@ -78,7 +95,7 @@ impl Pace {
     pub(crate) fn follow(&self, running: usize) {
         let mut state = self.state();
         if state.now >= self.usual && state.doubt == 0 {
-            state.now = running.clamp(self.usual, self.most);
+            state.now = running.clamp(self.usual, self.most).min(state.limit);
         }
     }
 
@@ -104,7 +121,7 @@ impl Pace {
             (state.lowest, state.doubt) = (state.lowest.min(state.now), DOUBT);
             state.on_time = 0;
         } else if state.on_time + 1 >= CALM || state.is_starting {
-            state.now += usize::from(state.now < self.usual);
+            state.now += usize::from(state.now < self.usual.min(state.limit));
             state.highest = state.highest.max(state.now);
             state.on_time = 0;
         } else {
@@ -144,26 +161,41 @@ mod tests {
     #[test]
     fn idle_processors_get_more_runs_but_not_soon_after_a_late_one() {
         let pace = Pace::growing(4, 4, 6);
-        (0..9).for_each(|_| pace.adapt(20, true));
+        (0..9).for_each(|_| pace.adapt(20));
         assert_eq!(pace.now(), 6);
         pace.heed(true);
-        pace.adapt(20, true);
+        pace.adapt(20);
         pace.heed(true);
         assert_eq!(pace.now(), 5);
-        (0..9).for_each(|_| pace.adapt(99, true));
+        (0..9).for_each(|_| pace.adapt(99));
         assert_eq!((pace.now(), pace.range()), (4, (4, 6)));
     }
 
     #[test]
     fn on_a_busy_host_only_runs_that_end_on_time_raise_the_pace() {
         let pace = Pace::growing(1, 4, 6);
-        (0..9).for_each(|_| pace.adapt(99, true));
+        (0..9).for_each(|_| pace.adapt(99));
         assert_eq!(pace.now(), 1);
         (0..2).for_each(|_| pace.heed(false));
         assert_eq!(pace.now(), 3);
         pace.heed(true);
         pace.heed(false);
         assert_eq!((pace.now(), pace.range()), (2, (1, 3)));
+    }
+
+    #[test]
+    fn nothing_raises_the_pace_beyond_the_memory() {
+        let pace = Pace::growing(1, 4, 6);
+        pace.limit(1);
+        for _ in 0..2 * CALM {
+            pace.heed(false);
+            pace.adapt(20);
+        }
+        assert_eq!(pace.range(), (1, 1));
+
+        pace.limit(3);
+        (0..9).for_each(|_| pace.adapt(20));
+        assert_eq!(pace.now(), 3);
     }
 
     #[test]

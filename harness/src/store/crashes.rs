@@ -11,6 +11,7 @@ use super::error_line::{self, ErrorLine, SEGFAULT, Severity};
 use super::logs;
 use super::ranking::Violation;
 use super::record::events::{Change, Event, NodeEvent};
+use super::record::facts::RunFile;
 use crate::host::files::open_within;
 use crate::host::pattern::template;
 use crate::host::text::clipped;
@@ -20,6 +21,8 @@ pub(crate) const FIRST_START: &str = "first-start";
 /// The shapes of `survives` and `recovers` in which one node has crashed or stays away.
 const SHAPES: [&str; 7] =
     ["exit", "crash", "forbidden-line", FIRST_START, "never-ready", "never-opens", "keeps-exiting"];
+/// Takes the place of the error of a program that had no chance to log one.
+const OUT_OF_MEMORY: &str = "out of memory: killed by the kernel";
 /// A line without a level that one life has written so often is no reason for its end.
 const ROUTINE: usize = 3;
 
@@ -59,6 +62,12 @@ pub(crate) fn is_crash(property: &str, shape: &str) -> bool {
     ["survives", "recovers"].contains(&property) && SHAPES.contains(&shape)
 }
 
+/// Whether a program with this exit status was killed, during a run in which the kernel killed some process for lack of memory.
+fn was_out_of_memory(status: Option<&str>, run: &Path) -> bool {
+    let signal = status.and_then(|status| ProcessStatus::parse(status).signal());
+    signal == ProcessStatus::KILLED.signal() && RunFile::read(run).into_facts().oom_kills > 0
+}
+
 /// The crash that a violation is about, if any. `read_events` returns the events of the run in this folder.
 pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     (property, witness): Violation<'_>,
@@ -86,7 +95,9 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     let status = end.and_then(|end| end.status.clone());
 
     let forbidden_lines = Vec::from_iter(end.iter().flat_map(|end| &end.lines).map(String::as_str));
-    let error = if forbidden_lines.is_empty() {
+    let error = if was_out_of_memory(status.as_deref(), run) {
+        Some(OUT_OF_MEMORY.to_owned())
+    } else if forbidden_lines.is_empty() {
         let prefix = match (daemon, at_step) {
             (Some(daemon), _) => format!("{node}.{daemon}.log"),
             (None, Some(_)) => format!("{node}.stderr"),

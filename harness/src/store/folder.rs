@@ -20,6 +20,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 
+use super::sparse::punch_holes;
+use crate::host::files::{copy_folder, remove_folder};
 use crate::host::terminal::note;
 
 /// The folder of one run.
@@ -106,6 +108,19 @@ impl RunFolder {
     pub fn make_latest(&self) -> Result<()> {
         point_latest(self.path.parent().unwrap_or(Path::new(".")), &self.path)
     }
+}
+
+/// Moves the folder of a run, also to another file system.
+pub(crate) fn move_run(from: &Path, to: &Path) -> Result<()> {
+    match fs::create_dir_all(to).and_then(|()| fs::rename(from, to)) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
+        moved => return moved.with_context(|| format!("failed to create {}", to.display())),
+    }
+
+    copy_folder(from, to)?;
+    // A copy has no holes.
+    punch_holes(to);
+    remove_folder(from)
 }
 
 /// Creates a new folder in `results` for several runs, with a name like that of a single run of `what`.

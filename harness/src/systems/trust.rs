@@ -10,8 +10,9 @@
 //! temblor's own nodes need no trust, because their command never comes from a file.
 
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
+use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -46,7 +47,7 @@ impl Consent {
 /// # Errors
 /// One of them was never started here, and nobody has said that it may be.
 pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, consent: Consent) -> Result<()> {
-    let is_new = |launch: &&Launch| !trusted::contains(&hash(launch));
+    let is_new = |launch: &&Launch| !hashes(launch).any(|hash| trusted::contains(&hash));
     let mut new: BTreeMap<String, &Launch> = BTreeMap::new();
     new.extend(launches.into_iter().flat_map(Launch::versions).filter(is_new).map(|launch| (shown(launch), launch)));
     if consent == Consent::Given {
@@ -67,7 +68,7 @@ pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, co
 
 /// Remembers that the user has started a command here. If that is impossible, `--trust` will be necessary.
 pub fn remember(launch: &Launch) {
-    launch.versions().for_each(|version| trusted::insert(&hash(version)));
+    launch.versions().flat_map(hashes).for_each(|hash| trusted::insert(&hash));
 }
 
 /// With `--trust`, allows the checker program of a history, if it has one.
@@ -141,21 +142,48 @@ fn other_files(launch: &Launch) -> impl Iterator<Item = &PathBuf> {
     launch.real.iter().flat_map(|real| real.chosen_files()).filter(|file| **file != launch.program)
 }
 
+/// The hashes of a command, any of which is enough to trust it.
+fn hashes(launch: &Launch) -> impl Iterator<Item = String> {
+    [hash(launch)].into_iter().chain(hash_across_renames(launch))
+}
+
 /// Identifies a command. The same command in another folder is different, because its relative paths lead to other files.
 fn hash(launch: &Launch) -> String {
+    let folder = std::env::current_dir().unwrap_or_default();
+    digest([folder.into_os_string()].into_iter().chain(parts(launch)))
+}
+
+/// Like [`hash`], but it stays the same if the current folder is renamed. No copy or archive can have that folder's identity.
+fn hash_across_renames(launch: &Launch) -> Option<String> {
+    let folder = std::env::current_dir().ok()?;
+    let facts = folder.metadata().ok()?;
+    // Inode numbers are used again, so the time of creation counts too.
+    let identity = format!("{} {} {:?}", facts.dev(), facts.ino(), facts.created().ok()?);
+
+    // No word of a command can have a zero byte.
+    let prefix = format!("{}/", folder.to_str()?);
+    let relative = parts(launch).into_iter().map(|part| Some(part.to_str()?.replace(&prefix, "\0").into()));
+    let relative: Vec<OsString> = relative.collect::<Option<_>>()?;
+    Some(digest([identity.into()].into_iter().chain(relative)))
+}
+
+/// Everything that makes up a command.
+fn parts(launch: &Launch) -> Vec<OsString> {
+    let mut parts = vec![launch.program.clone().into_os_string(), launch.arguments.len().to_string().into()];
+    parts.extend(launch.arguments.iter().map(OsString::from));
+    parts.extend(launch.environment.iter().flat_map(|(name, value)| [name, value]).map(OsString::from));
+    parts.extend(launch.real.iter().filter_map(|real| real.own_text()).map(OsString::from));
+    parts.extend(other_files(launch).map(OsString::from));
+    parts.extend(launch.images().values().map(OsString::from));
+    parts
+}
+
+fn digest(parts: impl Iterator<Item = OsString>) -> String {
     let mut hash = Sha256::new();
-    let mut add = |part: &OsStr| {
+    for part in parts {
         hash.update((part.len() as u64).to_le_bytes());
         hash.update(part.as_bytes());
-    };
-    add(std::env::current_dir().unwrap_or_default().as_os_str());
-    add(launch.program.as_os_str());
-    add(OsStr::new(&launch.arguments.len().to_string()));
-    launch.arguments.iter().for_each(|word| add(OsStr::new(word)));
-    launch.environment.iter().flat_map(|(name, value)| [name, value]).for_each(|word| add(OsStr::new(word)));
-    launch.real.iter().filter_map(|real| real.own_text()).for_each(|text| add(OsStr::new(text)));
-    other_files(launch).for_each(|file| add(file.as_os_str()));
-    launch.images().values().for_each(|digest| add(OsStr::new(digest)));
+    }
     format!("{:x}", hash.finalize())
 }
 

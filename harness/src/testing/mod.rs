@@ -43,6 +43,9 @@ use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
 
 use self::seeds::{Attempt, Attempts};
+// Only the benchmark of the scheduler needs these.
+#[doc(hidden)]
+pub use crate::campaign::search::simulation::{SimulatedWork, simulate_search};
 use crate::config::node_command::NodeCommand;
 pub use crate::config::options::Executor;
 use crate::config::options::SystemArgs;

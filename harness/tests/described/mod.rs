@@ -27,6 +27,7 @@ mod screening;
 mod scripts;
 pub mod searches;
 mod setup;
+pub mod shards;
 mod silent_drop;
 mod starts;
 mod stupid;
@@ -53,7 +54,7 @@ pub fn trials() -> Vec<Trial> {
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
-        .chain([mornings::trials(), starts::trials(), chains::trials()])
+        .chain([mornings::trials(), starts::trials(), chains::trials(), shards::trials()])
         .flatten()
         .collect()
 }

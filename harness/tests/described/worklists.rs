@@ -17,7 +17,7 @@ pub fn trials() -> Vec<Trial> {
     ]
 }
 
-fn store(flaw: &str) -> Temblor {
+pub(super) fn store(flaw: &str) -> Temblor {
     let temblor = Temblor::new();
     temblor.write("store.py", include_str!("../stores/two_files.py"));
     let command = format!("['python3', '-S', '{{here}}/store.py', '{{data}}', '{flaw}']");

@@ -59,7 +59,14 @@ const CASES: &[Case] = &[
 /// A trial for each.
 pub fn trials() -> Vec<Trial> {
     let trial = |(name, programs, case): &'static Case| Trial::needing(&needs(programs), *name, case);
-    CASES.iter().map(trial).collect()
+    let of_search =
+        [needs(&["slurmctld", "slurmd", "sbatch"]), vec![Need::PYTHON, Need::Machines, Need::Fuse]].concat();
+    let search = Trial::needing(
+        &of_search,
+        "an array job of Slurm loses a shard, but none of its saved items",
+        slurm::killed_shard,
+    );
+    CASES.iter().map(trial).chain([search]).collect()
 }
 
 /// These programs, and the privileges that the tests use them with.

@@ -21,6 +21,8 @@ use crate::config::options::{Executor, Keep};
 use crate::executor::processes::Capture;
 use crate::executor::virtual_time::RunIo;
 use crate::host::load::Load;
+use crate::host::terminal::note;
+use crate::report::html::run::{self as page, REPORT};
 use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
 use crate::runner::engine::outcome::RunOutcome;
@@ -31,8 +33,10 @@ use crate::runner::pace::{FULL, was_late};
 use crate::runner::sources::feedback::observed_in;
 use crate::runner::trial::{Trials, TypedTrial};
 use crate::store::excused_exits::KEPT_EXITS_MAX;
+use crate::store::folder::move_run;
 use crate::store::free_space::DiskFull;
 use crate::store::history::History;
+use crate::store::record::RunRecord;
 use crate::store::record::facts::Blame;
 use crate::systems::Subject;
 
@@ -63,7 +67,7 @@ impl WorkerPool<'_> {
         let mut repeats = Vec::new();
         loop {
             let begun = Instant::now();
-            self.context.folder.remove(&CampaignFolder::run(k))?;
+            self.context.folder.remove_run(k)?;
             let (mut load, next) = (Load::begin(), self.board().next);
             let had_company = self.board().slots.runs.len() > 1;
             let made = self.attempt(k, cell, plan, capture.as_deref_mut());
@@ -73,7 +77,7 @@ impl WorkerPool<'_> {
                 // Another attempt would only fill it again.
                 Err(error) if error.is::<DiskFull>() => {
                     self.end_if(true);
-                    self.context.folder.remove(&CampaignFolder::run(k))?;
+                    self.context.folder.remove_run(k)?;
                     self.book(RunLine::failed(k, cell, plan, &error.to_string()))?;
                     return Ok(None);
                 }
@@ -86,7 +90,7 @@ impl WorkerPool<'_> {
                 },
             };
             if self.is_over() && line.mark != RunMark::Violation {
-                self.context.folder.remove(&CampaignFolder::run(k))?;
+                self.context.folder.remove_run(k)?;
                 return Ok(None);
             }
             let may_lack_cpu = line.reason() == Some(MarkReason::NeverStarted) && !is_final;
@@ -209,14 +213,31 @@ impl WorkerPool<'_> {
         // A run that is only counted has no line that could name its folder.
         if is_wanted || keep_all && !self.board().journal.is_full() || self.has_new_exit(&line) {
             line.folder = Some(CampaignFolder::run(k));
+            // The verdict stands without these files.
+            self.keep(k, record).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
         } else {
-            self.context.folder.remove(&CampaignFolder::run(k))?;
+            self.context.folder.remove_run(k)?;
         }
         let awaited = (run.is_aborted && self.board().slots.of(k).interrupts.count() > 0).then(|| {
             let said = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
             said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
         Ok(Attempt { line, awaited, is_late: was_late(record.facts(), cell.system.bound_ms(plan)), is_final, observed })
+    }
+
+    /// Moves a run into the campaign's folder, if it was made on another disk.
+    fn keep(&self, k: u64, run: &RunRecord) -> Result<()> {
+        let path = self.context.folder.below(&CampaignFolder::run(k));
+        if run.path() == path {
+            return Ok(());
+        }
+        move_run(run.path(), &path)?;
+
+        // The commands on its page name its folder.
+        if path.join(REPORT).exists() {
+            page::write(&History::open(&path)?, run.verdict(), &path, &path.join(REPORT))?;
+        }
+        Ok(())
     }
 
     /// Whether a run has only expected failures, and a run is kept already for each of their entries and causes.
@@ -244,7 +265,8 @@ impl WorkerPool<'_> {
 
     /// Makes a run with all its files.
     fn execute(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<ExecutedRun> {
-        let path = self.context.folder.below(&CampaignFolder::run(k));
+        self.context.folder.make_scratch()?;
+        let path = self.context.folder.running(k);
         let interrupts = self.board().slots.of(k).interrupts.clone();
         cell.settings().runner()?.capture_at(plan, &path, &interrupts, capture)
     }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
+use super::memory_limit::MemoryLimit;
 use super::{LOOK, WorkerPool, follow_ups};
 use crate::campaign::search::status::Status;
 use crate::host::load::Load;
@@ -16,17 +17,25 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(20);
 struct Dispatch<'a> {
     pool: &'a WorkerPool<'a>,
     width: usize,
-    /// The load of the host, and when it was measured last, if the campaign adapts its pace to it.
-    load: Option<(Load, Instant)>,
+    /// The load of the host, if the campaign adapts its pace to it.
+    load: Option<Load>,
+    memory: Option<MemoryLimit>,
+    last_measurement: Instant,
     last_release: Instant,
     error: Option<anyhow::Error>,
 }
 
 /// Makes the runs of a pool, at most so many at once.
 pub(super) fn run(pool: &WorkerPool<'_>, width: usize) -> Result<()> {
-    let mut dispatch = Dispatch { pool, width, load: None, last_release: Instant::now(), error: None };
+    let now = Instant::now();
+    let memory = MemoryLimit::of(pool.context.definition);
+    if let Some(memory) = &memory {
+        pool.pace.limit(memory.at_first());
+    }
+    let mut dispatch =
+        Dispatch { pool, width, load: None, memory, last_measurement: now, last_release: now, error: None };
     if pool.has_status() || pool.pace.is_starting() {
-        dispatch.load = Some((Load::begin(), Instant::now()));
+        dispatch.load = Some(Load::begin());
         pool.show_status();
     }
     let ran = pool::run(&mut dispatch);
@@ -41,12 +50,15 @@ impl<'a> Source<'a> for Dispatch<'a> {
 
     fn next(&mut self, running: usize) -> Option<Job<'a, Result<()>>> {
         let pool = self.pool;
-        if let Some((load, measured)) = &mut self.load
-            && measured.elapsed() >= LOOK
-        {
-            *measured = Instant::now();
-            pool.adapt(load.look());
-            pool.show_status();
+        if self.last_measurement.elapsed() >= LOOK {
+            self.last_measurement = Instant::now();
+            if let Some(memory) = &mut self.memory {
+                pool.fit_into(memory);
+            }
+            if let Some(load) = &mut self.load {
+                pool.adapt(load.look());
+                pool.show_status();
+            }
         }
         if running >= self.width {
             return None;

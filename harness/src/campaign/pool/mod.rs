@@ -8,6 +8,7 @@ mod exploring;
 mod failures;
 mod follow_ups;
 mod invalid_draws;
+pub(crate) mod memory_limit;
 mod pacing;
 mod repeats;
 mod searching;
@@ -34,7 +35,8 @@ use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
 use crate::campaign::search::status::Status;
-use crate::campaign::settings::definition::{Budget, cell_of};
+use crate::campaign::settings::definition::Budget;
+use crate::campaign::settings::rotation::Rotation;
 use crate::campaign::settings::schedule;
 use crate::campaign::triage::Earlier;
 use crate::config::options::Executor;
@@ -65,6 +67,7 @@ const TELLING_FILES: Duration = Duration::from_secs(60);
 /// Distributes the runs among the threads.
 pub struct WorkerPool<'a> {
     context: &'a CampaignContext<'a>,
+    rotation: Rotation,
     pace: Pace,
     /// Whether the pace began low, because nobody knows how much a start needs.
     is_cautious: bool,
@@ -178,9 +181,10 @@ impl<'a> WorkerPool<'a> {
         let cells = &context.definition.cells;
         let mut tallies = vec![CellProgress::default(); cells.len()];
         for (at, tally) in tallies.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
-            tally.group = context.definition.workloads_beside(at, context.shard);
+            tally.group = context.definition.workloads_beside(at);
         }
-        done.cells(cells.len()).into_iter().for_each(|at| tallies[at].has_verdict = true);
+        let rotation = Rotation::new(context.definition, context.shard);
+        done.within(0..u64::MAX, cells.len()).for_each(|k| tallies[rotation.cell(k)].has_verdict = true);
         let board = Board {
             slots: Slots::default(),
             tallies,
@@ -210,6 +214,7 @@ impl<'a> WorkerPool<'a> {
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
         Self {
             context,
+            rotation,
             pace: Pace::new(width),
             is_cautious: false,
             begun,
@@ -309,7 +314,7 @@ impl<'a> WorkerPool<'a> {
             return None;
         }
         let k = self.upcoming(&board)?;
-        let at = schedule::cell(k, board.tallies.len());
+        let at = self.rotation.cell(k);
         if self.searcher.is_some_and(|searcher| searcher.awaits_recording(at)) {
             return None;
         }
@@ -327,7 +332,7 @@ impl<'a> WorkerPool<'a> {
             Budget::Time(_) => u64::MAX,
         };
         let cells = self.context.definition.cells.len();
-        let has_turn = |k: &u64| self.time.is_none() || searching::has_turn(&board.tallies, schedule::cell(*k, cells));
+        let has_turn = |k: &u64| self.time.is_none() || searching::has_turn(&board.tallies, self.rotation.cell(*k));
         let open =
             (board.next..most).filter(|k| self.context.shard.has(*k) && !board.done.contains(*k)).filter(has_turn);
         // In a search, the runs of one combination may fit when those of another don't.
@@ -341,7 +346,7 @@ impl<'a> WorkerPool<'a> {
             return false;
         }
         let Some((time, until)) = self.time else { return true };
-        let at = schedule::cell(k, board.tallies.len());
+        let at = self.rotation.cell(k);
         let cell = &self.context.definition.cells[at];
         if let Some(searcher) = self.searcher.filter(|_| cell.system.search.is_some()) {
             return board.is_first(at) && (board.next == 0 || self.begun.elapsed() < time * 2)
@@ -361,8 +366,8 @@ impl<'a> WorkerPool<'a> {
     fn make(&self, k: u64, stop: &Interrupts) -> Result<()> {
         self.board().slots.of(k).interrupts = stop.clone();
         let cells = &self.context.definition.cells;
-        let cell = &cells[schedule::cell(k, cells.len())];
-        let explorer = self.explorers.get(&schedule::cell(k, cells.len()));
+        let cell = &cells[self.rotation.cell(k)];
+        let explorer = self.explorers.get(&self.rotation.cell(k));
         let searcher = self.searcher.filter(|_| cell.system.search.is_some());
         let mut line = match (explorer, searcher) {
             (Some(explorer), _) => self.explore(explorer, k, cell, stop)?,
@@ -384,12 +389,13 @@ impl<'a> WorkerPool<'a> {
             self.over.fetch_or(cell.system.fails_fast(), Ordering::Relaxed);
             self.look_into_run(&run, cell, &[])?;
         }
-        Ok(())
+        searcher.map_or(Ok(()), |searcher| searcher.save_if_due(self.context.definition, self.context.folder))
     }
 
     /// Records and reports the result of a run.
     fn book(&self, mut line: RunLine) -> Result<()> {
-        if let Some(version) = cell_of(self.context.definition, line.k).tested_version() {
+        let at = self.rotation.cell(line.k);
+        if let Some(version) = self.context.definition.cells[at].tested_version() {
             line.reached.get_or_insert_default().versions.insert(version);
         }
         let mut board = self.board();
@@ -402,10 +408,8 @@ impl<'a> WorkerPool<'a> {
         }
         board.append(&Entry::plain(Line::Run(Box::new(line.clone()))))?;
         board.finished += 1;
-        let (tally, took) = (
-            &mut board.tallies[schedule::cell(line.k, self.context.definition.cells.len())],
-            Duration::from_millis(line.took_ms),
-        );
+        let tally = &mut board.tallies[at];
+        let took = Duration::from_millis(line.took_ms);
         tally.has_verdict |= line.mark != RunMark::Idle;
         tally.shortest = Some(tally.shortest.map_or(took, |shortest| shortest.min(took)));
         board.longest = board.longest.max(Duration::from_millis(line.took_ms));

@@ -6,28 +6,37 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::memory_limit::MemoryLimit;
 use super::{WorkerPool, follow_ups};
-use crate::campaign::records::folder::CampaignFolder;
-use crate::host::info::available_memory;
 use crate::runner::pace::IDLE;
 
-/// No run is added if less memory than this is available, in bytes.
-const MEMORY_MIN: u64 = 1_500_000_000;
 /// The first request is among so many lines of a history.
 const START_LINES: usize = 300;
 
 impl WorkerPool<'_> {
+    /// Keeps the runs within the memory.
+    pub(super) fn fit_into(&self, memory: &mut MemoryLimit) {
+        let board = self.board();
+        let running = board.slots.runs.values().map(|slot| slot.places).sum();
+        let has_finished_a_run = board.finished > 0;
+        drop(board);
+
+        let limit = memory.measure(running, has_finished_a_run);
+        self.pace.limit(limit);
+        self.board().slots.lacks_memory = limit <= running;
+    }
+
     /// Takes the share of the processors that was busy lately, in percent.
     pub(super) fn adapt(&self, busy: u64) {
         let awaits_starts = self.is_cautious && self.awaits_starts();
-        let (has_memory, mut board) = (available_memory().is_none_or(|bytes| bytes >= MEMORY_MIN), self.board());
-        board.slots.is_idle = busy < IDLE && has_memory;
+        let mut board = self.board();
+        board.slots.is_idle = busy < IDLE && !board.slots.lacks_memory;
         // A repetition has fewer runs beside it, so idle processors say nothing then.
         let is_limited = board.slots.has_repetition();
         if !is_limited {
             self.pace.follow(board.slots.busy());
         }
-        self.pace.adapt(if is_limited || awaits_starts { busy.max(IDLE) } else { busy }, has_memory);
+        self.pace.adapt(if is_limited || awaits_starts { busy.max(IDLE) } else { busy });
     }
 
     /// Whether at least half of the runs are still starting. A cluster that waits for an election is idle, but won't stay so.
@@ -49,7 +58,7 @@ impl WorkerPool<'_> {
 
     /// The beginning of the history of a run that is under way.
     fn first_ops(&self, k: u64) -> impl Iterator<Item = Value> + use<> {
-        let history = File::open(self.context.folder.below(&CampaignFolder::run(k)).join("history.jsonl"));
+        let history = File::open(self.context.folder.running(k).join("history.jsonl"));
         let lines = history.into_iter().flat_map(|history| BufReader::new(history).lines()).take(START_LINES);
         lines.map_while(|line| serde_json::from_str(&line.ok()?).ok())
     }

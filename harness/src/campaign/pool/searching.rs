@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::attempts::Attempt;
-use super::{Board, LOOK, PATIENCE, SCRATCH, SEEDS, WorkerPool, is_replaceable};
-use crate::campaign::records::folder::CampaignFolder;
+use super::{Board, LOOK, PATIENCE, SEEDS, WorkerPool, is_replaceable};
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
@@ -79,7 +78,7 @@ impl WorkerPool<'_> {
             return false;
         }
         let cells = &self.context.definition.cells;
-        let at = schedule::cell(k, cells.len());
+        let at = self.rotation.cell(k);
         let group = || board.tallies[at].group.iter().map(|at| &board.tallies[*at]);
         if !slot.is_first || group().any(|tally| tally.has_verdict) {
             return true;
@@ -100,7 +99,7 @@ impl WorkerPool<'_> {
         for attempt in 0..SEEDS {
             let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
             let left = self.left_to_search();
-            let turn = Turn { cell, at: schedule::cell(k, cells), round, seed, left, is_first };
+            let turn = Turn { cell, at: self.rotation.cell(k), round, seed, left, is_first };
             let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
             let would_be_cut = left <= CLOSING && !is_first && !is_in_memory && !searcher.owes_run(turn.at, cell);
             let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
@@ -122,7 +121,7 @@ impl WorkerPool<'_> {
             self.with_screener(searcher, k, chosen.is_owed(), |screener, site| {
                 chosen.check_goal(cell, screener, site)
             })?;
-            searcher.learn(&turn, &chosen, observed, &mut line)?;
+            searcher.learn(&turn, &chosen, observed, &mut line);
             if chosen.items.is_some() && line.mark == RunMark::Held && line.bites.values().all(|count| *count == 0) {
                 line.set_unproven(RunMark::Idle, MarkReason::Recording, "a recording without faults");
             }
@@ -146,14 +145,14 @@ impl WorkerPool<'_> {
         is_owed: bool,
         work: impl FnOnce(&Screener, &Site<'_>),
     ) -> Result<()> {
-        if let Some(screener) = searcher.screener(schedule::cell(k, self.context.definition.cells.len())) {
+        if let Some(screener) = searcher.screener(self.rotation.cell(k)) {
             let interrupts = self.board().slots.of(k).interrupts.clone();
             // One slow recovery must not use up a short search.
             let kept = (self.left_to_search() / 3 * 2).max(CLOSING);
             let goes_on = || !self.is_over() && (is_owed || self.left_to_search() > kept);
             work(
                 &screener,
-                &Site { scratch: &self.context.folder.make(SCRATCH)?, interrupts: &interrupts, goes_on: &goes_on },
+                &Site { scratch: &self.context.folder.make_scratch()?, interrupts: &interrupts, goes_on: &goes_on },
             );
         }
         Ok(())
@@ -188,7 +187,7 @@ impl WorkerPool<'_> {
                         line.set_undecided(why);
                         self.book(attempt.line)?;
                     }
-                    None => self.context.folder.remove(&CampaignFolder::run(k))?,
+                    None => self.context.folder.remove_run(k)?,
                 }
                 return Ok(None);
             }
@@ -201,7 +200,7 @@ impl WorkerPool<'_> {
                 line.set_unproven(RunMark::Idle, MarkReason::Other, draw.in_words());
                 line.folder = None;
                 searcher.avoid(draw);
-                self.context.folder.remove(&CampaignFolder::run(k))?;
+                self.context.folder.remove_run(k)?;
                 return Ok(Some(attempt));
             }
             // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the
@@ -212,7 +211,7 @@ impl WorkerPool<'_> {
                 line.set_unproven(RunMark::Idle, MarkReason::Other, line.why.clone());
                 if !self.has_new_exit(line) {
                     line.folder = None;
-                    self.context.folder.remove(&CampaignFolder::run(k))?;
+                    self.context.folder.remove_run(k)?;
                 }
             }
             // A late host doesn't excuse a plan that has already been undecided for a reason of its own.

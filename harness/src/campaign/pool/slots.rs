@@ -16,6 +16,8 @@ pub(super) struct Slots {
     pub runs: BTreeMap<u64, Slot>,
     /// Whether processors are idle. On a busy machine, a slow run does not hang.
     pub is_idle: bool,
+    /// Whether no further run fits into the memory.
+    pub lacks_memory: bool,
 }
 
 pub(super) struct Slot {

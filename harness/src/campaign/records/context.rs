@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-use super::folder::{CampaignFolder, SCRATCH};
+use super::folder::CampaignFolder;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::Interrupts;
@@ -32,7 +32,6 @@ impl CampaignContext<'_> {
     /// # Errors
     /// It can't be made.
     pub fn scratch(&self) -> Result<tempfile::TempDir> {
-        // It is inside the campaign's folder, so that the next session deletes the files of a killed one.
-        tempfile::tempdir_in(self.folder.make(SCRATCH)?).context("failed to create a directory for the nodes")
+        tempfile::tempdir_in(self.folder.make_scratch()?).context("failed to create a directory for the nodes")
     }
 }

@@ -27,7 +27,7 @@ use crate::campaign::settings::definition::{Budget, Definition, Purpose};
 use crate::campaign::settings::shard::Shard;
 use crate::config::options::Keep;
 use crate::host::exit::usage;
-use crate::host::files::{RECORD_MAX, read_text, read_within, replace};
+use crate::host::files::{RECORD_MAX, read_text, read_within, remove_folder, replace};
 use crate::host::paths::seen_from;
 use crate::host::sort::SortCold;
 use crate::store::folder;
@@ -74,6 +74,16 @@ pub struct Invocation {
     pub keep: Keep,
     /// The folder that keeps failures for the next campaign.
     pub regressions: PathBuf,
+}
+
+/// The content of `invocation.json`.
+#[derive(Serialize)]
+struct RecordedInvocation<'a> {
+    #[serde(flatten)]
+    invocation: &'a Invocation,
+    /// Where the campaign began, so that a later session can tell how it has moved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folder: Option<&'a str>,
 }
 
 impl Invocation {
@@ -148,7 +158,9 @@ impl CampaignFolder {
 
     /// Writes the settings of a new campaign.
     pub(crate) fn record(&self, invocation: &Invocation) -> Result<()> {
-        self.write("invocation.json", &(serde_json::to_string_pretty(invocation)? + "\n"))
+        let path = self.path.canonicalize().ok();
+        let recorded = RecordedInvocation { invocation, folder: path.as_deref().and_then(Path::to_str) };
+        self.write("invocation.json", &(serde_json::to_string_pretty(&recorded)? + "\n"))
     }
 
     /// Opens the folder of an existing campaign, with its definition and its settings.
@@ -232,13 +244,7 @@ impl CampaignFolder {
     /// # Errors
     /// It is still there.
     pub fn remove(&self, name: &str) -> Result<()> {
-        let path = self.path.join(name);
-        match fs::remove_dir_all(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(error).with_context(|| format!("failed to remove {}", path.display()))
-            }
-            _ => Ok(()),
-        }
+        remove_folder(&self.path.join(name))
     }
 
     /// The definition from its file and the command line's settings.

@@ -6,10 +6,13 @@ mod chains;
 mod draws;
 mod items;
 mod learned;
+pub(crate) mod merge;
 mod omissions;
+mod ownership;
 mod plans;
 pub(crate) mod report;
 mod sightings;
+pub(crate) mod simulation;
 mod source;
 pub(super) mod status;
 mod suspects;
@@ -24,6 +27,7 @@ use anyhow::Result;
 use temblor_workloads::faults::{class_of, name_of as fault_name};
 use temblor_workloads::plan::{Crash, Fault, Kind, Plan};
 
+use crate::campaign::records::entry::Entries;
 use crate::campaign::records::folder::{self, CampaignFolder};
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
@@ -39,25 +43,29 @@ pub(super) use chains::harm_ns;
 pub(super) use draws::InvalidDraw;
 use items::{Schedule, Worklist};
 pub(crate) use learned::read;
+use ownership::Part;
 pub(super) use source::{Chosen, Turn};
 use source::{Knowledge, Source};
 use unfinished::Unfinished;
 
-/// The interval at which what it has learned is written.
-const SAVING: Duration = Duration::from_secs(60);
+/// The interval between two saves is so many times as long as a save takes, within these bounds.
+const SAVING_FACTOR: u32 = 100;
+const SAVING_MIN: Duration = Duration::from_secs(2);
+const SAVING_MAX: Duration = Duration::from_secs(60);
 
 /// The state of a search.
 pub(crate) struct Searcher {
     path: PathBuf,
     shard: Shard,
     state: Mutex<State>,
+    /// The thread that saves holds this lock.
+    next_save: Mutex<Instant>,
 }
 
 struct State {
     known: Knowledge,
     /// The sources of plans by the position of their combination, in the order in which they are asked.
     sources: BTreeMap<usize, Vec<Box<dyn Source>>>,
-    saved: Instant,
     /// Whether the system has started in some run of this session.
     has_started: bool,
     /// The faults that have had an effect, each with its system.
@@ -90,12 +98,13 @@ impl Searcher {
             if memory.search.0 != name {
                 memory.search = (name.clone(), memory.runs);
             }
+            let part = Part::new(definition, at, shard);
             let mut own: Vec<Box<dyn Source>> = Vec::new();
             // In virtual time a run never waits, so one that is cut is no likelier to fail than any other.
             if cell.executor == Executor::Processes {
-                own.push(Box::new(Unfinished::of(&definition.cells, at, shard)?));
+                own.push(Box::new(Unfinished::of(&definition.cells, at, part)?));
             }
-            if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
+            if let Some(worklist) = Worklist::of(definition, at, part, &name, &mut known)? {
                 own.push(Box::new(Schedule::new(worklist, cell, definition.budget)?));
             }
             own.push(plans::source_for(cell, definition.budget));
@@ -104,13 +113,12 @@ impl Searcher {
         let state = State {
             known,
             sources,
-            saved: Instant::now(),
             has_started: false,
             effective: BTreeSet::new(),
             planned: BTreeSet::new(),
             cut: Vec::new(),
         };
-        Ok(Some(Self { path, shard, state: Mutex::new(state) }))
+        Ok(Some(Self { path, shard, state: Mutex::new(state), next_save: Mutex::new(Instant::now() + SAVING_MIN) }))
     }
 
     /// Whether one more run of the combination at this position probably ends within this time.
@@ -155,13 +163,7 @@ impl Searcher {
     }
 
     /// Takes the end of a run, and adds to its line what was new in it and which named faults had an effect.
-    pub(super) fn learn(
-        &self,
-        turn: &Turn<'_>,
-        chosen: &Chosen,
-        observed: Option<Observed>,
-        line: &mut RunLine,
-    ) -> Result<()> {
+    pub(super) fn learn(&self, turn: &Turn<'_>, chosen: &Chosen, observed: Option<Observed>, line: &mut RunLine) {
         let mut state = self.state();
         if let Some(item) = chosen.item(observed.as_ref()) {
             let is_blocked = state.known.is_blocked(turn.cell, chosen, item.episode.unwrap_or(0), line);
@@ -169,7 +171,7 @@ impl Searcher {
         }
         state.known.add_sighting(turn.cell, chosen, line);
         state.end(turn, chosen, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
-        let Some(observed) = observed else { return Ok(()) };
+        let Some(observed) = observed else { return };
         let cell = turn.cell;
         let plan = &chosen.choice.plan;
         let effective = plan.faults.iter().filter(|fault| observed.effective.contains(&fault.id));
@@ -180,9 +182,6 @@ impl Searcher {
         let reached = line.reached.get_or_insert_default();
         reached.faults = faults;
         reached.new_behaviours = Some(state.known.memory(cell).learn(&chosen.choice, observed));
-        let is_due = state.saved.elapsed() >= SAVING;
-        drop(state);
-        if is_due { self.save() } else { Ok(()) }
     }
 
     /// Takes a run that was cut short while it waited for this, or that a person has ended.
@@ -213,9 +212,26 @@ impl Searcher {
     /// # Errors
     /// The file can't be written.
     pub(crate) fn save(&self) -> Result<()> {
-        let mut state = self.state();
-        state.saved = Instant::now();
-        state.known.snapshot().save(&self.path)
+        // No run has to wait for the disk.
+        let learned = self.state().known.snapshot();
+        learned.save(&self.path)
+    }
+
+    /// Saves the progress from time to time, since the search may be killed. A shard also writes what `merge` needs.
+    pub(super) fn save_if_due(&self, definition: &Definition, folder: &CampaignFolder) -> Result<()> {
+        let Ok(mut next_save) = self.next_save.try_lock() else { return Ok(()) };
+        let begun = Instant::now();
+        if begun < *next_save {
+            return Ok(());
+        }
+
+        self.save()?;
+        if self.shard.of > 1 {
+            // `merge` counts the runs itself.
+            self.report(definition, folder, &Entries::default())?;
+        }
+        *next_save = Instant::now() + (begun.elapsed() * SAVING_FACTOR).clamp(SAVING_MIN, SAVING_MAX);
+        Ok(())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

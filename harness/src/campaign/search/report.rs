@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
 use super::items::planner;
-use super::learned::{self, FILE_MAX, Learned, OF_SHARD};
+use super::learned::{Learned, OF_SHARD};
 use super::source::name_of;
 use super::status::clock;
 use super::suspects::Screening;
@@ -20,15 +20,15 @@ use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::Line;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::definition::Definition;
-use crate::host::files::{read_text, read_within};
+use crate::host::files::read_within;
 use crate::host::sort::SortCold;
 use crate::host::text::{capitalised, clipped, counted, first_listed, harmless, wrap};
 use crate::report::html::safe_text;
 use crate::runner::sources::worklist::{Counts, Outcome, Row, Table};
 
-const FILE: &str = "search.json";
+pub(super) const FILE: &str = "search.json";
 /// The file with a line for each item.
-const ITEMS: &str = "worklist.jsonl";
+pub(super) const ITEMS: &str = "worklist.jsonl";
 /// How many names a list shows, and how much of each, in columns.
 const NAMED: usize = 5;
 const NAME_MAX: usize = 60;
@@ -78,6 +78,19 @@ pub(crate) struct Exploration {
 impl Searcher {
     /// Writes that file for the campaign with this journal.
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, entries: &Entries) -> Result<()> {
+        let (mut report, learned, rows) = self.explored(definition)?;
+        if let Some(earlier) = Exploration::read(folder.path()) {
+            report.unite_faults(&earlier);
+            report.invalid_draws.extend(earlier.invalid_draws);
+        }
+        if self.shard.of > 1 {
+            folder.write(OF_SHARD, &(serde_json::to_string(&learned)? + "\n"))?;
+        }
+        report.write(folder, entries, &learned, rows)
+    }
+
+    /// The report of this session, what is known about its systems, and the items.
+    pub(super) fn explored(&self, definition: &Definition) -> Result<(Exploration, Learned, Vec<Row>)> {
         let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
         let (mut report, mut rows) = (Exploration { cut: cut.clone(), ..Exploration::default() }, Vec::new());
         report.invalid_draws.extend(known.invalid_draws.iter().cloned());
@@ -103,95 +116,38 @@ impl Searcher {
             }
             report.workloads_not_run.extend(real.description.adapter.asks.iter().map(|name| name.get_ref().clone()));
         }
-        if let Some(earlier_session) = Exploration::of(folder.path()) {
-            report.unite_faults(&earlier_session);
-            report.invalid_draws.extend(earlier_session.invalid_draws);
-        }
         let mut learned = known.snapshot();
-        for (name, screener) in &known.screeners {
-            let prefix = if known.screeners.len() > 1 { format!("{name}: ") } else { String::new() };
-            let progress = &learned.worklists[name];
-            report.screening.add(&prefix, &progress.screening, &progress.results, screener.left());
-        }
+        let left = known.screeners.values().map(|screener| screener.left()).sum();
+        report.screening = Screening::of(&learned, &known.screeners.keys().cloned().collect(), left);
         learned.systems.retain(|name, _| cells.iter().any(|cell| name_of(cell) == *name));
-        if self.shard.of > 1 {
-            folder.write(OF_SHARD, &(serde_json::to_string(&learned)? + "\n"))?;
-        }
-        report.write(folder, entries, &learned, rows)
+        Ok((report, learned, rows))
     }
-}
-
-/// Unites what the shards in these folders have learned and tried, for the campaign with this name and this journal.
-pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
-    if let [search] = shards
-        && !search.join(OF_SHARD).exists()
-    {
-        return copy_report(search, whole);
-    }
-    let (mut learned, mut rows) = (Learned::default(), Vec::new());
-    for shard in shards {
-        learned.unite(learned::read(&shard.join(OF_SHARD))?);
-        let path = shard.join(ITEMS);
-        let text = if path.exists() {
-            read_text(&path, FILE_MAX).with_context(|| format!("failed to read {}", path.display()))?
-        } else {
-            String::new()
-        };
-        for (line, number) in text.lines().zip(1..) {
-            rows.push(serde_json::from_str(line).with_context(|| format!("{}, line {number}", path.display()))?);
-        }
-    }
-    let united = shards.iter().filter_map(|shard| Exploration::of(shard)).reduce(|mut all, one| {
-        all.unite_faults(&one);
-        all.screening.unite(one.screening);
-        all.left_out.extend(one.left_out);
-        all.situations_left_out.extend(one.situations_left_out);
-        all.cut.extend(one.cut);
-        all.invalid_draws.extend(one.invalid_draws);
-        all
-    });
-    let Some(Exploration {
-        workloads_not_run,
-        left_out,
-        situations_left_out,
-        without_effect,
-        faults_not_tried,
-        screening,
-        cut,
-        invalid_draws,
-        ..
-    }) = united.filter(|_| !learned.systems.is_empty())
-    else {
-        return Ok(());
-    };
-    Exploration {
-        workloads_not_run,
-        left_out,
-        situations_left_out,
-        without_effect,
-        faults_not_tried,
-        screening,
-        cut,
-        invalid_draws,
-        ..Exploration::default()
-    }
-    .write(whole, entries, &learned, rows)?;
-    learned.save(&learned::path_for(whole.path(), name)?)
-}
-
-/// Copies the report of a search without shards, which has nothing to unite.
-fn copy_report(search: &Path, whole: &CampaignFolder) -> Result<()> {
-    for name in [FILE, ITEMS] {
-        let path = search.join(name);
-        if path.exists() {
-            let text = read_within(search, name).with_context(|| format!("failed to read {}", path.display()))?;
-            whole.write(name, &text)?;
-        }
-    }
-    Ok(())
 }
 
 impl Exploration {
+    /// The report on all shards, without what [`Exploration::write`] adds.
+    pub(super) fn of_shards(shards: Vec<Self>, learned: &Learned, rows: &[Row]) -> Self {
+        let mut all = Self::default();
+        let mut left = 0_u64;
+        for (position, shard) in shards.into_iter().enumerate() {
+            if position == 0 {
+                all.without_effect.clone_from(&shard.without_effect);
+                all.faults_not_tried.clone_from(&shard.faults_not_tried);
+                all.workloads_not_run.clone_from(&shard.workloads_not_run);
+            }
+            all.unite_faults(&shard);
+            all.left_out.extend(shard.left_out);
+            all.situations_left_out.extend(shard.situations_left_out);
+            all.cut.extend(shard.cut);
+            all.invalid_draws.extend(shard.invalid_draws);
+            left = left.saturating_add(shard.screening.left);
+        }
+
+        let worklists = rows.iter().map(|row| row.system.clone()).collect();
+        all.screening = Screening::of(learned, &worklists, left);
+        all
+    }
+
     /// Keeps the faults that had no effect in another shard or session either.
     fn unite_faults(&mut self, other: &Self) {
         let idle =
@@ -201,7 +157,7 @@ impl Exploration {
     }
 
     /// Adds what the journal, the memories and the items say, and writes the files.
-    fn write(
+    pub(super) fn write(
         mut self,
         folder: &CampaignFolder,
         entries: &Entries,

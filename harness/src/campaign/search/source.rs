@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shorter_chains;
 
 use super::learned::Learned;
+use super::ownership::Ownership;
 use super::sightings::{Faults, Sightings};
 use super::suspects::Goal;
 use super::{InvalidDraw, chains};
@@ -19,7 +19,6 @@ use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
-use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::Capture;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::{Choice, Memory};
@@ -71,6 +70,7 @@ pub(super) struct Knowledge {
     pub recorded: u64,
     /// By worklist.
     pub screeners: BTreeMap<String, Arc<Screener>>,
+    pub ownerships: BTreeMap<String, Arc<Ownership>>,
     /// The draws that this session avoids.
     pub invalid_draws: Vec<InvalidDraw>,
     pub sightings: Sightings,
@@ -130,30 +130,6 @@ pub(crate) struct Chosen {
     pub has_met_goal: Option<bool>,
     /// What is kept of its victim's disk.
     pub capture: RefCell<Option<Capture>>,
-}
-
-/// A shard's part among those that run a combination.
-#[derive(Clone, Copy)]
-pub(super) struct Part {
-    /// From 0.
-    number: u64,
-    of: u64,
-}
-
-impl Part {
-    /// For the combination at this position among so many.
-    pub fn of(shard: Shard, at: usize, cells: usize) -> Self {
-        let owners = (1..=shard.of).filter(|number| Shard { number: *number, of: shard.of }.has_cell(at, cells));
-        Self {
-            number: owners.clone().filter(|number| *number < shard.number).count() as u64,
-            of: owners.count() as u64,
-        }
-    }
-
-    /// Whether the item or plan with this key belongs to it.
-    pub fn has(&self, key: &str) -> bool {
-        mix(of_bytes(key.as_bytes()), &[1]) % self.of == self.number
-    }
 }
 
 impl Knowledge {

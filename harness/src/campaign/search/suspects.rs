@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::{CrashState, Item, ItemPlanner};
 
+use super::learned::Learned;
 use crate::host::text::{clipped, counted};
 use crate::runner::sources::screening::{Findings, RecoveryKind};
 use crate::runner::sources::worklist::{Outcome, Results};
@@ -43,7 +44,7 @@ impl Goal {
 pub(super) struct Screening {
     states: u64,
     /// The recorded crashes and damages that this search did not get to.
-    left: u64,
+    pub left: u64,
     kinds: u64,
     /// The kinds that a run with a verdict has brought about.
     kinds_tried: u64,
@@ -92,10 +93,19 @@ pub(super) fn items(
 }
 
 impl Screening {
+    /// The counts of the worklists with these names, of which so many states were left unscreened.
+    pub fn of(learned: &Learned, worklists: &BTreeSet<String>, left: u64) -> Self {
+        let mut screening = Self { left, ..Self::default() };
+        for (name, progress) in learned.worklists.iter().filter(|(name, _)| worklists.contains(*name)) {
+            let prefix = if worklists.len() > 1 { format!("{name}: ") } else { String::new() };
+            screening.add(&prefix, &progress.screening, &progress.results);
+        }
+        screening
+    }
+
     /// Adds the findings of one worklist. Its sentences begin with `prefix`.
-    pub fn add(&mut self, prefix: &str, findings: &Findings, results: &Results, left: u64) {
+    fn add(&mut self, prefix: &str, findings: &Findings, results: &Results) {
         self.states = self.states.saturating_add(findings.states);
-        self.left += left;
         self.skipped.extend(findings.skipped.values().map(|why| format!("{prefix}{why}")));
         for kind in &findings.kinds.all {
             let outcome = outcome(kind, findings, results);
@@ -119,16 +129,6 @@ impl Screening {
                 clipped(&failure.text, FAILURE_MAX)
             ));
         }
-    }
-
-    /// Adds those of another shard. Each screens its own recordings.
-    pub fn unite(&mut self, other: Self) {
-        self.states = self.states.saturating_add(other.states);
-        self.left = self.left.saturating_add(other.left);
-        self.kinds = self.kinds.max(other.kinds);
-        self.kinds_tried = self.kinds_tried.max(other.kinds_tried);
-        self.suspects.extend(other.suspects);
-        self.skipped.extend(other.skipped);
     }
 
     pub fn sentences(&self) -> Vec<String> {

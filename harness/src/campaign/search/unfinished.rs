@@ -9,10 +9,10 @@ use temblor_workloads::plan::{Plan, Selection};
 use temblor_workloads::validity;
 
 use super::items::{now, planner};
-use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name};
+use super::ownership::Part;
+use super::source::{Chosen, Knowledge, Source, Turn, finished, progress_name};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
-use crate::campaign::settings::shard::Shard;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
 use crate::runner::sources::worklist::{Context, Outcome};
@@ -36,12 +36,12 @@ pub(super) struct Unfinished {
 
 impl Unfinished {
     /// Those of the combination at this position.
-    pub fn of(cells: &[Cell], at: usize, shard: Shard) -> Result<Self> {
+    pub fn of(cells: &[Cell], at: usize, part: Part) -> Result<Self> {
         let cell = &cells[at];
         let planner = cell.system.real().map(|_| planner(cell)).transpose()?;
         Ok(Self {
             name: progress_name(cells, cell, planner.as_ref()),
-            part: Part::of(shard, at, cells.len()),
+            part,
             allowed: planner.map(|planner| planner.faults()),
             taken: BTreeSet::new(),
         })

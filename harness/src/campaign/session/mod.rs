@@ -15,14 +15,14 @@ use crate::campaign::cells::Cell;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::SAVED;
 use crate::campaign::journal::{self, Journal};
-use crate::campaign::pool::{CampaignContext, SCRATCH, WorkerPool};
+use crate::campaign::pool::memory_limit::MemoryLimit;
+use crate::campaign::pool::{CampaignContext, WorkerPool};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
 use crate::campaign::records::entry::Entries;
 use crate::campaign::records::run_numbers::RunNumbers;
 use crate::campaign::regression::retry_runner::RetryRunner;
 use crate::campaign::search::Searcher;
-use crate::campaign::summary::cell_of;
 use crate::campaign::triage::follow_up::follow_up_rest;
 use crate::config::options::Executor;
 use crate::executor::processes::provide_descriptors;
@@ -46,9 +46,10 @@ pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Res
     // If another process holds the journal, nothing in the folder may be touched.
     let journal = Journal::lock(&folder.journal())?;
     let searcher = Searcher::open(definition, folder, *shard)?;
+    folder.make_scratch()?;
     announce();
     let result = run_steps(context, searcher.as_ref(), journal);
-    let _ = folder.remove(SCRATCH);
+    let _ = folder.remove_scratch();
     let (entries, failed) = match result {
         Ok(entries) => (entries, None),
         Err(error) => (journal::read_entries(&folder.journal())?, Some(error)),
@@ -88,7 +89,8 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let scratch = context.scratch()?;
     let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &context.interrupts);
     // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
-    let at_once = if searcher.is_some() { usual } else { 1 };
+    let fitting = MemoryLimit::of(context.definition).map_or(usual, |memory| memory.at_first());
+    let at_once = if searcher.is_some() { usual.min(fitting) } else { 1 };
     let retries = RetryRunner { width: at_once, deadlines: deadlines(context.definition, time), fails_fast, ..retries };
     let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
     let entries = journal.entries().clone();
@@ -98,11 +100,11 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let pool = WorkerPool::after(context, journal, &entries, width, time.zip(until))
         .within(Quota::open(context.folder, lines)?)
         .searching(searcher)
-        .paced(first_width(context.definition, usual), usual)
+        .paced(first_width(context.definition, usual).min(fitting), usual)
         .exploring()?;
     for line in lines {
         if let Line::Run(run) = line {
-            pool.look_into_run(run, cell_of(context.definition, run.k), lines)?;
+            pool.look_into_run(run, context.definition.cell_of_run(run.k, &run.workload), lines)?;
         }
     }
     pool.end_if(has_returned && fails_fast);
@@ -154,7 +156,7 @@ fn used(entries: &Entries) -> Duration {
 
 /// Deletes the files of unfinished runs from a killed session.
 fn sweep(context: &CampaignContext<'_>, done: &RunNumbers) -> Result<()> {
-    context.folder.remove(SCRATCH)?;
+    context.folder.remove_scratch()?;
     let runs = context.folder.make("runs")?;
     let entries = std::fs::read_dir(&runs).with_context(|| format!("failed to read {}", runs.display()))?;
     for entry in entries {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
 use crate::campaign::cells::Cell;
@@ -30,6 +30,7 @@ use crate::host::sort::SortCold;
 use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
 use crate::runner::replay::PastRun;
+use crate::store::folder::move_run;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 use crate::store::record::RunRecord;
@@ -217,7 +218,7 @@ fn keep_run(context: &CampaignContext<'_>, policy: &RetryPolicy) -> Result<()> {
     let name = CampaignFolder::run_of_saved(&policy.regression.name());
     context.folder.remove(&name)?;
     let path = context.folder.below(&name);
-    std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
+    move_run(run, &path)?;
     if !path.join(REPORT).exists() {
         return Ok(());
     }

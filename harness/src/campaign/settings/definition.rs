@@ -14,7 +14,6 @@ use toml::Spanned;
 
 use super::cells::Cell;
 use super::file::{self, CampaignFile, LaterKeys, Mistake, Planted, Scenario};
-use super::shard::Shard;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, Keep, SystemArgs, parse_concurrency, parse_topology};
 use crate::host::paths::system_seen_from;
@@ -100,8 +99,8 @@ impl Definition {
         Self::of_file(file::parse(text)?, name, text, folder, purpose, Some)
     }
 
-    /// The positions of a shard's combinations that differ from this one only in their workloads, with its own.
-    pub(crate) fn workloads_beside(&self, at: usize, shard: Shard) -> Vec<usize> {
+    /// The positions of the combinations that differ from this one only in their workloads, with its own.
+    pub(crate) fn workloads_beside(&self, at: usize) -> Vec<usize> {
         let rest = |cell: &Cell| {
             (cell.scenario.clone(), cell.system.name(), cell.program.clone(), cell.under(), cell.nodes.clone())
         };
@@ -109,7 +108,14 @@ impl Definition {
             *other == at
                 || self.cells[at].system.served().is_some() && rest(&self.cells[*other]) == rest(&self.cells[at])
         };
-        (0..self.cells.len()).filter(|other| shard.has_cell(*other, self.cells.len())).filter(is_beside).collect()
+        (0..self.cells.len()).filter(is_beside).collect()
+    }
+
+    /// The combination of the recorded run `k`. In the shard of a search, its number only tells the system, and not the workload.
+    pub(crate) fn cell_of_run(&self, k: u64, workload: &str) -> &Cell {
+        let at = super::schedule::cell(k, self.cells.len());
+        let mut candidates = [at].into_iter().chain(self.workloads_beside(at)).map(|at| &self.cells[at]);
+        candidates.find(|cell| cell.workloads.contains(&workload)).unwrap_or(&self.cells[at])
     }
 
     /// The same for a file that is parsed already.

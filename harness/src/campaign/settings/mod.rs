@@ -5,6 +5,7 @@ pub mod definition;
 pub(crate) mod explore_settings;
 pub mod file;
 pub mod presets;
+pub(crate) mod rotation;
 pub mod schedule;
 pub(crate) mod search_settings;
 pub mod shard;

@@ -24,7 +24,6 @@ use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::rerun::TimeLeft;
 use crate::campaign::regression::situations;
-use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::Executor;
 use crate::host::terminal::progress;
@@ -36,6 +35,7 @@ use crate::runner::engine::real_shrink::{Budget, RealSearch};
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
 use crate::runner::replay::PastRun;
+use crate::store::folder::move_run;
 use crate::store::history::History;
 use crate::store::ranking::{is_outage, violations};
 use crate::store::record::RunRecord;
@@ -167,7 +167,7 @@ pub(crate) fn follow_up(
         (open.state.is_replayed || open.is_outlier)
             && !(open.state.is_isolated && stage == Stage::Isolate)
             && open.regression.found.is_some()
-            && is_shrunk_later(context, cell_of(context.definition, open.run.k))
+            && is_shrunk_later(context, context.definition.cell_of_run(open.run.k, &open.run.workload))
     });
     all.sort_by_key(|open| (open.is_outlier, is_outage(&open.cause.property)));
     in_turns(&mut all, width, &|open, width, turns| {
@@ -227,7 +227,7 @@ impl Open<'_> {
 
     /// Replays the regression, with another plan if one is given. Returns whether any try was judged.
     fn replay(&mut self, plan: Option<Plan>, took: Duration, until: Option<Instant>, width: usize) -> Result<bool> {
-        let cell = cell_of(self.context.definition, self.run.k);
+        let cell = self.context.definition.cell_of_run(self.run.k, &self.run.workload);
         let time = TimeLeft::new(until, took).bounded(until.filter(|_| cell.system.search.is_some()), width);
         if self.context.is_interrupted() || !time.is_enough() {
             return Ok(false);
@@ -245,7 +245,7 @@ impl Open<'_> {
             return Ok(false);
         };
         for (cause, replay) in others {
-            self.state.replay_failures.extend(other_failure::save(self.context, self.run.k, &cause, &replay)?);
+            self.state.replay_failures.extend(other_failure::save(self.context, self.run.k, cell, &cause, &replay)?);
         }
         if tried.found.is_none() {
             return Ok(false);
@@ -256,7 +256,7 @@ impl Open<'_> {
 
     /// Whether a search has found that the system did not recover, and has yet to give it more time.
     fn needs_longer_wait(&self) -> bool {
-        let cell = cell_of(self.context.definition, self.run.k);
+        let cell = self.context.definition.cell_of_run(self.run.k, &self.run.workload);
         let is_wanted = cell.system.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
         // Data that no replica has is not late, but gone.
         let is_loss = self.regression.symptoms.iter().any(|symptom| symptom.property == "acknowledged-survives");
@@ -268,7 +268,7 @@ impl Open<'_> {
         if self.context.is_interrupted() {
             return Ok(false);
         }
-        let cell = cell_of(self.context.definition, self.run.k);
+        let cell = self.context.definition.cell_of_run(self.run.k, &self.run.workload);
         progress(&format!("run {}: rerunning its plan with a longer wait", self.run.k));
         let scratch = self.context.scratch()?;
         let wait = LongerWait {
@@ -291,8 +291,11 @@ impl Open<'_> {
         }
         let depth = self.depth(stage);
         progress(&format!("run {}: shrinking its plan", self.run.k));
-        let (cell, past, scratch) =
-            (cell_of(self.context.definition, self.run.k), self.past()?, self.context.scratch()?);
+        let (cell, past, scratch) = (
+            self.context.definition.cell_of_run(self.run.k, &self.run.workload),
+            self.past()?,
+            self.context.scratch()?,
+        );
         let runner = cell.settings().on(Executor::Processes).runner()?;
         let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
         let keep =
@@ -446,7 +449,7 @@ impl Open<'_> {
             self.context.folder.remove(&below)?;
         }
         let path = self.context.folder.below(&below);
-        std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
+        move_run(run, &path)?;
         self.line.folder = Some(below);
         let history = History::open(&path)?;
         let record = RunRecord::judge(&path, &history, &self.regression.judged_by)?;

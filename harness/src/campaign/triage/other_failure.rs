@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::{Earlier, known, pick_free_name};
 use crate::campaign::records::context::CampaignContext;
@@ -11,22 +11,23 @@ use crate::campaign::records::identity::with_error;
 use crate::campaign::records::journal;
 use crate::campaign::records::line_state::ReplayFailure;
 use crate::campaign::regression::regressions::Regression;
-use crate::campaign::settings::definition::cell_of;
+use crate::campaign::settings::cells::Cell;
 use crate::config::options::Executor;
 use crate::runner::engine::cause::Cause;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
+use crate::store::folder::move_run;
 
 /// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns `None`
 /// if the failure is known.
 pub(super) fn save(
     context: &CampaignContext<'_>,
     k: u64,
+    cell: &Cell,
     cause: &Cause,
     replay: &Path,
 ) -> Result<Option<ReplayFailure>> {
     let definition = context.definition;
-    let cell = cell_of(definition, k);
     let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
     let shape = with_error(&cause.shape, cause.error.as_deref());
     let plan = PastRun::open(replay)?.plan;
@@ -45,10 +46,6 @@ pub(super) fn save(
     }
 
     let below = format!("{}/{}", CampaignFolder::run(k), regression.name());
-    let folder = context.folder.below(&below);
-    // The folder of the run may have been dropped to save space.
-    std::fs::create_dir_all(&folder)
-        .and_then(|()| std::fs::rename(replay, &folder))
-        .with_context(|| format!("failed to create {below}"))?;
+    move_run(replay, &context.folder.below(&below))?;
     Ok(Some(ReplayFailure { system: cell.what(), cause: cause.clone(), regression: regression.name() }))
 }

@@ -11,6 +11,7 @@ use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
+use crate::campaign::records::relocation::relocated;
 use crate::campaign::regression::remembered;
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::reports::brief;
@@ -195,6 +196,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
 /// A resumed campaign.
 fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     let (folder, text, invocation) = CampaignFolder::open(path)?;
+    let (text, invocation) = relocated(&folder, &text, &invocation).unwrap_or((text, invocation));
     let mut definition = CampaignFolder::define(&text, &invocation)?;
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
     admit(foreign(&definition), path, Consent::of(args.trust))?;

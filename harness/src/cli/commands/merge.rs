@@ -3,6 +3,8 @@
 //! A shard may have been repeated. Its most complete attempt counts, together with the failures that only another attempt
 //! found: a retry never masks one.
 
+mod regressions;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,13 +20,14 @@ use crate::campaign::quota::Quota;
 use crate::campaign::record::{Line, Today};
 use crate::campaign::records::counts::Counts;
 use crate::campaign::records::entry::{Entries, Entry, total};
-use crate::campaign::regression::remembered;
 use crate::campaign::search;
+use crate::campaign::search::merge::ShardFolder;
 use crate::campaign::shard::Shard;
 use crate::campaign::status::RunMark;
 use crate::campaign::summary::{Summary, word};
 use crate::cli::MergeArgs;
 use crate::host::exit::{Exit, usage};
+use crate::host::files::copy_folder;
 use crate::host::text::{counted, wrap};
 use crate::report::html::{self, run::REPORT};
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
@@ -41,6 +44,15 @@ struct Part {
     /// The failures that come from other attempts, each with its campaign's folder, and their lines.
     adopted: BTreeMap<Subject, CampaignFolder>,
     adopted_entries: Vec<Entry>,
+}
+
+/// What any attempt at a shard has to pass on, even if a later one replaces its runs.
+struct Attempt {
+    folder: CampaignFolder,
+    was_killed: bool,
+    /// The regressions that its runs belong to, and those of them that it has created.
+    found: BTreeSet<String>,
+    created: BTreeSet<String>,
 }
 
 /// The run or the regression that a line of a journal is about.
@@ -62,6 +74,7 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let parts: Result<Vec<Part>> = args.shards.iter().map(|path| Part::open(path)).collect();
     let parts = parts?;
     check(&parts)?;
+    let attempts = Vec::from_iter(parts.iter().map(Attempt::of));
     let parts = one_per_shard(parts)?;
     let first = &parts[0];
     let of = first.invocation.shard.of;
@@ -100,17 +113,17 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     for (shard, runs) in &summary.here.shards {
         note(&wrap(&format!("shard {shard}: {}", counted(runs, "run", "runs")), 0));
     }
-    let unmerged = search::report::merge(
-        &Vec::from_iter(parts.iter().map(|part| part.folder.path())),
-        &folder,
-        &whole.outline.name,
-        entries,
-    )
-    .err();
-    let kept = remembered::folder(folder.path(), &whole.outline.name);
-    let mut searches = parts.iter().filter(|part| part.invocation.regressions.file_name() == kept.file_name());
-    let unkept =
-        searches.try_for_each(|part| remembered::copy(&part.folder.below("regressions"), &kept, |_| true)).err();
+    let unmerged = match of {
+        1 => search::merge::copy_report(first.folder.path(), &folder),
+        _ => search::merge::shards(
+            &Vec::from_iter(attempts.iter().map(Attempt::folder)),
+            &folder,
+            &whole.outline.name,
+            entries,
+        ),
+    };
+    let unmerged = unmerged.err();
+    let unkept = regressions::unite(&attempts, &folder, &whole, &summary).err();
     let failed = publish(&summary, &folder, args.json, detail).or(unmerged).or(unkept);
     failed.iter().for_each(complain);
     point_latest(&args.out, folder.path())?;
@@ -204,14 +217,36 @@ impl Part {
     }
 
     fn copy_runs(&self, whole: &CampaignFolder) -> Result<()> {
-        copy(&self.folder.below("runs"), &whole.below("runs"))?;
+        copy_folder(&self.folder.below("runs"), &whole.below("runs"))?;
         for (subject, from) in &self.adopted {
             let Subject::Run(k) = subject else { continue };
             let run = CampaignFolder::run(*k);
             whole.remove(&run)?;
-            copy(&from.below(&run), &whole.below(&run))?;
+            copy_folder(&from.below(&run), &whole.below(&run))?;
         }
         Ok(())
+    }
+}
+
+impl Attempt {
+    fn of(part: &Part) -> Self {
+        let last = part.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
+        let was_killed = !matches!(last, Some(Line::Ended(_)));
+        let mut attempt =
+            Self { folder: part.folder.clone(), was_killed, found: BTreeSet::new(), created: BTreeSet::new() };
+
+        for (triage, state) in part.entries.triages() {
+            attempt.found.extend(triage.regression.clone());
+            attempt.found.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
+            if triage.is_new {
+                attempt.created.extend(triage.regression.clone());
+            }
+        }
+        attempt
+    }
+
+    fn folder(&self) -> ShardFolder<'_> {
+        ShardFolder { path: self.folder.path(), was_killed: self.was_killed }
     }
 }
 
@@ -288,26 +323,6 @@ fn one_per_shard(mut attempts: Vec<Part>) -> Result<Vec<Part>> {
         }
     }
     Ok(parts)
-}
-
-/// Copies a folder with all its files, without links. It may be absent: CI artifacts and git drop empty folders.
-fn copy(from: &Path, to: &Path) -> Result<()> {
-    let failed = || format!("failed to copy {} to {}", from.display(), to.display());
-    if !from.try_exists().with_context(failed)? {
-        return Ok(());
-    }
-    fs::create_dir_all(to).with_context(failed)?;
-    for entry in fs::read_dir(from).with_context(failed)? {
-        let entry = entry.with_context(failed)?;
-        let kind = entry.file_type().with_context(failed)?;
-        let target = to.join(entry.file_name());
-        if kind.is_dir() {
-            copy(&entry.path(), &target)?;
-        } else if kind.is_file() {
-            fs::copy(entry.path(), &target).with_context(failed)?;
-        }
-    }
-    Ok(())
 }
 
 /// The commands on a run's page name its folder, which has changed. A page stays if its violation can't be shown here.

@@ -183,6 +183,8 @@ struct ProcessExecutor<'a> {
     crowded_ns: u64,
     /// Misbehaviour of nodes.
     troubles: Vec<(usize, String)>,
+    /// Notes on what the kernel has refused to do for a fault.
+    refusals: Vec<String>,
     /// The services for nodes.
     services: Calls,
     collected: Collected,
@@ -256,6 +258,7 @@ pub(crate) async fn run_in(
         waits: Waits::default(),
         crowded_ns: 0,
         troubles: Vec::new(),
+        refusals: Vec::new(),
         services: Calls::new(plan),
         // A continued run lacks the logs of its past.
         collected: Collected::new(
@@ -389,6 +392,7 @@ impl ProcessExecutor<'_> {
         let mut troubles =
             [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), unkept].concat();
         troubles.extend(self.collects_assertions().then(|| self.conductor.notes_on_sdk()).flatten());
+        troubles.append(&mut self.refusals);
         self.check_replay(&mut facts)?;
         let error_note = self.conductor.error_note();
         let (recorder, report) = self.conductor.into_parts();

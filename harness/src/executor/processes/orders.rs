@@ -300,10 +300,15 @@ impl<'a> ProcessExecutor<'a> {
         if let Some(disk) = self.disks.awaiting(fault, node) {
             return disk.await_write(fault, write);
         }
-        let watch = Watch::begin(&self.setup.folder.data(&self.setup.plan.nodes[node]), write);
-        if let (Ok(watch), Some(life)) = (watch, &self.node_handles[node].life) {
-            let wait = Duration::from_micros(wait_us);
-            self.traps.set(fault, node, life.pid, watch, wait, self.sender.clone());
+        let name = &self.setup.plan.nodes[node];
+        let Some(life) = &self.node_handles[node].life else { return };
+        match Watch::begin(&self.setup.folder.data(name), write) {
+            Ok(watch) => {
+                self.traps.set(fault, node, life.pid, watch, Duration::from_micros(wait_us), self.sender.clone())
+            }
+            Err(error) => {
+                self.refusals.push(format!("fault #{fault} could not wait for a write of {name}: inotify: {error}"))
+            }
         }
     }
 

@@ -6,10 +6,11 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use nix::sys::inotify::AddWatchFlags;
 use temblor_workloads::reboot::Write;
 use tokio::net::unix::pipe::Receiver;
 
+use crate::host::inotify;
 use crate::testbed::disk::directory::entries;
 
 /// A watched directory. For tokio, the reading end of a pipe can be any readable descriptor.
@@ -21,12 +22,11 @@ impl Watch {
     /// # Errors
     /// The directory is not there, or the user watches too many (`fs.inotify.max_user_instances`).
     pub fn begin(directory: &Path, write: Write) -> io::Result<Self> {
-        let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let flags = match write {
             Write::Any => AddWatchFlags::IN_MODIFY,
             Write::NewFile => AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO,
         };
-        inotify.add_watch(directory, flags)?;
+        let inotify = inotify::watch(directory, flags)?;
         for (folder, _) in entries(directory).into_iter().flatten().filter(|(_, facts)| facts.is_dir()) {
             // The node is running, and may have removed it by now.
             let _ = inotify.add_watch(&folder, flags);

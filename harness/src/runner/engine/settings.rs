@@ -14,6 +14,7 @@ use crate::executor::processes::{Capture, Interrupts};
 use crate::host::exit::Exit;
 use crate::host::info;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, execute_capturing, open, open_as};
+use crate::runner::out_of_memory;
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
 use crate::store::folder::RunFolder;
@@ -96,7 +97,7 @@ impl Runner {
 
     /// Runs a plan in the folder at this path.
     pub fn run_at(&self, plan: &Plan, path: &Path, interrupts: &Interrupts) -> Finished {
-        self.run_in(plan, open_as(&self.spec(plan, path), || RunFolder::at(path.to_owned())), interrupts)
+        self.run_in(plan, self.open_at(plan, path), interrupts)
     }
 
     /// Like [`Runner::run_at`], and keeps copies of a node's disk.
@@ -107,17 +108,33 @@ impl Runner {
         interrupts: &Interrupts,
         capture: Option<&mut Capture>,
     ) -> Result<ExecutedRun> {
-        let spec = self.spec(plan, path);
-        block_on(execute_capturing(&spec, open_as(&spec, || RunFolder::at(path.to_owned()))?, interrupts, capture))
+        self.execute(plan, self.open_at(plan, path)?, interrupts, capture)
+    }
+
+    fn open_at(&self, plan: &Plan, path: &Path) -> Result<RunFolder> {
+        open_as(&self.spec(plan, path), || RunFolder::at(path.to_owned()))
+    }
+
+    fn execute(
+        &self,
+        plan: &Plan,
+        folder: RunFolder,
+        interrupts: &Interrupts,
+        mut capture: Option<&mut Capture>,
+    ) -> Result<ExecutedRun> {
+        let path = folder.path().to_owned();
+        let spec = self.spec(plan, &path);
+        let mut execute_in = |folder| block_on(execute_capturing(&spec, folder, interrupts, capture.as_deref_mut()));
+        match self.settings.executor {
+            Executor::Processes => out_of_memory::execute(folder, interrupts, || self.open_at(plan, &path), execute_in),
+            Executor::Lockstep | Executor::Sim => execute_in(folder),
+        }
     }
 
     /// Runs a plan in the folder that was opened for it.
     pub fn run_in(&self, plan: &Plan, folder: Result<RunFolder>, interrupts: &Interrupts) -> Finished {
         let begun = Instant::now();
-        let execution = folder.and_then(|folder| {
-            let path = folder.path().to_owned();
-            block_on(execute_capturing(&self.spec(plan, &path), folder, interrupts, None))
-        });
+        let execution = folder.and_then(|folder| self.execute(plan, folder, interrupts, None));
         // A run that was only being judged when it was stopped is whole.
         let is_whole = execution.as_ref().is_ok_and(|run| !run.is_aborted);
         let is_late = execution.as_ref().is_ok_and(|ExecutedRun { record, is_aborted, .. }| {

@@ -114,6 +114,9 @@ pub(crate) struct RunFacts {
     pub leaders_at_faults: BTreeMap<u32, String>,
     pub unsent_requests: u64,
     pub skipped_faults: u64,
+    /// How many processes the kernel killed for lack of memory during the run. They may belong to other runs.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub oom_kills: u64,
     /// How many inputs the conductor's self-check has replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed_inputs: Option<u64>,
@@ -256,6 +259,10 @@ pub(crate) struct Traffic {
     pub bytes: u64,
     /// Whether the frames are the packets of machines, and not messages.
     pub are_packets: bool,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl RunFile {

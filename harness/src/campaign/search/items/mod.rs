@@ -1,5 +1,6 @@
 //! The worklist of a real system as a source of plans.
 
+mod inheritance;
 mod queue;
 mod results;
 mod schedule;
@@ -16,14 +17,14 @@ use temblor_workloads::draw::items::{ChainPosition, Item, ItemPlan, ItemPlanner}
 use self::results::Miss;
 use super::chains;
 use super::learned::Progress;
-use super::source::{Chosen, Knowledge, ListState, Part, Turn, Work, finished, progress_name, with_value};
+use super::ownership::{Claim, Ownership, Part};
+use super::source::{Chosen, Knowledge, ListState, Turn, Work, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::search_settings::options;
-use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::{self, Capture};
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
@@ -53,7 +54,7 @@ pub(super) struct Worklist {
     value: Option<DrawnValue>,
     context: Context,
     planner: ItemPlanner,
-    part: Part,
+    ownership: Arc<Ownership>,
     screener: Arc<Screener>,
     items: Vec<Listed>,
     /// What they were listed from: the number of recordings, and whether a first start had succeeded.
@@ -72,6 +73,7 @@ pub(super) struct Worklist {
 struct Listed {
     entry: Entry,
     item: Item,
+    claim: Claim,
     /// What the item has to bring about, if screening has added it.
     goal: Option<Goal>,
 }
@@ -120,7 +122,7 @@ impl Worklist {
     pub fn of(
         definition: &Definition,
         at: usize,
-        shard: Shard,
+        part: Part,
         search: &str,
         known: &mut Knowledge,
     ) -> Result<Option<Self>> {
@@ -137,26 +139,37 @@ impl Worklist {
         planner.has_disks = can_serve_disks();
         let is_apart = planner.has_only_calls();
         let name = progress_name(cells, cell, Some(&planner));
-        let earlier = &known.learned.worklists.entry(name.clone()).or_default().screening;
-        let screener =
-            known.screeners.entry(name.clone()).or_insert_with(|| Arc::new(Screener::new(earlier, &build, now())));
         let context = Context {
             workload: cell.workloads[0].to_owned(),
             build,
             search: search.to_owned(),
-            is_first_workload: is_apart || definition.workloads_beside(at, shard).first() == Some(&at),
+            is_first_workload: is_apart || definition.workloads_beside(at).first() == Some(&at),
         };
-        let part = Part::of(shard, at, cells.len());
-        Ok(Some(Self::new(name, context, planner, part, Arc::clone(screener))))
+
+        // The workloads of a system share these.
+        if !known.screeners.contains_key(&name) {
+            let progress = known.learned.worklists.entry(name.clone()).or_default();
+            known.screeners.insert(name.clone(), Arc::new(Screener::new(&progress.screening, &context, now())));
+            known.ownerships.insert(name.clone(), Arc::new(inheritance::ownership(cell, part, progress, &context)?));
+        }
+        let ownership = Arc::clone(&known.ownerships[&name]);
+        let screener = Arc::clone(&known.screeners[&name]);
+        Ok(Some(Self::new(name, context, planner, ownership, screener)))
     }
 
-    fn new(name: String, context: Context, planner: ItemPlanner, part: Part, screener: Arc<Screener>) -> Self {
+    fn new(
+        name: String,
+        context: Context,
+        planner: ItemPlanner,
+        ownership: Arc<Ownership>,
+        screener: Arc<Screener>,
+    ) -> Self {
         Self {
             name,
             value: None,
             context,
             planner,
-            part,
+            ownership,
             screener,
             items: Vec::new(),
             listed: None,
@@ -168,13 +181,18 @@ impl Worklist {
         }
     }
 
-    /// The worklist of a drawn value beside this one. Its crash states are not screened.
+    /// The worklist of a drawn value beside this one. Its crash states are not screened, and one shard has all of it.
     fn for_value(&self, value: DrawnValue) -> Result<Self> {
         let mut planner = planner(&value.cell)?;
         planner.has_disks = self.planner.has_disks;
-        let screener = Arc::new(Screener::new(&Findings::default(), &self.context.build, now()));
-        let list =
-            Self::new(with_value(&self.name, Some(&value.label)), self.context.clone(), planner, self.part, screener);
+        let screener = Arc::new(Screener::new(&Findings::default(), &self.context, now()));
+        let list = Self::new(
+            with_value(&self.name, Some(&value.label)),
+            self.context.clone(),
+            planner,
+            Arc::default(),
+            screener,
+        );
         Ok(Self { value: Some(value), ..list })
     }
 
@@ -213,8 +231,9 @@ impl Worklist {
             let items = self.items.iter().map(|listed| &listed.item);
             let recordings = Vec::from_iter(items.filter(|item| item.is_recording()));
             for (item, goal) in suspects::items(findings, &progress.results, &self.planner, &recordings) {
-                let entry = Entry { key: suspects::key(goal.id), expiry: Expiry::NewBuild, is_own: true };
-                self.items.push(Listed { entry, item, goal: Some(goal) });
+                let entry = Entry { key: suspects::key(goal.id), expiry: Expiry::NewBuild };
+                let claim = if self.ownership.has_suspect(goal.id) { Claim::Own } else { Claim::OtherPart };
+                self.items.push(Listed { entry, item, claim, goal: Some(goal) });
             }
         });
     }
@@ -242,9 +261,8 @@ impl Worklist {
         let is_fleeting = item.is_sweep() || item.is_recording() && (item.is_of_calls() || lacks_states);
         let expiry = if is_fleeting { Expiry::NewSearch } else { Expiry::NewBuild };
         let key = key(&item);
-        // Every shard needs the recordings.
-        let is_own = item.is_recording() || self.part.has(&key);
-        Listed { entry: Entry { key, expiry, is_own }, item, goal: None }
+        let claim = self.ownership.claim(&item, &key);
+        Listed { entry: Entry { key, expiry }, item, claim, goal: None }
     }
 
     fn shortest(&self, cell: &Cell) -> Duration {
@@ -263,12 +281,12 @@ impl Worklist {
         let ListState { taken, alone, .. } = &known.lists[&self.name];
         let mut queue = Queue::new(self.picks, seed);
         queue.has_other_requests = !self.context.is_first_workload;
-        for (at, Listed { entry, item, goal }) in self.items.iter().enumerate() {
+        for (at, Listed { entry, item, claim, goal }) in self.items.iter().enumerate() {
             let urgency = results.urgency(entry, &self.context).filter(|_| !taken.contains_key(&entry.key));
             queue.count(item, urgency);
 
             let urgency = match (urgency, goal) {
-                (Some(urgency), Some(goal)) if goal.is_open => urgency.min(Urgency::Untried),
+                (Some(urgency), Some(goal)) if goal.is_open && *claim == Claim::Own => urgency.min(Urgency::Untried),
                 // Random plans repeat the plain faults.
                 (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
                 _ => continue,
@@ -276,12 +294,14 @@ impl Worklist {
             let is_alone = urgency == Urgency::Missed || alone.contains(&entry.key);
             let position = if is_alone { ChainPosition::Alone } else { item.position };
             let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
-            queue.waiting.push(Queued { at, item, goal: goal.as_ref(), urgency, tries, position });
+            queue.waiting.push(Queued { at, item, claim: *claim, goal: goal.as_ref(), urgency, tries, position });
         }
 
         // A recording brings new items, which are better than any repetition.
-        if self.is_recording(known) || queue.waiting.iter().any(Queued::is_open) {
-            queue.waiting.retain(Queued::is_open);
+        if self.is_recording(known) {
+            queue.waiting.retain(|queued| queued.is_open() && queued.claim == Claim::Own);
+        } else {
+            queue.keep_most_needed();
         }
         queue
     }

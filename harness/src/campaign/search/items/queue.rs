@@ -9,6 +9,7 @@ use temblor_workloads::draw::items::{ChainPosition, Item};
 use temblor_workloads::generator::Generator;
 
 use super::Wanted;
+use crate::campaign::search::ownership::Claim;
 use crate::campaign::search::source::Work;
 use crate::campaign::search::suspects::Goal;
 use crate::runner::sources::worklist::Urgency;
@@ -26,6 +27,7 @@ pub(super) struct Queued<'a> {
     /// Its position in the list.
     pub at: usize,
     pub item: &'a Item,
+    pub claim: Claim,
     /// What it has to bring about, if it is a suspect of screening.
     pub goal: Option<&'a Goal>,
     pub urgency: Urgency,
@@ -84,6 +86,17 @@ impl<'a> Queue<'a> {
         self.waiting.iter().any(|queued| queued.is_open() && self.level(queued.item) == 0)
     }
 
+    /// Keeps only one of these, the first of which there is any: the shard's open items, those of others, and its repetitions.
+    pub fn keep_most_needed(&mut self) {
+        // To help with another's situation costs a recording, so a shard keeps to one while it lasts.
+        let need = |queued: &Queued<'_>| {
+            let is_extra_recording = queued.claim != Claim::Own && queued.item.is_recording();
+            (!queued.is_open(), queued.claim, is_extra_recording, is_extra_recording && !queued.item.is_short())
+        };
+        let most = self.waiting.iter().map(need).min();
+        self.waiting.retain(|queued| Some(need(queued)) == most);
+    }
+
     /// Drops the items that this turn may not take.
     pub fn keep(&mut self, wanted: Wanted<'_>) {
         // The first workload tries most items, so their steps should be counted with its requests.
@@ -124,14 +137,17 @@ impl<'a> Queue<'a> {
         let best = *self.waiting.iter().min_by_key(|queued| self.order(queued))?;
         let has_chains =
             self.waiting.iter().any(|queued| queued.position == ChainPosition::Anywhere && !queued.item.is_sweep());
-        (best.position == ChainPosition::Alone && has_chains).then(|| self.remove(best))
+        (best.position == ChainPosition::Alone && best.claim == Claim::Own && has_chains).then(|| self.remove(best))
     }
 
     fn take(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
         let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
         let mut chosen = *pool.iter().min_by_key(|queued| self.order(queued))?;
-        // Urgent items and recordings keep their order.
-        if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() {
+        if chosen.claim != Claim::Own {
+            // Its owner goes by ranks and levels, so a random item is the least likely to be done twice.
+            chosen = pool[self.chance.random_range(0..pool.len())];
+        } else if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() {
+            // Urgent items and recordings keep their order.
             self.picks += 1;
             if self.picks.is_multiple_of(2) {
                 chosen = self.draw(pool).unwrap_or(chosen);
@@ -183,7 +199,7 @@ mod tests {
     use temblor_workloads::draw::Wishes;
     use temblor_workloads::draw::items::{ItemPlanner, Recordings, Step};
 
-    use super::{BTreeSet, ChainPosition, Item, Queue, Queued, Urgency};
+    use super::{BTreeSet, ChainPosition, Claim, Item, Queue, Queued, Urgency};
     use crate::config::options::SystemArgs;
     use crate::systems::System;
 
@@ -215,6 +231,7 @@ mod tests {
             queue.waiting.push(Queued {
                 at,
                 item,
+                claim: Claim::Own,
                 goal: None,
                 urgency: Urgency::Untried,
                 tries: 0,
@@ -272,6 +289,23 @@ mod tests {
             let mut queue = Queue { has_other_requests, ..queue(&items[..listed]) };
             queue.keep(&|_| true);
             assert_eq!(queue.waiting.iter().any(|queued| queued.item.is_recording()), records);
+        }
+    }
+
+    #[test]
+    fn a_shard_helps_the_others_before_it_repeats_an_item() {
+        let (planner, aimed) = list();
+        let recording = planner.list(&Recordings::new()).into_iter().find(Item::is_recording).unwrap();
+        let items = [aimed[0].clone(), aimed[1].clone(), recording, aimed[2].clone(), aimed[3].clone()];
+        let claims = [Claim::Own, Claim::OtherSituation, Claim::OtherSituation, Claim::OtherPart, Claim::Own];
+
+        for first in 0..items.len() {
+            let mut queue = queue(&items);
+            queue.waiting.iter_mut().zip(claims).for_each(|(queued, claim)| queued.claim = claim);
+            queue.waiting[4].urgency = Urgency::Repeated;
+            queue.waiting.drain(..first);
+            queue.keep_most_needed();
+            assert_eq!(Vec::from_iter(queue.waiting.iter().map(|queued| queued.at)), [first]);
         }
     }
 

@@ -84,7 +84,11 @@ impl Worklist {
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(known, item, drawn, observed);
                 if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {
-                    self.screener.add(recording, &self.planner);
+                    if self.ownership.screens(&item.situation) {
+                        self.screener.add(recording, &self.planner);
+                    } else {
+                        self.screener.add_files(&recording, &self.planner);
+                    }
                 }
                 if item.is_of_calls() {
                     outcome = Ok(outcome.unwrap_or(Outcome::Held).max(Outcome::Held));

@@ -24,12 +24,15 @@ pub(super) struct DrawnValue {
     pub defaults: Option<String>,
 }
 
-/// The worklists of all values beside that of a combination; none if another workload has their items.
+/// The worklists of this shard's values beside that of a combination; none if another workload has their items.
 pub(super) fn lists(defaults: &Worklist, cell: &Cell) -> Result<Vec<Worklist>> {
     let Some(real) = cell.system.real().filter(|_| defaults.context.is_first_workload) else { return Ok(Vec::new()) };
     let pinned = &real.description.selection.choices;
     let mut lists = Vec::new();
-    for choices in real.description.single_values(cell.is_sized()) {
+    for (position, choices) in real.description.single_values(cell.is_sized()).into_iter().enumerate() {
+        if !defaults.ownership.part().has_nth(position) {
+            continue;
+        }
         let added = choices.clone().into_iter().filter(|(name, _)| !pinned.contains_key(name));
         let label = Selection::default().with_choices(added.collect()).to_string();
         let varied = cell.with_choices(choices)?;

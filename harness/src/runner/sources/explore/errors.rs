@@ -113,7 +113,7 @@ impl Errors {
                 }
                 let is_rare = matches!(error, Kind::FsyncError { .. }) && call.call != Call::Sync;
                 let rank = if is_rare { call_rank + RARE_ERROR } else { call_rank };
-                let entry = Entry { key, expiry: Expiry::NewBuild, is_own: true };
+                let entry = Entry { key, expiry: Expiry::NewBuild };
                 let lineage = lineage.with_error(call, error);
                 self.push(Item { entry, rank, lineage, progress: call.progress, base: base.clone() });
             }

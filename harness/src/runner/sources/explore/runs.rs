@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use serde_json::Value;
 use temblor_checkers::options::Options;
 use temblor_checkers::steps::TypedVerdict;
@@ -29,7 +29,7 @@ use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::{Sorted, sort};
 use crate::store::crashes::FIRST_START;
-use crate::store::folder::RunFolder;
+use crate::store::folder::{RunFolder, move_run};
 use crate::store::ranking::{Violation, broken, violations};
 use crate::store::record::RunRecord;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -199,9 +199,7 @@ impl<'a> Runs<'a> {
         let folder = &mut record.folder;
         let from = folder.path().display().to_string();
         let to = path.display().to_string();
-        fs::create_dir_all(path)
-            .and_then(|()| fs::rename(folder.path(), path))
-            .with_context(|| anyhow!("failed to create {to}"))?;
+        move_run(folder.path(), path)?;
         for note in notes {
             *note = note.replace(&from, &to);
         }

@@ -102,13 +102,33 @@ impl Kinds {
         }
         let room = NOISE_MAX.saturating_sub(self.noise.len());
         self.noise.extend(one.steps.symmetric_difference(&other.steps).take(room).cloned());
+        self.remove_noise();
+        one.steps.retain(|step| other.steps.contains(step));
+        one
+    }
+
+    /// Adds the kinds of another shard or search. Both may have inherited a kind, so of two counts the greater one stays.
+    pub fn unite(&mut self, mut other: Self) {
+        let room = NOISE_MAX.saturating_sub(self.noise.len());
+        self.noise.extend((&other.noise - &self.noise).into_iter().take(room));
+        other.noise.clone_from(&self.noise);
+        self.remove_noise();
+        other.remove_noise();
+
+        for theirs in other.all {
+            match self.all.iter_mut().find(|kind| kind.role == theirs.role && kind.difference == theirs.difference) {
+                Some(ours) => ours.unite(theirs),
+                None => self.merge(theirs),
+            }
+        }
+    }
+
+    fn remove_noise(&mut self) {
         for mut kind in std::mem::take(&mut self.all) {
             kind.difference.added.retain(|step| !self.noise.contains(step));
             kind.difference.missing.retain(|step| !self.noise.contains(step));
             self.merge(kind);
         }
-        one.steps.retain(|step| other.steps.contains(step));
-        one
     }
 
     /// Like [`Self::reconcile`], for a quiet state. If its node exited only once, a busy host has cut the other recovery short.
@@ -161,6 +181,20 @@ impl RecoveryKind {
         self.tries = self.tries.saturating_add(1);
         if let Some(tried) = self.examples.first_mut().filter(|_| !is_met) {
             tried.rank = tried.rank.saturating_mul(4).saturating_add(8);
+        }
+        self.sort_examples();
+    }
+
+    fn unite(&mut self, other: Self) {
+        self.states = self.states.max(other.states);
+        self.tries = self.tries.max(other.tries);
+        for theirs in other.examples {
+            match self.examples.iter_mut().find(|ours| ours.situation == theirs.situation && ours.state == theirs.state)
+            {
+                // A try that misses only ever raises a rank.
+                Some(ours) => ours.rank = ours.rank.max(theirs.rank),
+                None => self.examples.push(theirs),
+            }
         }
         self.sort_examples();
     }

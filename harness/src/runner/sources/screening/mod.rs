@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::{DiskSummary, ItemPlanner};
 
+use super::worklist::Context;
+use candidates::Candidate;
 use kinds::Kinds;
 pub(crate) use kinds::RecoveryKind;
 use queue::Queue;
@@ -41,6 +43,8 @@ pub(crate) struct Findings {
     /// When that build was first screened, in seconds since 1970.
     pub at: u64,
     pub states: u64,
+    /// How many of those each search and shard has screened. Shards inherit the same count, so theirs can't just be added.
+    shares: BTreeMap<String, u64>,
     pub kinds: Kinds,
     /// By situation.
     pub disks: BTreeMap<String, DiskSummary>,
@@ -61,6 +65,8 @@ pub(crate) struct Screener {
 #[derive(Debug, Default)]
 struct State {
     findings: Findings,
+    /// The name of this search.
+    search: String,
     queue: Queue,
     /// The situations that this session has captured.
     captured: BTreeSet<String>,
@@ -72,15 +78,39 @@ struct State {
 }
 
 impl Findings {
-    /// Adds those of another shard or search. The kinds of the one that has screened more of the newer build stay.
-    pub fn unite(&mut self, mut other: Self) {
-        let is_same_build = self.build == other.build;
-        if if is_same_build { other.states > self.states } else { other.at > self.at } {
-            std::mem::swap(self, &mut other);
+    /// Adds those of another shard or search. Of two builds, only the newer one stays.
+    pub fn unite(&mut self, other: Self) {
+        if self.build != other.build {
+            if other.at > self.at || self.build.is_empty() {
+                *self = other;
+            }
+            return;
         }
-        for (situation, disk) in other.disks.into_iter().filter(|_| is_same_build) {
+
+        // Earlier releases did not record who screened their states.
+        let unshared = self.unshared_states().max(other.unshared_states());
+        for (search, states) in other.shares {
+            let own = self.shares.entry(search).or_default();
+            *own = states.max(*own);
+        }
+        self.states = unshared.saturating_add(self.shared_states());
+
+        self.at = self.at.max(other.at);
+        self.kinds.unite(other.kinds);
+        self.roles.extend(other.roles);
+        self.finished.extend(other.finished);
+        self.skipped.extend(other.skipped);
+        for (situation, disk) in other.disks {
             self.disks.entry(situation).or_insert(disk);
         }
+    }
+
+    fn shared_states(&self) -> u64 {
+        self.shares.values().copied().fold(0, u64::saturating_add)
+    }
+
+    fn unshared_states(&self) -> u64 {
+        self.states.saturating_sub(self.shared_states())
     }
 
     /// Whether a situation has to be recorded again, because the states of its recording are gone unscreened.
@@ -98,13 +128,13 @@ impl Findings {
 
 impl Screener {
     /// Goes on from earlier findings if they are about this build.
-    pub fn new(earlier: &Findings, build: &str, now: u64) -> Self {
-        let findings = if earlier.build == build {
+    pub fn new(earlier: &Findings, context: &Context, now: u64) -> Self {
+        let findings = if earlier.build == context.build {
             earlier.clone()
         } else {
-            Findings { build: build.to_owned(), at: now, ..Findings::default() }
+            Findings { build: context.build.clone(), at: now, ..Findings::default() }
         };
-        Self { state: Mutex::new(State { findings, ..State::default() }) }
+        Self { state: Mutex::new(State { findings, search: context.search.clone(), ..State::default() }) }
     }
 
     pub fn with_findings<T>(&self, work: impl FnOnce(&mut Findings) -> T) -> T {
@@ -123,15 +153,36 @@ impl Screener {
 
     /// Queues the states of a recording.
     pub fn add(&self, recording: Recording, planner: &ItemPlanner) {
-        let Recording { item, captured, .. } = &recording;
+        let candidates = self.take_in(&recording, planner);
+        if !candidates.is_empty() {
+            self.state().queue.add(recording, candidates);
+        }
+    }
+
+    /// Keeps only what a recording shows about the files, because another shard screens its situation.
+    pub fn add_files(&self, recording: &Recording, planner: &ItemPlanner) {
+        self.take_in(recording, planner);
+    }
+
+    /// Records a situation's files, and returns its states that need screening.
+    fn take_in(&self, Recording { item, captured, .. }: &Recording, planner: &ItemPlanner) -> Vec<Candidate> {
         let candidates = candidates::list(captured, planner, item);
         let state = &mut *self.state();
         state.captured.insert(item.situation.clone());
         state.findings.disks.insert(item.situation.clone(), candidates::summary(captured));
-        if item.keeps_its_victim() && !candidates.is_empty() && !state.findings.skipped.contains_key(&item.role()) {
-            state.findings.roles.insert(item.situation.clone(), item.role());
-            state.queue.add(recording, candidates);
+        if !item.keeps_its_victim() || candidates.is_empty() || state.findings.skipped.contains_key(&item.role()) {
+            return Vec::new();
         }
+        state.findings.roles.insert(item.situation.clone(), item.role());
+        candidates
+    }
+
+    /// Counts a state that no earlier one of its recording was equal to.
+    fn count_state(&self) {
+        let State { findings, search, .. } = &mut *self.state();
+        findings.states = findings.states.saturating_add(1);
+        let share = findings.shares.entry(search.clone()).or_default();
+        *share = share.saturating_add(1);
     }
 
     /// Takes the time of a run, of which screening gets its share.
@@ -176,5 +227,42 @@ impl Screener {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("a panic ends the process")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{Context, Findings, Screener};
+
+    /// The findings of a shard that inherits these, and screens so many states of one situation, in which a node panics.
+    fn shard(inherited: &Findings, name: &str, states: u64) -> Findings {
+        let context = Context { build: "v1".to_owned(), search: name.to_owned(), ..Context::default() };
+        let screener = Screener::new(inherited, &context, 1);
+        (0..states).for_each(|_| screener.count_state());
+
+        screener.with_findings(|findings| {
+            let difference = serde_json::from_value(json!({ "failure": format!("panics in {name}") })).unwrap();
+            findings.kinds.add(0, difference, states, Vec::new());
+            findings.roles.insert(name.to_owned(), 0);
+            findings.finished.insert(name.to_owned());
+            findings.clone()
+        })
+    }
+
+    #[test]
+    fn united_shards_keep_all_kinds_and_count_inherited_states_once() {
+        let of_earlier_release = serde_json::from_value(json!({ "build": "v1", "states": 100 })).unwrap();
+        let monday = shard(&of_earlier_release, "monday", 10);
+        let shards = [shard(&monday, "one", 3), shard(&monday, "two", 20)];
+
+        // Each save unites a shard with its own earlier copy.
+        for order in [[0, 1, 0, 1], [1, 0, 0, 1]] {
+            let mut all = Findings::default();
+            order.iter().for_each(|at| all.unite(shards[*at].clone()));
+            assert_eq!((all.states, all.finished.len(), all.roles.len()), (133, 3, 3));
+            assert_eq!(all.kinds.all.iter().map(|kind| kind.states).sum::<u64>(), 33);
+        }
     }
 }

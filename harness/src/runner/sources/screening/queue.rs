@@ -8,11 +8,13 @@ use temblor_workloads::plan::Plan;
 
 use super::candidates::Candidate;
 use crate::executor::processes::{Captured, Recovery};
+use crate::host::info::available_memory;
 use crate::runner::engine::settings::RunSettings;
 use crate::testbed::disk::served::Digest;
 
-/// The most memory for all recordings, in bytes.
+/// The most memory for all recordings, in bytes, and as a part of what is available.
 const MEMORY_MAX: u64 = 500_000_000;
+const MEMORY_PART: u64 = 4;
 
 /// A run whose victim's disk was captured.
 #[derive(Debug)]
@@ -59,7 +61,9 @@ impl Queue {
         }
         self.open.push((Arc::new(recording), states));
         self.sort();
-        while self.open.len() > 1 && self.open.iter().map(|(of, _)| of.captured.memory).sum::<u64>() > MEMORY_MAX {
+
+        let most = MEMORY_MAX.min(available_memory().unwrap_or(u64::MAX) / MEMORY_PART);
+        while self.open.len() > 1 && self.open.iter().map(|(of, _)| of.captured.memory).sum::<u64>() > most {
             self.dropped += self.open.pop().map_or(0, |(_, states)| states.len() as u64);
         }
     }

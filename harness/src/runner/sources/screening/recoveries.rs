@@ -67,8 +67,10 @@ impl Screener {
                     recovery = self.with_findings(|findings| findings.kinds.reconcile(recovery, again));
                 }
                 let examples = candidate.examples(captured, item);
+                if is_new {
+                    self.count_state();
+                }
                 self.with_findings(|findings| {
-                    findings.states = findings.states.saturating_add(is_new.into());
                     findings.kinds.add(
                         item.role(),
                         findings.kinds.difference(&recovery, quiet),

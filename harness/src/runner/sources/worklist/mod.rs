@@ -19,8 +19,6 @@ pub(crate) struct Entry {
     /// Its name, which is the same in every search.
     pub key: String,
     pub expiry: Expiry,
-    /// Whether it belongs to this shard.
-    pub is_own: bool,
 }
 
 /// When an item has to be tried again.
@@ -58,7 +56,6 @@ pub(crate) enum Urgency {
     /// Its only try was not met, or blocked.
     Missed,
     Repeated,
-    OfOtherShard,
 }
 
 /// Who tries items.
@@ -103,6 +100,19 @@ impl Tried {
     fn outcome(&self) -> Outcome {
         if self.blocked > 0 && self.outcome == Outcome::NotMet { Outcome::Blocked } else { self.outcome }
     }
+
+    /// The later of two tries, with the evidence that only the earlier one has.
+    fn unite(self, other: Self) -> Self {
+        let order = |of: &Self| (of.tries, of.outcome == Outcome::Failed, of.at);
+        let (earlier, mut later) = if order(&self) < order(&other) { (self, other) } else { (other, self) };
+
+        let has_failed = earlier.has_failed || earlier.outcome == Outcome::Failed && later.outcome != Outcome::Failed;
+        if earlier.build == later.build && earlier.outcome >= Outcome::Held && later.outcome < Outcome::Held {
+            later = Self { tries: later.tries, ..earlier };
+        }
+        later.has_failed |= has_failed;
+        later
+    }
 }
 
 /// The results, by item and workload.
@@ -130,7 +140,6 @@ impl Results {
         let mut current = finished.clone().filter(is_current);
         let own = self.own(&entry.key, context);
         Some(match (current.next(), current.next()) {
-            _ if !entry.is_own => Urgency::OfOtherShard,
             _ if own.is_some_and(|own| own.cut || own.outcome == Outcome::NotTried) => Urgency::Unfinished,
             // Only the workload that showed the failure may be able to show it again.
             _ if own.is_some_and(|own| {
@@ -150,6 +159,11 @@ impl Results {
 
     fn own(&self, key: &str, context: &Context) -> Option<&Tried> {
         self.0.get(key)?.get(&context.workload)
+    }
+
+    /// Whether the latest try of an item, under some workload, was made by the search with this name.
+    pub fn was_tried_by(&self, key: &str, search: &str) -> bool {
+        self.0.get(key).into_iter().flatten().any(|(_, tried)| tried.search == search)
     }
 
     /// How often an item has been tried.
@@ -199,15 +213,16 @@ impl Results {
             .map_or_else(Default::default, |(is_new, outcome)| (outcome, !is_new))
     }
 
-    /// Adds the results of another shard or search. Of two for one item, that of the later try counts.
+    /// Adds the results of another shard or search.
     pub fn unite(&mut self, other: Self) {
         for (key, all) in other.0 {
             let ours = self.0.entry(key).or_default();
             for (workload, tried) in all {
-                let order = |of: &Tried| (of.tries, of.outcome == Outcome::Failed, of.at);
-                if ours.get(&workload).is_none_or(|own| order(own) < order(&tried)) {
-                    ours.insert(workload, tried);
-                }
+                let united = match ours.remove(&workload) {
+                    Some(own) => own.unite(tried),
+                    None => tried,
+                };
+                ours.insert(workload, united);
             }
         }
         let latest = |all: &BTreeMap<String, Tried>| all.values().map(|tried| tried.at).max();

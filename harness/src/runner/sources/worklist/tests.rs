@@ -10,7 +10,7 @@ fn context(build: &str, search: &str) -> Context {
 }
 
 fn urgency(results: &Results, expiry: Expiry, context: &Context) -> Option<Urgency> {
-    results.urgency(&Entry { key: "a".to_owned(), expiry, is_own: true }, context)
+    results.urgency(&Entry { key: "a".to_owned(), expiry }, context)
 }
 
 fn with(outcomes: &[Outcome]) -> Results {
@@ -39,6 +39,16 @@ fn a_cut_item_comes_first_a_missed_one_gets_a_second_try_and_a_failed_one_none()
     assert_eq!(after(&[Outcome::NotMet]), Some(Urgency::Missed));
     assert_eq!(after(&[Outcome::NotMet; 2]), Some(Urgency::Repeated));
     assert_eq!(after(&[Outcome::Failed]), None);
+}
+
+#[test]
+fn a_shard_that_missed_an_item_twice_does_not_hide_that_it_held_in_another() {
+    let (held, missed) = (&[Outcome::Held][..], &[Outcome::NotMet; 2][..]);
+    for (one, other) in [(held, missed), (missed, held)] {
+        let mut results = with(one);
+        results.unite(with(other));
+        assert_eq!(results.outcome("a", "v1").0, Outcome::Held);
+    }
 }
 
 #[test]

@@ -1,0 +1,117 @@
+//! Finds the project of a campaign that has been moved together with it, as to another CI runner.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::folder::{CampaignFolder, Invocation};
+use crate::host::files::read_within;
+use crate::host::paths::normalized;
+
+/// The old and the new path of the folder that holds both the project and the campaign.
+struct Move {
+    from: PathBuf,
+    to: PathBuf,
+}
+
+/// The campaign file and the settings with today's paths; `None` if the project has not moved.
+pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invocation) -> Option<(String, Invocation)> {
+    let here = std::env::current_dir().ok()?;
+    let now = folder.path().canonicalize().ok()?;
+    let base = normalized(&invocation.base);
+    let moved = Move::of(&base, &former_path(&now, invocation, &here)?, &now)?;
+
+    // If the old project is still there, the folder in which the user works says which copy is meant.
+    let is_in_copy =
+        here.starts_with(&moved.to) && (!here.starts_with(&moved.from) || moved.to.starts_with(&moved.from));
+    if base.exists() && !is_in_copy {
+        return None;
+    }
+
+    let mut file = toml::Value::Table(text.trim_start_matches('\u{feff}').parse().ok()?);
+    let has_changed = moved.rewrite(&mut file);
+    let text = if has_changed { toml::to_string(&file).ok()? } else { text.to_owned() };
+    let regressions = moved.apply(&normalized(&invocation.regressions));
+    let invocation = Invocation { base: moved.apply(&base), regressions, ..invocation.clone() };
+
+    // The results may have been copied without the project.
+    let is_usable = !base.exists() || CampaignFolder::define(&text, &invocation).is_ok();
+    is_usable.then_some((text, invocation))
+}
+
+/// Where the campaign in the folder `now` was when it began.
+fn former_path(now: &Path, invocation: &Invocation, here: &Path) -> Option<PathBuf> {
+    let recorded: Value = serde_json::from_str(&read_within(now, "invocation.json").ok()?).ok()?;
+    if let Some(path) = recorded["folder"].as_str() {
+        return Some(PathBuf::from(path));
+    }
+
+    // Earlier releases did not record that. A search keeps its regressions beside its folder.
+    if invocation.regressions.extension().is_some_and(|extension| extension == "regressions") {
+        return Some(normalized(&invocation.regressions).with_file_name(now.file_name()?));
+    }
+    if invocation.base.exists() {
+        return None;
+    }
+    Some(normalized(&invocation.base).join(now.strip_prefix(here).ok()?))
+}
+
+impl Move {
+    /// The move that takes a campaign from `then` to `now`, and its project at `base` with it.
+    fn of(base: &Path, then: &Path, now: &Path) -> Option<Self> {
+        let from = then.ancestors().find(|ancestor| base.starts_with(ancestor))?;
+        let within = then.strip_prefix(from).ok()?;
+        let to = now.ancestors().nth(within.iter().count())?;
+
+        let has_moved = now.ends_with(within) && from != to && from.parent().is_some();
+        has_moved.then(|| Self { from: from.to_owned(), to: to.to_owned() })
+    }
+
+    fn apply(&self, path: &Path) -> PathBuf {
+        match path.strip_prefix(&self.from) {
+            Ok(within) => self.to.iter().chain(within).collect(),
+            Err(_) => path.to_owned(),
+        }
+    }
+
+    /// Moves the absolute paths in a campaign file. Returns whether it has any.
+    fn rewrite(&self, value: &mut toml::Value) -> bool {
+        let children = match value {
+            toml::Value::String(text) if Path::new(text).starts_with(&self.from) => {
+                *text = self.apply(Path::new(text)).to_string_lossy().into_owned();
+                return true;
+            }
+            toml::Value::Array(values) => Vec::from_iter(values.iter_mut()),
+            toml::Value::Table(table) => table.iter_mut().map(|(_, value)| value).collect(),
+            _ => Vec::new(),
+        };
+
+        let mut has_changed = false;
+        for child in children {
+            has_changed |= self.rewrite(child);
+        }
+        has_changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use super::Move;
+
+    #[test]
+    fn a_project_moves_only_if_the_campaign_keeps_its_place_in_it() {
+        for (base, then, now, expected) in [
+            ("/a/p", "/a/p/results/c", "/b/q/results/c", Some("/b/q")),
+            ("/a/p/tests", "/a/p/results/c", "/q/results/c", Some("/q/tests")),
+            ("/a/p", "/a/out/c", "/b/out/c", Some("/b/p")),
+            ("/a/p", "/a/p/results/c", "/a/p/results/c", None),
+            ("/a/p", "/a/p/results/c", "/a/p/old/c", None),
+            ("/a/p", "/out/c", "/b/out/c", None),
+        ] {
+            let moved = Move::of(Path::new(base), Path::new(then), Path::new(now));
+            assert_eq!(moved.map(|moved| moved.apply(Path::new(base))), expected.map(PathBuf::from), "{then} to {now}");
+        }
+    }
+}

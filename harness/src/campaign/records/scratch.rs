@@ -1,0 +1,59 @@
+//! The folder for the temporary runs of a campaign.
+//!
+//! It is inside the campaign's folder, unless `TEMBLOR_SCRATCH` names another disk. Shards share their results over the network,
+//! where a node's syncs would be slow. Either way it has a fixed name, so the next session deletes the files of a killed one.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::folder::{CampaignFolder, SCRATCH};
+use crate::host::exit::usage;
+use crate::host::files::remove_folder;
+use crate::host::{info, trusted};
+
+const VARIABLE: &str = "TEMBLOR_SCRATCH";
+
+impl CampaignFolder {
+    /// Creates the folder for temporary runs, if necessary.
+    pub(crate) fn make_scratch(&self) -> Result<PathBuf> {
+        let Some(path) = self.local_scratch() else { return self.make(SCRATCH) };
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+        created.map_err(|error| usage(format!("{VARIABLE}: failed to create {}: {error}", path.display())))?;
+
+        // Other users can guess its name.
+        if !trusted::is_ours(&path) {
+            return Err(usage(format!("{VARIABLE}: {} belongs to another user, or is a link", path.display())));
+        }
+        Ok(path)
+    }
+
+    /// Deletes the temporary runs.
+    pub(crate) fn remove_scratch(&self) -> Result<()> {
+        if let Some(path) = self.local_scratch().filter(|path| trusted::is_ours(path)) {
+            fs::remove_dir_all(&path).with_context(|| format!("failed to remove {}", path.display()))?;
+        }
+        self.remove(SCRATCH)
+    }
+
+    /// The folder of run `k` while it is under way.
+    pub(crate) fn running(&self, k: u64) -> PathBuf {
+        self.local_scratch().as_deref().unwrap_or(self.path()).join(Self::run(k))
+    }
+
+    /// Deletes the files of run `k`, wherever they are.
+    pub(crate) fn remove_run(&self, k: u64) -> Result<()> {
+        remove_folder(&self.running(k))?;
+        self.remove(&Self::run(k))
+    }
+
+    fn local_scratch(&self) -> Option<PathBuf> {
+        let disk = std::env::var_os(VARIABLE).filter(|disk| !disk.is_empty())?;
+        let own = self.path().canonicalize().unwrap_or_else(|_| self.path().to_owned());
+        let name = format!("temblor-{}", info::hash(own.as_os_str().as_bytes()));
+        std::path::absolute(Path::new(&disk).join(name)).ok()
+    }
+}

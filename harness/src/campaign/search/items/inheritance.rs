@@ -1,0 +1,48 @@
+//! Finds out what all shards of a search know about a worklist when they begin.
+
+use anyhow::Result;
+use temblor_workloads::draw::items::{Item, Recordings};
+
+use super::{key, planner};
+use crate::campaign::search::learned::Progress;
+use crate::campaign::search::ownership::{Inherited, Ownership, Part};
+use crate::campaign::settings::cells::Cell;
+use crate::runner::sources::worklist::Context;
+use crate::systems::needs::can_serve_disks;
+
+/// Splits the worklist of a combination, of which earlier searches have left this progress.
+pub(super) fn ownership(cell: &Cell, part: Part, progress: &Progress, context: &Context) -> Result<Ownership> {
+    if part.is_whole() {
+        return Ok(Ownership::default());
+    }
+
+    // The order of the situations must not depend on what a shard has learned.
+    let mut planner = planner(cell)?;
+    planner.has_disks = can_serve_disks();
+    planner.has_first_start = true;
+    let mut unrecorded = planner.list(&Recordings::new());
+    unrecorded.retain(|item| item.is_recording() && !item.is_of_calls());
+
+    let mut recordings = Recordings::new();
+    for item in &unrecorded {
+        // A resumed shard finds its own recordings in the file too, and the others don't have those.
+        let is_own = progress.results.was_tried_by(&key(item), &context.search);
+        if let Some(recording) = progress.recordings.get(&item.situation).filter(|_| !is_own) {
+            recordings.insert(item.situation.clone(), recording.steps.clone());
+        }
+    }
+
+    planner.disks = progress.screening.disks.clone();
+    let is_inherited = |item: &&Item| !item.is_recording() && recordings.contains_key(&item.situation);
+    let items = planner.list(&recordings).iter().filter(is_inherited).map(key).collect();
+
+    let mut recoveries = Vec::new();
+    if progress.screening.build == context.build {
+        for kind in &progress.screening.kinds.all {
+            recoveries.extend(kind.examples.first().map(|example| (kind.id, example.situation.clone())));
+        }
+    }
+
+    let situations = unrecorded.into_iter().map(|item| item.situation).collect();
+    Ok(Ownership::new(part, situations, Inherited { situations: recordings.into_keys().collect(), items, recoveries }))
+}

@@ -1,0 +1,66 @@
+//! Unites what the shards of a search have learned and tried.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use super::learned::{self, FILE_MAX, Learned, OF_SHARD};
+use super::report::{Exploration, FILE, ITEMS};
+use crate::campaign::records::entry::Entries;
+use crate::campaign::records::folder::CampaignFolder;
+use crate::host::files::{read_text, read_within};
+use crate::runner::sources::worklist::Row;
+
+/// The folder of one attempt at a shard.
+pub(crate) struct ShardFolder<'a> {
+    pub path: &'a Path,
+    /// Whether its last session did not get to its end.
+    pub was_killed: bool,
+}
+
+/// Unites these shards, for the campaign with this name and this journal.
+pub(crate) fn shards(shards: &[ShardFolder<'_>], whole: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
+    let mut learned = Learned::default();
+    let mut rows = Vec::new();
+    for shard in shards {
+        learned.unite(learned::read(&shard.path.join(OF_SHARD))?);
+        // Earlier releases wrote that copy only at the end, and saved their progress beside the folder.
+        if shard.was_killed && !shard.path.join(OF_SHARD).exists() {
+            learned.unite(learned::read(&learned::path_for(shard.path, name)?)?);
+        }
+        rows.extend(read_rows(&shard.path.join(ITEMS))?);
+    }
+    if learned.systems.is_empty() {
+        return Ok(());
+    }
+
+    let reports = shards.iter().filter_map(|shard| Exploration::read(shard.path)).collect();
+    Exploration::of_shards(reports, &learned, &rows).write(whole, entries, &learned, rows)?;
+    learned.save(&learned::path_for(whole.path(), name)?)
+}
+
+/// Copies the report of a search without shards, which has nothing to unite.
+pub(crate) fn copy_report(search: &Path, whole: &CampaignFolder) -> Result<()> {
+    for name in [FILE, ITEMS] {
+        let path = search.join(name);
+        if path.exists() {
+            let text = read_within(search, name).with_context(|| format!("failed to read {}", path.display()))?;
+            whole.write(name, &text)?;
+        }
+    }
+    Ok(())
+}
+
+/// The items in a shard's file; none if it has no worklist.
+fn read_rows(path: &Path) -> Result<Vec<Row>> {
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let text = read_text(path, FILE_MAX).with_context(|| format!("failed to read {}", path.display()))?;
+
+    let mut rows = Vec::new();
+    for (line, number) in text.lines().zip(1..) {
+        rows.push(serde_json::from_str(line).with_context(|| format!("{}, line {number}", path.display()))?);
+    }
+    Ok(rows)
+}

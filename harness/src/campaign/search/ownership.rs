@@ -1,0 +1,248 @@
+//! Splits the work of a search among its shards, which never talk to each other.
+//!
+//! Each situation has one owner, which records it, screens it, and tries the items that only it can know. The items that all
+//! shards have inherited are split evenly. A situation that nobody has recorded gets several owners if shards would be idle otherwise.
+
+use std::collections::BTreeSet;
+
+use temblor_workloads::chance::{mix, of_bytes};
+use temblor_workloads::draw::items::Item;
+
+use crate::campaign::settings::definition::Definition;
+use crate::campaign::settings::shard::Shard;
+
+/// A shard's place among those that share some work.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Part {
+    /// From 0.
+    number: u64,
+    of: u64,
+    /// The campaign's seed moves all work to other shards, so a host that always fails does not always lose the same items.
+    seed: u64,
+}
+
+/// Whose work an item is. A shard takes the first kind of which it has any left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Claim {
+    Own,
+    /// Its situation has another owner, which may have far more to do.
+    OtherSituation,
+    /// It is in another shard's part of an even split, so that shard has probably got to it.
+    OtherPart,
+}
+
+/// How the items of one worklist are split.
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    part: Part,
+    /// All situations, in an order on which the shards agree.
+    situations: Vec<String>,
+    inherited: Inherited,
+}
+
+/// What all shards knew when they began.
+#[derive(Debug, Default)]
+pub(super) struct Inherited {
+    /// The situations with a recording, and the keys of their items.
+    pub situations: BTreeSet<String>,
+    pub items: BTreeSet<String>,
+    /// The id of each kind of recovery, with the situation of its best example.
+    pub recoveries: Vec<(u32, String)>,
+}
+
+/// All the work.
+impl Default for Part {
+    fn default() -> Self {
+        Self { number: 0, of: 1, seed: 0 }
+    }
+}
+
+impl Part {
+    /// The place of a shard among those that run the combination at this position, under any workload.
+    pub fn new(definition: &Definition, at: usize, shard: Shard) -> Self {
+        let workloads = definition.workloads_beside(at);
+        let runs_it = |number: &u64| {
+            let other = Shard { number: *number, of: shard.of };
+            workloads.iter().any(|at| other.has_cell(*at, definition.cells.len()))
+        };
+        Self {
+            number: (1..shard.number).filter(runs_it).count() as u64,
+            of: (1..=shard.of).filter(runs_it).count() as u64,
+            seed: definition.seed.unwrap_or(0),
+        }
+    }
+
+    pub fn is_whole(self) -> bool {
+        self.of == 1
+    }
+
+    /// Whether the item or plan with this key is in this part.
+    pub fn has(self, key: &str) -> bool {
+        self.has_id(of_bytes(key.as_bytes()))
+    }
+
+    /// Whether the entry at this position is in this part, if the shards take entries in turn.
+    pub fn has_nth(self, position: usize) -> bool {
+        position as u64 % self.of == self.turn()
+    }
+
+    fn has_id(self, id: u64) -> bool {
+        mix(id, &[self.seed]) % self.of == self.number
+    }
+
+    fn turn(self) -> u64 {
+        (self.number + self.seed % self.of) % self.of
+    }
+
+    /// One shard gets all items with the same step and fault. Otherwise each shard would cover that pair first.
+    fn claim(self, item: &Item, key: &str) -> Claim {
+        let is_own = match item.classes.first() {
+            Some(class) => self.has_id((*class).into()),
+            None => self.has(key),
+        };
+        if is_own { Claim::Own } else { Claim::OtherPart }
+    }
+}
+
+impl Ownership {
+    pub fn new(part: Part, situations: Vec<String>, inherited: Inherited) -> Self {
+        Self { part, situations, inherited }
+    }
+
+    pub fn part(&self) -> Part {
+        self.part
+    }
+
+    /// Whose work the item with this key is.
+    pub fn claim(&self, item: &Item, key: &str) -> Claim {
+        // Remote calls are counted anew in each search, so every shard needs their recording.
+        if self.part.is_whole() || item.is_of_calls() && item.is_recording() {
+            return Claim::Own;
+        }
+        if item.is_sweep() || item.is_of_calls() || self.inherited.items.contains(key) {
+            return self.part.claim(item, key);
+        }
+
+        match self.part_among_owners(&item.situation) {
+            None => Claim::OtherSituation,
+            Some(_) if item.is_recording() => Claim::Own,
+            Some(part) => part.claim(item, key),
+        }
+    }
+
+    /// Whether this shard is the first owner of a situation, which screens it.
+    pub fn screens(&self, situation: &str) -> bool {
+        match self.position(situation) {
+            Some(position) => self.part.has_nth(position),
+            None => self.part.has(situation),
+        }
+    }
+
+    /// Whether this shard tries the suspect with this id. Of one that it has just found, the others may know nothing.
+    pub fn has_suspect(&self, id: u32) -> bool {
+        let inherited = self.inherited.recoveries.iter().find(|(known, _)| *known == id);
+        inherited.is_none_or(|(_, situation)| self.screens(situation))
+    }
+
+    /// The place of this shard among the owners of a situation; `None` if it is not one of them.
+    fn part_among_owners(&self, situation: &str) -> Option<Part> {
+        let count = self.situations.len() as u64;
+        let has_spare_shards = self.part.of > count && !self.inherited.situations.contains(situation);
+        let Some(position) = self.position(situation).filter(|_| has_spare_shards) else {
+            return self.screens(situation).then(Part::default);
+        };
+
+        // The shards go round the situations, so the most promising ones get the most owners.
+        let position = position as u64;
+        let turn = self.part.turn();
+        let owners = (self.part.of - position).div_ceil(count);
+        (turn % count == position).then_some(Part { number: turn / count, of: owners, seed: self.part.seed })
+    }
+
+    fn position(&self, situation: &str) -> Option<usize> {
+        self.situations.iter().position(|known| known == situation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use temblor_workloads::draw::Wishes;
+    use temblor_workloads::draw::items::{ItemPlanner, Recordings, Step};
+
+    use super::{Claim, Inherited, Item, Ownership, Part};
+    use crate::config::options::SystemArgs;
+    use crate::systems::System;
+
+    fn key(item: &Item) -> String {
+        format!("{}: {}", item.situation, item.text)
+    }
+
+    /// The situations of etcd, and its items if each had the same steps.
+    fn list() -> (Vec<String>, Vec<Item>) {
+        let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
+        let system = System::find(&args, None).unwrap();
+        let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
+        let mut planner = ItemPlanner::new(system.setting(system.node_names(3)), wishes).unwrap();
+        planner.has_disks = true;
+
+        let recordings = planner.list(&Recordings::new()).into_iter().filter(Item::is_recording);
+        let situations = Vec::from_iter(recordings.map(|item| item.situation));
+        let steps = Step::of_events([(0, "disk:write log", 9), (1, "disk:rename head", 1)].into_iter());
+        let items = planner.list(&situations.iter().map(|name| (name.clone(), steps.clone())).collect());
+        (situations, items)
+    }
+
+    fn shards(of: u64, situations: &[String], inherited: impl Fn() -> Inherited) -> Vec<Ownership> {
+        (0..of).map(|number| Ownership::new(Part { number, of, seed: 5 }, situations.to_vec(), inherited())).collect()
+    }
+
+    fn owners<'a>(shards: &'a [Ownership], item: &Item) -> Vec<&'a Ownership> {
+        shards.iter().filter(|shard| shard.claim(item, &key(item)) == Claim::Own).collect()
+    }
+
+    #[test]
+    fn on_the_first_night_each_item_has_one_owner_and_that_records_its_situation() {
+        let (situations, items) = list();
+        for of in [1, 2, 7, 16, 100] {
+            let shards = shards(of, &situations, Inherited::default);
+            for recording in items.iter().filter(|item| item.is_recording()) {
+                let recorders = owners(&shards, recording);
+                assert!(recorders.len() <= (of as usize).div_ceil(situations.len()));
+                assert_eq!(recorders.iter().filter(|shard| shard.screens(&recording.situation)).count(), 1);
+
+                let aimed = items.iter().filter(|item| item.situation == recording.situation && item.step().is_some());
+                for item in aimed {
+                    let [owner] = owners(&shards, item)[..] else { panic!("{} among {of}", key(item)) };
+                    assert_eq!(owner.claim(recording, &key(recording)), Claim::Own);
+                }
+            }
+            assert!(shards.iter().all(|shard| items.iter().any(|item| shard.claim(item, &key(item)) == Claim::Own)));
+        }
+    }
+
+    #[test]
+    fn inherited_items_are_split_and_a_new_step_stays_with_the_shard_that_saw_it() {
+        let (situations, items) = list();
+        let is_new = |item: &Item| item.text.contains("rename");
+        let inherited = || Inherited {
+            situations: situations.iter().cloned().collect(),
+            items: items.iter().filter(|item| !item.is_recording() && !is_new(item)).map(key).collect(),
+            recoveries: vec![(7, situations[0].clone())],
+        };
+
+        for of in [3, 100] {
+            let shards = shards(of, &situations, inherited);
+            let mut with_other_owner = 0;
+            for item in &items {
+                let [owner] = owners(&shards, item)[..] else { panic!("{} among {of}", key(item)) };
+                let has_recorded = owner.screens(&item.situation);
+                assert!(has_recorded || !item.is_recording() && !is_new(item), "{}", key(item));
+                with_other_owner += usize::from(!has_recorded);
+            }
+            assert!(with_other_owner > items.len() / 5);
+
+            assert_eq!(shards.iter().filter(|shard| shard.has_suspect(7)).count(), 1);
+            assert!(shards.iter().all(|shard| shard.has_suspect(8)));
+        }
+    }
+}

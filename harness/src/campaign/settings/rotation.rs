@@ -1,0 +1,78 @@
+//! Which combination each run of a shard has.
+//!
+//! Run k belongs to shard k mod n and to combination k mod c. If n and c have a common divisor, a shard meets only some
+//! combinations. That would leave a search without its other workloads, so its runs go round all workloads of their system.
+
+use super::definition::Definition;
+use super::schedule;
+use super::shard::Shard;
+
+/// The combinations of one shard's runs.
+pub(crate) struct Rotation {
+    /// By the positions of the combinations.
+    workloads: Vec<Workloads>,
+    /// After so many run numbers, the shard has met each of its combinations once.
+    period: u64,
+}
+
+/// The positions of the combinations that differ only in their workloads.
+struct Workloads {
+    all: Vec<usize>,
+    /// Those that the shard's run numbers lead to.
+    met: Vec<usize>,
+}
+
+impl Rotation {
+    pub fn new(definition: &Definition, shard: Shard) -> Self {
+        let cells = definition.cells.len();
+        let mut workloads = Vec::new();
+        for (at, cell) in definition.cells.iter().enumerate() {
+            let all = if cell.system.search.is_some() { definition.workloads_beside(at) } else { vec![at] };
+            let met = all.iter().copied().filter(|other| shard.has_cell(*other, cells)).collect();
+            workloads.push(Workloads { all, met });
+        }
+
+        let met = (0..cells).filter(|at| shard.has_cell(*at, cells)).count();
+        Self { workloads, period: shard.of * met as u64 }
+    }
+
+    /// The position of the combination of run `k`.
+    pub fn cell(&self, k: u64) -> usize {
+        let at = schedule::cell(k, self.workloads.len());
+        let Workloads { all, met } = &self.workloads[at];
+        let Some(position) = met.iter().position(|other| *other == at) else { return at };
+
+        let earlier_runs = k / self.period * met.len() as u64 + position as u64;
+        all[schedule::cell(earlier_runs, all.len())]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::{Definition, Rotation, Shard};
+    use crate::campaign::settings::definition::Purpose;
+
+    #[test]
+    fn each_shard_of_a_search_has_all_workloads_equally_often() {
+        let text = "search = {}\n[[scenario]]\nsystems = ['etcd']\nworkloads = ['lin-kv', 'bank', 'watch', 'lock']";
+        let definition = Definition::with_purpose("night", text, Path::new("."), Purpose::Outline);
+        let definition = definition.unwrap();
+        assert_eq!(definition.cells.len(), 4);
+
+        for of in 1..=12 {
+            for number in 1..=of {
+                let shard = Shard { number, of };
+                let rotation = Rotation::new(&definition, shard);
+                let mut counts = [0; 4];
+                for k in (0..of * 8).filter(|k| shard.has(*k)) {
+                    counts[rotation.cell(k)] += 1;
+                    // Without a common divisor, a run has the combination that earlier releases gave it.
+                    assert!(of % 2 == 0 || rotation.cell(k) as u64 == k % 4, "run {k} of {shard}");
+                }
+                assert_eq!(counts, [2; 4], "{shard}");
+            }
+        }
+    }
+}
