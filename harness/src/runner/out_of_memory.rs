@@ -1,8 +1,8 @@
 //! Repeats a run alone if the runs beside it may have used up its memory.
 //!
 //! temblor chooses how many runs there are, and offers their nodes to the kernel's OOM killer. So such a kill says nothing about
-//! the system, unless it happens again on an otherwise empty host. This holds for replays and shrinking too, so the runs of all
-//! commands pass through here.
+//! the system, unless it happens again on an otherwise empty host. This holds for replays and shrinking too, so all runs of
+//! whole plans pass through here. Those that an exploration continues from a crash state don't.
 
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
@@ -51,6 +51,12 @@ pub(crate) fn repeated_runs() -> u64 {
     runs().repeated
 }
 
+/// Does other work that starts nodes. It counts as a run beside the others, and waits while one is repeated.
+pub(super) fn beside_runs<T>(interrupts: &Interrupts, work: impl FnOnce() -> T) -> T {
+    let _permit = Permit::when(|runs| runs.reservations == 0, interrupts);
+    work()
+}
+
 /// Executes a run in its folder. If it has to be repeated, `reopen` makes the folder anew.
 pub(super) fn execute(
     folder: RunFolder,
@@ -83,15 +89,19 @@ fn may_have_lacked_memory(run: &RunRecord) -> bool {
     let all = violations(run.verdict());
     let first_kill_ns = all.iter().filter_map(|violation| time_of_kill(*violation, run)).min();
 
+    // The kills may have hit other runs, so they excuse only what follows a kill in this one.
     all.into_iter().all(|violation @ (property, witness)| match property.property.as_str() {
         // A panic is the system's own, whatever has happened beside it.
         "survives" => time_of_kill(violation, run).is_some(),
-        // The kernel may also have killed a helper of the node, or a test.
-        name if is_outage(name) || name == TESTS_PASS => true,
-        // A node that stops may keep something from happening, but can't make a wrong thing happen.
-        name if table::find(name).is_none_or(|checker| checker.kind == PropertyKind::Safety) => false,
+        name if !may_follow_from_kill(name) => false,
         _ => first_kill_ns.is_some_and(|kill_ns| witness.steps.iter().any(|step| step.time >= kill_ns)),
     })
+}
+
+/// A node that stops may keep something from happening, but can't make a wrong thing happen.
+fn may_follow_from_kill(property: &str) -> bool {
+    let is_safety = table::find(property).is_none_or(|checker| checker.kind == PropertyKind::Safety);
+    !is_safety || is_outage(property) || property == TESTS_PASS
 }
 
 /// The time of the SIGKILL that a violation is about, if it is about one, in ns.

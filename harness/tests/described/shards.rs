@@ -18,6 +18,7 @@ pub fn trials() -> Vec<Trial> {
         trial("shards: each has all workloads, and no two record or try the same", split).and([Need::Fuse]),
         trial("shards: merge keeps the items and the failure of a killed shard", killed).and([Need::Fuse]),
         trial("shards: merge leaves one regression for one failure", one_regression),
+        trial("shards: merge keeps the regression of a replaced attempt", replaced_attempt),
         trial("shards: runs are made on another disk, and failed ones are kept", local_disk),
         trial("shards: a search resumes after its project was renamed", renamed),
         trial("shards: a search begins no second run without memory", no_memory).and([Need::Namespaces]),
@@ -117,6 +118,22 @@ fn one_regression() {
     let failures = serde_json::from_str::<Value>(&merged.out).unwrap()["failures"].as_array().unwrap().len();
     assert!(of_shards > failures, "the shards agree on {of_shards} regressions, so this proves nothing");
     assert_eq!(saved(), failures);
+}
+
+fn replaced_attempt() {
+    let temblor = registers("none");
+    describe(&temblor, &daemon("sleep 0.5; cat {here}/error; kill -ABRT $$", ""));
+    temblor.write("night.toml", "runs = 2\ncanary = false\n[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']");
+    for (out, error) in [("a", "panic: index is corrupt\n"), ("b", "panic: lease table overflow\n")] {
+        temblor.write("error", error);
+        temblor
+            .run(&format!("campaign night.toml --seed 1 --shard 1/2 --out {out} --regressions {out}/kept"))
+            .expect(1);
+    }
+    temblor.shell("mkdir results && cp -R a/kept results && cp -R b/kept results").expect(0);
+
+    temblor.run("merge a/latest b/latest").expect(1);
+    assert_eq!(temblor.shell("ls results/kept/*.json").expect(0).out.lines().count(), 2);
 }
 
 fn local_disk() {

@@ -82,7 +82,7 @@ impl WorkerPool<'_> {
                     return Ok(None);
                 }
                 Err(error) => Attempt {
-                    line: RunLine::failed(k, cell, plan, &format!("{error:#}")),
+                    line: RunLine::failed(k, cell, plan, &self.keep_failed(k, &error)),
                     is_late: false,
                     is_final: false,
                     observed: None,
@@ -238,6 +238,17 @@ impl WorkerPool<'_> {
             page::write(&History::open(&path)?, run.verdict(), &path, &path.join(REPORT))?;
         }
         Ok(())
+    }
+
+    /// Moves the files of a run that ended with an error into the campaign's folder. Returns the error with their new path.
+    fn keep_failed(&self, k: u64, error: &anyhow::Error) -> String {
+        let from = self.context.folder.running(k);
+        let to = self.context.folder.below(&CampaignFolder::run(k));
+        let why = format!("{error:#}");
+        if from == to || !from.exists() || move_run(&from, &to).is_err() {
+            return why;
+        }
+        why.replace(&*from.to_string_lossy(), &to.to_string_lossy())
     }
 
     /// Whether a run has only expected failures, and a run is kept already for each of their entries and causes.

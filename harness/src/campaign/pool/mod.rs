@@ -182,6 +182,9 @@ impl<'a> WorkerPool<'a> {
         let mut tallies = vec![CellProgress::default(); cells.len()];
         for (at, tally) in tallies.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
             tally.group = context.definition.workloads_beside(at);
+            // Shards take the later workloads in different orders, since each may have the time for only a few.
+            let later = &mut tally.group[1..];
+            later.rotate_left((context.shard.number as usize - 1) % later.len().max(1));
         }
         let rotation = Rotation::new(context.definition, context.shard);
         done.within(0..u64::MAX, cells.len()).for_each(|k| tallies[rotation.cell(k)].has_verdict = true);

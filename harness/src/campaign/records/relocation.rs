@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::folder::{CampaignFolder, Invocation};
 use crate::host::files::read_within;
 use crate::host::paths::normalized;
+use crate::host::terminal::note;
 
 /// The old and the new path of the folder that holds both the project and the campaign.
 struct Move {
@@ -25,6 +26,10 @@ pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invoca
     let is_in_copy =
         here.starts_with(&moved.to) && (!here.starts_with(&moved.from) || moved.to.starts_with(&moved.from));
     if base.exists() && !is_in_copy {
+        let (old, new) = (moved.from.display(), moved.to.display());
+        note(&format!(
+            "using the project in {old}, where this campaign began; for the one in {new}, resume from there"
+        ));
         return None;
     }
 
@@ -36,6 +41,8 @@ pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invoca
 
     // The results may have been copied without the project.
     let is_usable = !base.exists() || CampaignFolder::define(&text, &invocation).is_ok();
+    let used = if is_usable { &moved.to } else { &moved.from };
+    note(&format!("this campaign has moved; using the project in {}", used.display()));
     is_usable.then_some((text, invocation))
 }
 

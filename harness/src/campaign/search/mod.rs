@@ -98,13 +98,13 @@ impl Searcher {
             if memory.search.0 != name {
                 memory.search = (name.clone(), memory.runs);
             }
-            let part = Part::new(definition, at, shard);
             let mut own: Vec<Box<dyn Source>> = Vec::new();
             // In virtual time a run never waits, so one that is cut is no likelier to fail than any other.
             if cell.executor == Executor::Processes {
+                let part = Part::new(definition, &definition.workloads_beside(at), shard);
                 own.push(Box::new(Unfinished::of(&definition.cells, at, part)?));
             }
-            if let Some(worklist) = Worklist::of(definition, at, part, &name, &mut known)? {
+            if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
                 own.push(Box::new(Schedule::new(worklist, cell, definition.budget)?));
             }
             own.push(plans::source_for(cell, definition.budget));

@@ -58,12 +58,11 @@ impl Default for Part {
 }
 
 impl Part {
-    /// The place of a shard among those that run the combination at this position, under any workload.
-    pub fn new(definition: &Definition, at: usize, shard: Shard) -> Self {
-        let workloads = definition.workloads_beside(at);
+    /// The place of a shard among those that run any of the combinations at these positions.
+    pub fn new(definition: &Definition, positions: &[usize], shard: Shard) -> Self {
         let runs_it = |number: &u64| {
             let other = Shard { number: *number, of: shard.of };
-            workloads.iter().any(|at| other.has_cell(*at, definition.cells.len()))
+            positions.iter().any(|at| other.has_cell(*at, definition.cells.len()))
         };
         Self {
             number: (1..shard.number).filter(runs_it).count() as u64,

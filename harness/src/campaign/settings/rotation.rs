@@ -18,8 +18,8 @@ pub(crate) struct Rotation {
 /// The positions of the combinations that differ only in their workloads.
 struct Workloads {
     all: Vec<usize>,
-    /// Those that the shard's run numbers lead to.
-    met: Vec<usize>,
+    /// Whether the shard's run numbers lead to each of them anyway.
+    are_all_met: bool,
 }
 
 impl Rotation {
@@ -28,8 +28,8 @@ impl Rotation {
         let mut workloads = Vec::new();
         for (at, cell) in definition.cells.iter().enumerate() {
             let all = if cell.system.search.is_some() { definition.workloads_beside(at) } else { vec![at] };
-            let met = all.iter().copied().filter(|other| shard.has_cell(*other, cells)).collect();
-            workloads.push(Workloads { all, met });
+            let are_all_met = all.iter().all(|other| shard.has_cell(*other, cells));
+            workloads.push(Workloads { all, are_all_met });
         }
 
         let met = (0..cells).filter(|at| shard.has_cell(*at, cells)).count();
@@ -39,11 +39,14 @@ impl Rotation {
     /// The position of the combination of run `k`.
     pub fn cell(&self, k: u64) -> usize {
         let at = schedule::cell(k, self.workloads.len());
-        let Workloads { all, met } = &self.workloads[at];
-        let Some(position) = met.iter().position(|other| *other == at) else { return at };
+        let Workloads { all, are_all_met } = &self.workloads[at];
+        if *are_all_met {
+            return at;
+        }
 
-        let earlier_runs = k / self.period * met.len() as u64 + position as u64;
-        all[schedule::cell(earlier_runs, all.len())]
+        // The first runs keep their workloads, so that a few runs of many shards cover all of them.
+        let position = all.iter().position(|other| *other == at).expect("a combination is among its own workloads");
+        all[schedule::cell(position as u64 + k / self.period, all.len())]
     }
 }
 
@@ -68,8 +71,8 @@ mod tests {
                 let mut counts = [0; 4];
                 for k in (0..of * 8).filter(|k| shard.has(*k)) {
                     counts[rotation.cell(k)] += 1;
-                    // Without a common divisor, a run has the combination that earlier releases gave it.
-                    assert!(of % 2 == 0 || rotation.cell(k) as u64 == k % 4, "run {k} of {shard}");
+                    // The first runs, and all without a common divisor, have the combination of their number.
+                    assert!(of % 2 == 0 && k >= 4 || rotation.cell(k) as u64 == k % 4, "run {k} of {shard}");
                 }
                 assert_eq!(counts, [2; 4], "{shard}");
             }

@@ -50,9 +50,8 @@ struct Part {
 struct Attempt {
     folder: CampaignFolder,
     was_killed: bool,
-    /// The regressions that its runs belong to, and those of them that it has created.
+    /// The regressions that its runs belong to.
     found: BTreeSet<String>,
-    created: BTreeSet<String>,
 }
 
 /// The run or the regression that a line of a journal is about.
@@ -123,7 +122,11 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
         ),
     };
     let unmerged = unmerged.err();
-    let unkept = regressions::unite(&attempts, &folder, &whole, &summary).err();
+    let mut kept = regressions::collect(&attempts, &folder, &whole);
+    if of > 1 {
+        kept = kept.and_then(|()| regressions::remove_duplicates(entries, &folder, &whole, &summary));
+    }
+    let unkept = kept.err();
     let failed = publish(&summary, &folder, args.json, detail).or(unmerged).or(unkept);
     failed.iter().for_each(complain);
     point_latest(&args.out, folder.path())?;
@@ -232,17 +235,13 @@ impl Attempt {
     fn of(part: &Part) -> Self {
         let last = part.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
         let was_killed = !matches!(last, Some(Line::Ended(_)));
-        let mut attempt =
-            Self { folder: part.folder.clone(), was_killed, found: BTreeSet::new(), created: BTreeSet::new() };
 
+        let mut found = BTreeSet::new();
         for (triage, state) in part.entries.triages() {
-            attempt.found.extend(triage.regression.clone());
-            attempt.found.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
-            if triage.is_new {
-                attempt.created.extend(triage.regression.clone());
-            }
+            found.extend(triage.regression.clone());
+            found.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
         }
-        attempt
+        Self { folder: part.folder.clone(), was_killed, found }
     }
 
     fn folder(&self) -> ShardFolder<'_> {

@@ -17,7 +17,7 @@ use temblor_workloads::draw::items::{ChainPosition, Item, ItemPlan, ItemPlanner}
 use self::results::Miss;
 use super::chains;
 use super::learned::Progress;
-use super::ownership::{Claim, Ownership, Part};
+use super::ownership::{Claim, Ownership};
 use super::source::{Chosen, Knowledge, ListState, Turn, Work, finished, progress_name, with_value};
 use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
@@ -25,6 +25,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::search_settings::options;
+use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::{self, Capture};
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
@@ -122,7 +123,7 @@ impl Worklist {
     pub fn of(
         definition: &Definition,
         at: usize,
-        part: Part,
+        shard: Shard,
         search: &str,
         known: &mut Knowledge,
     ) -> Result<Option<Self>> {
@@ -148,6 +149,7 @@ impl Worklist {
 
         // The workloads of a system share these.
         if !known.screeners.contains_key(&name) {
+            let part = inheritance::part(definition, cell, shard);
             let progress = known.learned.worklists.entry(name.clone()).or_default();
             known.screeners.insert(name.clone(), Arc::new(Screener::new(&progress.screening, &context, now())));
             known.ownerships.insert(name.clone(), Arc::new(inheritance::ownership(cell, part, progress, &context)?));

@@ -7,44 +7,49 @@ use anyhow::Result;
 
 use super::Attempt;
 use crate::campaign::folder::{CampaignFolder, Invocation};
+use crate::campaign::records::entry::Entries;
 use crate::campaign::regression::remembered;
 use crate::campaign::regressions;
 use crate::campaign::summary::Summary;
+use crate::host::terminal::note;
 use crate::systems::trust::{Consent, admit_folder};
 
 /// The folder in the merged campaign for the regressions that another shard's has replaced.
 const DUPLICATES: &str = "duplicate-regressions";
 
-/// Unites the regressions of these attempts, for the merged campaign with this summary.
-pub(super) fn unite(
-    attempts: &[Attempt],
+/// Copies the regressions that these attempts at a search keep among their results. Those of a campaign file are the user's to copy.
+pub(super) fn collect(attempts: &[Attempt], whole: &CampaignFolder, invocation: &Invocation) -> Result<()> {
+    let merged = remembered::folder(whole.path(), &invocation.outline.name);
+    let Some(name) = merged.file_name().filter(|name| invocation.regressions.file_name() == Some(name)) else {
+        return Ok(());
+    };
+
+    for attempt in attempts {
+        remembered::copy(&attempt.folder.below("regressions"), &merged, |_| true)?;
+        // A search copies them into its folder only when it ends.
+        if attempt.was_killed {
+            let beside = attempt.folder.path().canonicalize()?.with_file_name(name);
+            remembered::copy(&beside, &merged, |name| attempt.found.contains(name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Leaves one of the regressions that several shards have created for one failure of the merged journal.
+pub(super) fn remove_duplicates(
+    entries: &Entries,
     whole: &CampaignFolder,
     invocation: &Invocation,
     summary: &Summary,
 ) -> Result<()> {
-    let Some(name) = invocation.regressions.file_name() else { return Ok(()) };
-    let merged = whole.path().with_file_name(name);
-
-    // The regressions of a search are among its results. Those of a campaign file are the user's to copy.
-    if merged == remembered::folder(whole.path(), &invocation.outline.name) {
-        for attempt in attempts {
-            remembered::copy(&attempt.folder.below("regressions"), &merged, |_| true)?;
-            // A search copies them into its folder only when it ends.
-            if attempt.was_killed {
-                let beside = attempt.folder.path().canonicalize()?.with_file_name(name);
-                remembered::copy(&beside, &merged, |name| attempt.found.contains(name))?;
-            }
-        }
-    }
-
+    // Only a failure in this journal is sure to be in the summary, under some regression. That of a replaced attempt is not.
+    let created = entries.triages().filter(|(triage, _)| triage.is_new);
+    let mut duplicates = BTreeSet::from_iter(created.filter_map(|(triage, _)| triage.regression.clone()));
     let needed = BTreeSet::from_iter(summary.failures.iter().filter_map(|failure| failure.regression.clone()));
-    let mut duplicates = BTreeSet::from_iter(attempts.iter().flat_map(|attempt| attempt.created.clone()));
     duplicates.retain(|name| !needed.contains(name) && summary.regressions.iter().all(|known| known.name != *name));
-    if duplicates.is_empty() {
-        return Ok(());
-    }
+    let Some(name) = invocation.regressions.file_name().filter(|_| !duplicates.is_empty()) else { return Ok(()) };
 
-    set_aside(&merged, &needed, &duplicates, whole)?;
+    set_aside(&whole.path().with_file_name(name), &needed, &duplicates, whole)?;
     if admit_folder(&invocation.regressions, whole.path(), Consent::Missing).is_ok() {
         set_aside(&invocation.regressions, &needed, &duplicates, whole)?;
     }
@@ -64,5 +69,9 @@ fn set_aside(
     }
 
     remembered::copy(folder, &whole.below(DUPLICATES), |name| duplicates.contains(name))?;
-    duplicates.intersection(&present).try_for_each(|name| regressions::forget(folder, name))
+    for name in duplicates.intersection(&present) {
+        regressions::forget(folder, name)?;
+        note(&format!("moved regression {name} to {DUPLICATES}/: another shard saved the same failure"));
+    }
+    Ok(())
 }

@@ -11,6 +11,7 @@ use super::candidates::Candidate;
 use super::{Recording, Screener};
 use crate::executor::processes::{FailureKind, Interrupts, Recovery, RecoveryFailure, Setup, Solo};
 use crate::runner::execution::block_on;
+use crate::runner::out_of_memory;
 use crate::store::folder::RunFolder;
 use crate::testbed::disk::served::DiskState;
 
@@ -191,5 +192,7 @@ fn with_solo<T>(
         init_timeout_us: settings.init_timeout_us,
         interrupts: site.interrupts,
     };
-    block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await })
+    out_of_memory::beside_runs(site.interrupts, || {
+        block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await })
+    })
 }
