@@ -14,7 +14,7 @@ use crate::campaign::settings::shard::Shard;
 /// A shard's place among those that share some work.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Part {
-    /// From 0.
+    /// The position of the shard, from 0.
     number: u64,
     of: u64,
     /// The campaign's seed moves all work to other shards, so a host that always fails does not always lose the same items.
@@ -25,9 +25,9 @@ pub(super) struct Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Claim {
     Own,
-    /// Its situation has another owner, which may have far more to do.
+    /// The item's situation has another owner, which may have far more to do.
     OtherSituation,
-    /// It is in another shard's part of an even split, so that shard has probably got to it.
+    /// The item is in another shard's part of an even split, so that shard has probably got to it.
     OtherPart,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Inherited {
     pub recoveries: Vec<(u32, String)>,
 }
 
-/// All the work.
+/// The default part has all the work.
 impl Default for Part {
     fn default() -> Self {
         Self { number: 0, of: 1, seed: 0 }

@@ -435,7 +435,7 @@ fn read_as<T>(parse: impl Fn(&str) -> Result<T, String>) -> impl Fn(&Spanned<Str
     }
 }
 
-/// The cell of a run, so that a later session can examine its failure again.
+/// The cell of a run, by its number. In a shard of a search, the run may have had another workload of the same system.
 pub fn cell_of(definition: &Definition, k: u64) -> &Cell {
     &definition.cells[super::schedule::cell(k, definition.cells.len())]
 }
