@@ -51,6 +51,8 @@ pub(super) struct Frontier {
     closing_calls: Vec<Call>,
     /// How many states of a first start have been admitted.
     first_starts: u64,
+    /// The draws that come before all others.
+    promoted: Vec<Draw>,
 }
 
 /// The kinds of one period that end with the same call, or with a reply.
@@ -214,8 +216,21 @@ impl Frontier {
         self.open.is_empty()
     }
 
+    /// Makes this point of a recording that was just added the next one.
+    pub fn promote(&mut self, recording: &Arc<Recording>, point: usize) {
+        let kind = self.kinds.get_mut(&recording.recorded.points.points[point].kind);
+        let queue = kind.and_then(|kind| kind.recordings.get_mut(&recording.number));
+        if queue.is_some_and(|queue| queue.points.remove(&(0, Reverse(point)))) {
+            self.promoted.push(Draw { recording: Arc::clone(recording), point, number: 0 });
+        }
+    }
+
     /// Takes a point out, until its draw has been [judged](Frontier::admit).
     pub fn next(&mut self) -> Option<Draw> {
+        if let Some(draw) = self.promoted.pop() {
+            return Some(draw);
+        }
+
         let kind = self.kinds.values_mut().filter(|kind| kind.has_points()).min_by_key(|kind| Place {
             spent_on_period: self.spent.get(&kind.period).copied().unwrap_or(0),
             can_wait: !kind.is_urgent(&self.closing_calls),

@@ -165,6 +165,11 @@ impl Worker<'_, '_> {
         let base_key = base.as_ref().map(|base| StateKey { digest: base.disk.digest(), is_kill: base.is_kill() });
         let recording = Arc::new(Recording { number, lineage, recorded, is_approximate, base: base_key });
         self.add_recording(&recording, base.as_ref(), &run);
+        if let Source::Error(item) = &source
+            && let Some(point) = point_after_swallowed_error(item, &recording, &run)
+        {
+            explorer.queue().frontier.promote(&recording, point);
+        }
 
         let outcome = self.follow_up(Suspect::Recording(recording, base.map(Box::new)), run)?;
         if let Source::Error(item) = source {
@@ -212,6 +217,19 @@ impl Worker<'_, '_> {
         drop(queue);
         self.count(&counts);
     }
+}
+
+/// The first crash point of the request after an urgent error, if the store kept running. Its later requests may overwrite
+/// all that the error has cost, so the recording's own final read proves little.
+fn point_after_swallowed_error(item: &Item, recording: &Recording, run: &Run<'_>) -> Option<usize> {
+    let reached = run.execution.record.facts().reached.as_ref();
+    let has_exited = reached.is_some_and(|reached| !reached.excused_exits.is_empty());
+    if has_exited || !item.is_urgent() {
+        return None;
+    }
+
+    let recorded = &recording.recorded.points;
+    recorded.points.iter().position(|point| recorded.calls[point.call].progress.sent > item.progress.sent)
 }
 
 /// Counts what a recording with this plan has reached.
