@@ -69,6 +69,8 @@ pub struct Details {
     pub status: Option<String>,
     /// Whether a test failed before any fault had begun.
     pub is_before_faults: bool,
+    /// Whether the witness is about cases that a test has reported as failed, and not about how its program ended.
+    pub is_test_case: bool,
     /// Whether an assertion marks a place that must never be reached. A correct run doesn't evaluate it.
     pub is_unreachable: bool,
     /// The group of the messages, if the history has several.

@@ -170,6 +170,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let details = Details {
         message: failure.message().map(|line| on_one_line(line)),
         status: Some(shortened(&failure.status)),
+        is_test_case: matches!(part, Part::Case(..) | Part::Rest),
         is_before_faults: !failure.is_disturbed,
         ..Details::default()
     };

@@ -191,8 +191,16 @@ pub(crate) async fn execute_continued(
     let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *order;
     let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
+    let earlier_oom_kills = info::oom_kills();
     let mut ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
+
     ending.facts.find_errors_of_exits(folder.path());
+    add_host_troubles(&mut ending, Some(earlier_oom_kills), None);
+    if ending.facts.oom_kills > 0 {
+        // The cause of a crash is read from the folder.
+        RunFile { run: Some(ending.facts.clone()), ..run_file(order)? }.write(&folder)?;
+    }
+
     let judged = History::open(folder.path())?.judge_typed(options)?;
     Ok(ExecutedRun::new(folder, judged, ending))
 }

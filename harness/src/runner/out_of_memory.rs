@@ -1,8 +1,8 @@
 //! Repeats a run alone if the runs beside it may have used up its memory.
 //!
 //! temblor chooses how many runs there are, and offers their nodes to the kernel's OOM killer. So such a kill says nothing about
-//! the system, unless it happens again on an otherwise empty host. This holds for replays and shrinking too, so all runs of
-//! whole plans pass through here. Those that an exploration continues from a crash state don't.
+//! the system, unless it happens again on an otherwise empty host. This holds for replays, shrinking and
+//! explorations too, so all runs on real processes pass through here.
 
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
@@ -78,7 +78,11 @@ pub(super) fn execute(
     let _alone = Permit::when(|runs| runs.running == 0, interrupts);
     let path = first.record.path();
     std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
-    execute_in(reopen()?)
+    let second = execute_in(reopen()?)?;
+    if may_have_lacked_memory(&second.record) {
+        note("the repeated run was out of memory too, although it ran alone");
+    }
+    Ok(second)
 }
 
 /// Whether a run is not clean, and the OOM kills during it can explain all that is wrong.
@@ -93,6 +97,7 @@ fn may_have_lacked_memory(run: &RunRecord) -> bool {
     all.into_iter().all(|violation @ (property, witness)| match property.property.as_str() {
         // A panic is the system's own, whatever has happened beside it.
         "survives" => time_of_kill(violation, run).is_some(),
+        _ if is_killed_test(violation, run) => true,
         name if !may_follow_from_kill(name) => false,
         _ => first_kill_ns.is_some_and(|kill_ns| witness.steps.iter().any(|step| step.time >= kill_ns)),
     })
@@ -104,11 +109,20 @@ fn may_follow_from_kill(property: &str) -> bool {
     !is_safety || is_outage(property) || property == TESTS_PASS
 }
 
-/// The time of the SIGKILL that a violation is about, if it is about one, in ns.
+/// The time at which a node got SIGKILL, if that is what a violation is about, in ns.
 fn time_of_kill(violation: Violation<'_>, run: &RunRecord) -> Option<u64> {
     let crash = crash_behind(violation, run.path(), || run.events().ok())?;
-    let signal = ProcessStatus::parse(crash.status.as_deref()?).signal();
-    (signal == ProcessStatus::KILLED.signal()).then_some(crash.time_ns)
+    is_sigkill(crash.status.as_deref()).then_some(crash.time_ns)
+}
+
+/// Whether a violation only says that a test got SIGKILL. That explains no other failure, not even of its own cases.
+fn is_killed_test((property, witness): Violation<'_>, run: &RunRecord) -> bool {
+    let Some(steps) = run.judged.steps_of(witness) else { return false };
+    property.property == TESTS_PASS && !steps.details().is_test_case && is_sigkill(steps.details().status.as_deref())
+}
+
+fn is_sigkill(status: Option<&str>) -> bool {
+    status.is_some_and(|status| ProcessStatus::parse(status).signal() == ProcessStatus::KILLED.signal())
 }
 
 impl Permit {

@@ -28,6 +28,7 @@ use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::{Sorted, sort};
+use crate::runner::out_of_memory;
 use crate::store::crashes::FIRST_START;
 use crate::store::folder::{RunFolder, move_run};
 use crate::store::ranking::{Violation, broken, violations};
@@ -178,8 +179,13 @@ impl<'a> Runs<'a> {
 
     /// Executes a plan and judges it.
     pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Run<'_>> {
-        let folder = self.run_folder()?;
-        let mut execution = block_on(execute_continued(&self.spec(&plan), folder, interrupts, &mut continuation))?;
+        let mut execution = out_of_memory::execute(
+            self.run_folder()?,
+            interrupts,
+            || self.run_folder(),
+            |folder| block_on(execute_continued(&self.spec(&plan), folder, interrupts, &mut continuation)),
+        )?;
+
         // A file that could not be written is an error, unless that would hide a violation.
         if let Some(failure) = execution.failures.pop()
             && execution.record.verdict().outcome != Outcome::Violation

@@ -15,6 +15,7 @@ use super::{Store, Worker};
 use crate::executor::processes::{ReplyCache, Setup, Shortcut};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::execution::header;
+use crate::runner::out_of_memory;
 use crate::store::folder::RunFolder;
 
 /// Shortcuts are given up once their misses outnumber their hits by this much.
@@ -107,7 +108,9 @@ impl Worker<'_, '_> {
             init_timeout_us,
             interrupts: self.interrupts,
         };
-        let Some((history, is_cached)) = shortcut.history(&setup, &continuation, &shortcuts.cache) else {
+        let reopened =
+            out_of_memory::beside_runs(self.interrupts, || shortcut.history(&setup, &continuation, &shortcuts.cache));
+        let Some((history, is_cached)) = reopened else {
             return Ok(None);
         };
         let judged = check_typed(|| Ok(&history[..]), spec.options).ok();
