@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::Step;
 use temblor_workloads::plan::Plan;
 
+use crate::campaign::records::folder::CampaignFolder;
 use crate::host::exit::usage;
 use crate::host::files::{read_text, replace};
 use crate::run::coverage::calls::CALLS_MAX;
@@ -26,6 +27,8 @@ pub(super) const FILE_MAX: u64 = 512 << 20;
 const STEPS_MAX: usize = 500;
 /// The copy in the folder of a shard, for `temblor merge`.
 pub(super) const OF_SHARD: &str = "learned.json";
+/// The file in the folder of a shard with what it knew at its first start.
+const INHERITED: &str = "inherited.json";
 
 /// The content of the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -106,6 +109,27 @@ impl Learned {
         }
     }
 
+    /// The recordings and findings by which the shards split their work. A shard keeps them from its first session, since
+    /// the others know nothing of what it has learned before it is resumed.
+    pub(super) fn inherited(&self, shard: &CampaignFolder) -> Result<Self> {
+        let path = shard.below(INHERITED);
+        if path.exists() {
+            return read_with_advice(
+                &path,
+                "copy this file from another shard, or delete it and risk repeating their items",
+            );
+        }
+
+        let mut inherited = Self::default();
+        for (name, progress) in &self.worklists {
+            let copy = inherited.worklists.entry(name.clone()).or_default();
+            copy.recordings = progress.recordings.clone();
+            copy.screening = progress.screening.clone();
+        }
+        shard.write(INHERITED, &(serde_json::to_string(&inherited)? + "\n"))?;
+        Ok(inherited)
+    }
+
     /// Writes it, together with what others have written there meanwhile.
     pub fn save(mut self, path: &Path) -> Result<()> {
         // Some network file systems can't lock a folder. There, two searches that end at the same moment may lose an update.
@@ -126,8 +150,12 @@ pub(super) fn path_for(folder: &Path, name: &str) -> Result<PathBuf> {
 
 /// What earlier searches have left in this file.
 pub(crate) fn read(path: &Path) -> Result<Learned> {
-    let wrong =
-        |why: String| usage(format!("{}: {why}; delete this file to start the search from scratch", path.display()));
+    read_with_advice(path, "delete this file to start the search from scratch")
+}
+
+/// Reads a learned file. If it is damaged, the error ends with this advice.
+pub(super) fn read_with_advice(path: &Path, advice: &str) -> Result<Learned> {
+    let wrong = |why: String| usage(format!("{}: {why}; {advice}", path.display()));
     let text = match read_text(path, FILE_MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Learned::default()),
         read => read.map_err(|error| wrong(error.to_string()))?,

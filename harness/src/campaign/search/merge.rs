@@ -22,21 +22,35 @@ pub(crate) struct ShardFolder<'a> {
 pub(crate) fn shards(shards: &[ShardFolder<'_>], whole: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
     let mut learned = Learned::default();
     let mut rows = Vec::new();
+    // A damaged file must not cost the progress of the other shards, so its error waits until that is saved.
+    let mut result = Ok(());
     for shard in shards {
-        learned.unite(learned::read(&shard.path.join(OF_SHARD))?);
-        // Earlier releases wrote that copy only at the end, and saved their progress beside the folder.
-        if shard.was_killed && !shard.path.join(OF_SHARD).exists() {
-            learned.unite(learned::read(&learned::path_for(shard.path, name)?)?);
+        match read_learned(shard, name) {
+            Ok(own) => learned.unite(own),
+            Err(error) => result = Err(error),
         }
-        rows.extend(read_rows(&shard.path.join(ITEMS))?);
+        match read_rows(&shard.path.join(ITEMS)) {
+            Ok(own) => rows.extend(own),
+            Err(error) => result = Err(error),
+        }
     }
     if learned.systems.is_empty() {
-        return Ok(());
+        return result;
     }
 
     let reports = shards.iter().filter_map(|shard| Exploration::read(shard.path)).collect();
     Exploration::of_shards(reports, &learned, &rows).write(whole, entries, &learned, rows)?;
-    learned.save(&learned::path_for(whole.path(), name)?)
+    learned.save(&learned::path_for(whole.path(), name)?)?;
+    result
+}
+
+fn read_learned(shard: &ShardFolder<'_>, name: &str) -> Result<Learned> {
+    let mut path = shard.path.join(OF_SHARD);
+    // Earlier releases wrote that copy only at the end, and saved their progress beside the folder.
+    if shard.was_killed && !path.exists() {
+        path = learned::path_for(shard.path, name)?;
+    }
+    learned::read_with_advice(&path, "the next search will repeat this shard's items")
 }
 
 /// Copies the report of a search without shards, which has nothing to unite.

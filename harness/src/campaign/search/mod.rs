@@ -91,6 +91,7 @@ impl Searcher {
         let mut name = folder::name(&folder.path().canonicalize()?);
         if shard.of > 1 {
             name = format!("{name} {shard}");
+            known.inherited = known.learned.inherited(folder)?;
         }
         let mut sources = BTreeMap::new();
         for (at, cell) in searched() {

@@ -37,6 +37,8 @@ pub(super) struct Ownership {
     part: Part,
     /// All situations, in an order on which the shards agree.
     situations: Vec<String>,
+    /// How many of them have a short prelude. These come first, and only they are worth recording more than once.
+    short_situations: usize,
     inherited: Inherited,
 }
 
@@ -104,8 +106,19 @@ impl Part {
 }
 
 impl Ownership {
-    pub fn new(part: Part, situations: Vec<String>, inherited: Inherited) -> Self {
-        Self { part, situations, inherited }
+    /// Splits the situations of these recordings, which are in the order of their ranks.
+    pub fn new(part: Part, recordings: &[Item], inherited: Inherited) -> Self {
+        let (short, long): (Vec<_>, Vec<_>) = recordings.iter().partition(|item| item.is_short());
+        let situations = short.iter().chain(&long).map(|item| item.situation.clone()).collect();
+        Self { part, situations, short_situations: short.len(), inherited }
+    }
+
+    /// Gives the items of each rank an order of this shard's own. Situations share many steps, and their owners would
+    /// otherwise all begin with the same ones.
+    pub fn break_ties(&self, items: &mut [Item]) {
+        if !self.part.is_whole() {
+            items.sort_by_cached_key(|item| (item.rank, mix(of_bytes(item.text.as_bytes()), &[self.part.turn()])));
+        }
     }
 
     pub fn part(&self) -> Part {
@@ -146,16 +159,22 @@ impl Ownership {
     /// The place of this shard among the owners of a situation; `None` if it is not one of them.
     fn part_among_owners(&self, situation: &str) -> Option<Part> {
         let count = self.situations.len() as u64;
-        let has_spare_shards = self.part.of > count && !self.inherited.situations.contains(situation);
-        let Some(position) = self.position(situation).filter(|_| has_spare_shards) else {
-            return self.screens(situation).then(Part::default);
+        let spare_shards = self.part.of.saturating_sub(count);
+        let may_share = spare_shards > 0 && !self.inherited.situations.contains(situation);
+        let position = match self.position(situation) {
+            Some(position) if may_share && position < self.short_situations => position as u64,
+            _ => return self.screens(situation).then(Part::default),
         };
 
-        // The shards go round the situations, so the most promising ones get the most owners.
-        let position = position as u64;
-        let turn = self.part.turn();
-        let owners = (self.part.of - position).div_ceil(count);
-        (turn % count == position).then_some(Part { number: turn / count, of: owners, seed: self.part.seed })
+        // The spare shards go round the short situations, so the most promising ones get the most owners.
+        let short = self.short_situations as u64;
+        let owners = 1 + spare_shards.saturating_sub(position).div_ceil(short);
+        let number = match self.part.turn().checked_sub(count) {
+            None if self.part.turn() == position => 0,
+            Some(spare) if spare % short == position => 1 + spare / short,
+            _ => return None,
+        };
+        Some(Part { number, of: owners, seed: self.part.seed })
     }
 
     fn position(&self, situation: &str) -> Option<usize> {
@@ -176,8 +195,8 @@ mod tests {
         format!("{}: {}", item.situation, item.text)
     }
 
-    /// The situations of etcd, and its items if each had the same steps.
-    fn list() -> (Vec<String>, Vec<Item>) {
+    /// The recordings of etcd, and its items if each had the same steps.
+    fn list() -> (Vec<Item>, Vec<Item>) {
         let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
         let system = System::find(&args, None).unwrap();
         let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
@@ -185,14 +204,14 @@ mod tests {
         planner.has_disks = true;
 
         let recordings = planner.list(&Recordings::new()).into_iter().filter(Item::is_recording);
-        let situations = Vec::from_iter(recordings.map(|item| item.situation));
+        let situations = Vec::from_iter(recordings);
         let steps = Step::of_events([(0, "disk:write log", 9), (1, "disk:rename head", 1)].into_iter());
-        let items = planner.list(&situations.iter().map(|name| (name.clone(), steps.clone())).collect());
+        let items = planner.list(&situations.iter().map(|item| (item.situation.clone(), steps.clone())).collect());
         (situations, items)
     }
 
-    fn shards(of: u64, situations: &[String], inherited: impl Fn() -> Inherited) -> Vec<Ownership> {
-        (0..of).map(|number| Ownership::new(Part { number, of, seed: 5 }, situations.to_vec(), inherited())).collect()
+    fn shards(of: u64, situations: &[Item], inherited: impl Fn() -> Inherited) -> Vec<Ownership> {
+        (0..of).map(|number| Ownership::new(Part { number, of, seed: 5 }, situations, inherited())).collect()
     }
 
     fn owners<'a>(shards: &'a [Ownership], item: &Item) -> Vec<&'a Ownership> {
@@ -202,11 +221,12 @@ mod tests {
     #[test]
     fn on_the_first_night_each_item_has_one_owner_and_that_records_its_situation() {
         let (situations, items) = list();
-        for of in [1, 2, 7, 16, 100] {
+        for of in [1, 2, 7, 16, 150] {
             let shards = shards(of, &situations, Inherited::default);
             for recording in items.iter().filter(|item| item.is_recording()) {
                 let recorders = owners(&shards, recording);
-                assert!(recorders.len() <= (of as usize).div_ceil(situations.len()));
+                let is_shared = of as usize > situations.len() && recording.is_short();
+                assert_eq!(recorders.len() > 1, is_shared, "{} among {of}", recording.situation);
                 assert_eq!(recorders.iter().filter(|shard| shard.screens(&recording.situation)).count(), 1);
 
                 let aimed = items.iter().filter(|item| item.situation == recording.situation && item.step().is_some());
@@ -220,13 +240,28 @@ mod tests {
     }
 
     #[test]
+    fn shards_agree_on_ranks_but_break_ties_differently() {
+        let (situations, items) = list();
+        let order_of = |shard: &Ownership| {
+            let mut items = items.clone();
+            shard.break_ties(&mut items);
+            assert!(items.is_sorted_by_key(|item| item.rank));
+            Vec::from_iter(items.iter().map(key))
+        };
+
+        let shards = shards(2, &situations, Inherited::default);
+        assert_ne!(order_of(&shards[0]), order_of(&shards[1]));
+        assert_eq!(order_of(&Ownership::default()), Vec::from_iter(items.iter().map(key)));
+    }
+
+    #[test]
     fn inherited_items_are_split_and_a_new_step_stays_with_the_shard_that_saw_it() {
         let (situations, items) = list();
         let is_new = |item: &Item| item.text.contains("rename");
         let inherited = || Inherited {
-            situations: situations.iter().cloned().collect(),
+            situations: situations.iter().map(|item| item.situation.clone()).collect(),
             items: items.iter().filter(|item| !item.is_recording() && !is_new(item)).map(key).collect(),
-            recoveries: vec![(7, situations[0].clone())],
+            recoveries: vec![(7, situations[0].situation.clone())],
         };
 
         for of in [3, 100] {

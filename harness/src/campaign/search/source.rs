@@ -1,11 +1,12 @@
 //! The interface of all sources of plans.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use foldhash::fast::RandomState;
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shorter_chains;
@@ -64,6 +65,8 @@ pub(super) trait Source: Send {
 #[derive(Default)]
 pub(super) struct Knowledge {
     pub learned: Learned,
+    /// What all shards knew when the search began; empty without shards.
+    pub inherited: Learned,
     /// By the names of the worklists.
     pub lists: BTreeMap<String, ListState>,
     /// How many recordings this session has made.
@@ -80,11 +83,11 @@ pub(super) struct Knowledge {
 #[derive(Default)]
 pub(super) struct ListState {
     /// The keys of the items that are being tried, each with whether it is a recording.
-    pub taken: BTreeMap<String, bool>,
+    pub taken: HashMap<String, bool, RandomState>,
     /// The time of the runs so far. A run counts with its expected time until it ends.
     pub spent: BTreeMap<Work, Duration>,
     /// The keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
-    pub alone: BTreeSet<String>,
+    pub alone: HashSet<String, RandomState>,
     /// Whether some pair of a step and a fault had yet to be tried with the default settings, at the last turn.
     pub is_at_first_level: bool,
 }

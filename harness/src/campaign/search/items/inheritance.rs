@@ -37,9 +37,7 @@ pub(super) fn ownership(cell: &Cell, part: Part, progress: &Progress, context: &
 
     let mut recordings = Recordings::new();
     for item in &unrecorded {
-        // A resumed shard finds its own recordings in the file too, and the others don't have those.
-        let is_own = progress.results.was_tried_by(&key(item), &context.search);
-        if let Some(recording) = progress.recordings.get(&item.situation).filter(|_| !is_own) {
+        if let Some(recording) = progress.recordings.get(&item.situation) {
             recordings.insert(item.situation.clone(), recording.steps.clone());
         }
     }
@@ -55,6 +53,5 @@ pub(super) fn ownership(cell: &Cell, part: Part, progress: &Progress, context: &
         }
     }
 
-    let situations = unrecorded.into_iter().map(|item| item.situation).collect();
-    Ok(Ownership::new(part, situations, Inherited { situations: recordings.into_keys().collect(), items, recoveries }))
+    Ok(Ownership::new(part, &unrecorded, Inherited { situations: recordings.into_keys().collect(), items, recoveries }))
 }

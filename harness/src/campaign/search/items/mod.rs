@@ -152,7 +152,9 @@ impl Worklist {
             let part = inheritance::part(definition, cell, shard);
             let progress = known.learned.worklists.entry(name.clone()).or_default();
             known.screeners.insert(name.clone(), Arc::new(Screener::new(&progress.screening, &context, now())));
-            known.ownerships.insert(name.clone(), Arc::new(inheritance::ownership(cell, part, progress, &context)?));
+
+            let inherited = known.inherited.worklists.entry(name.clone()).or_default();
+            known.ownerships.insert(name.clone(), Arc::new(inheritance::ownership(cell, part, inherited, &context)?));
         }
         let ownership = Arc::clone(&known.ownerships[&name]);
         let screener = Arc::clone(&known.screeners[&name]);
@@ -227,6 +229,7 @@ impl Worklist {
                     progress.recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
                 let mut items = self.planner.list(&recordings);
                 self.value.iter().for_each(|value| value.keep_new(&mut items, &recordings, &known.learned));
+                self.ownership.break_ties(&mut items);
                 self.items = items.into_iter().map(|item| self.list(item, progress, findings)).collect();
             }
 

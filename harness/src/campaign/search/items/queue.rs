@@ -3,8 +3,9 @@
 //! An item's *level* is the widest of its classes that no item has covered yet. Every other pick takes the best rank. The others are
 //! drawn from the lowest level, because any ranking buries some bugs.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{HashMap, HashSet};
 
+use foldhash::fast::RandomState;
 use temblor_workloads::draw::items::{ChainPosition, Item};
 use temblor_workloads::generator::Generator;
 
@@ -38,13 +39,14 @@ pub(super) struct Queued<'a> {
 
 #[derive(Debug)]
 pub(super) struct Queue<'a> {
+    /// The items, in the order of the list.
     pub waiting: Vec<Queued<'a>>,
     /// How many picks the search has made.
     pub picks: u64,
     /// Whether the recordings are made under another workload, whose steps come more or less often.
     pub has_other_requests: bool,
     /// The misses of each class.
-    coverage: HashMap<u32, u32>,
+    coverage: HashMap<u32, u32, RandomState>,
     chance: Generator,
 }
 
@@ -58,6 +60,16 @@ impl Queued<'_> {
     pub fn work(&self) -> Work {
         if self.item.is_recording() && self.item.is_short() && self.is_open() { Work::Recordings } else { Work::Items }
     }
+
+    /// The item's sort key if it is at this level.
+    fn order(&self, level: usize) -> (Urgency, u32) {
+        let urgency = match self.urgency {
+            Urgency::Old | Urgency::Missed => Urgency::Untried,
+            other => other,
+        };
+        let rank = self.item.rank + LEVEL_PENALTIES[level];
+        (urgency, rank.saturating_add(self.tries.saturating_mul(PER_TRY)))
+    }
 }
 
 impl<'a> Queue<'a> {
@@ -66,7 +78,7 @@ impl<'a> Queue<'a> {
             waiting: Vec::new(),
             picks,
             has_other_requests: false,
-            coverage: HashMap::new(),
+            coverage: HashMap::default(),
             chance: Generator::new(seed),
         }
     }
@@ -134,49 +146,76 @@ impl<'a> Queue<'a> {
 
     /// Takes the best item if it needs a run of its own while others don't. Their chains would pass it over many times.
     fn take_best_if_alone(&mut self) -> Option<Queued<'a>> {
-        let best = *self.waiting.iter().min_by_key(|queued| self.order(queued))?;
+        let best = self.best(|_| true)?;
         let has_chains =
             self.waiting.iter().any(|queued| queued.position == ChainPosition::Anywhere && !queued.item.is_sweep());
         (best.position == ChainPosition::Alone && best.claim == Claim::Own && has_chains).then(|| self.remove(best))
     }
 
     fn take(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
-        let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
-        let mut chosen = *pool.iter().min_by_key(|queued| self.order(queued))?;
+        let mut chosen = self.best(&fits)?;
         if chosen.claim != Claim::Own {
             // Its owner goes by ranks and levels, so a random item is the least likely to be done twice.
+            let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
             chosen = pool[self.chance.random_range(0..pool.len())];
         } else if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() {
             // Urgent items and recordings keep their order.
             self.picks += 1;
             if self.picks.is_multiple_of(2) {
-                chosen = self.draw(pool).unwrap_or(chosen);
+                chosen = self.draw(fits).unwrap_or(chosen);
             }
         }
         Some(self.remove(chosen))
     }
 
     fn remove(&mut self, chosen: Queued<'a>) -> Queued<'a> {
-        self.waiting.retain(|queued| queued.at != chosen.at);
+        let position = self.waiting.binary_search_by_key(&chosen.at, |queued| queued.at).expect("it was waiting");
+        self.waiting.remove(position);
         self.count(chosen.item, None);
         chosen
     }
 
-    fn order(&self, queued: &Queued<'_>) -> (Urgency, u32) {
-        let urgency =
-            if matches!(queued.urgency, Urgency::Old | Urgency::Missed) { Urgency::Untried } else { queued.urgency };
-        let rank = queued.item.rank + LEVEL_PENALTIES[self.level(queued.item)];
-        (urgency, rank.saturating_add(queued.tries.saturating_mul(PER_TRY)))
+    /// The first item with the lowest order, among those that fit.
+    fn best(&self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
+        let mut best = None;
+        for queued in &self.waiting {
+            // Levels are slow to look up, and most items would lose even at the lowest.
+            let is_beaten = best.is_some_and(|(order, _)| order <= queued.order(0));
+            if is_beaten || !fits(queued) {
+                continue;
+            }
+
+            let order = queued.order(self.level(queued.item));
+            if best.is_none_or(|(best_order, _)| order < best_order) {
+                best = Some((order, *queued));
+            }
+        }
+        best.map(|(_, queued)| queued)
     }
 
     /// Draws a situation, and one of its items of the lowest level. Those that no build has tried come first.
-    fn draw(&mut self, mut pool: Vec<Queued<'a>>) -> Option<Queued<'a>> {
-        pool.retain(|queued| queued.is_open() && !queued.item.is_of_calls());
-        let tier = |queued: &Queued<'_>| (self.level(queued.item), !queued.item.is_short(), queued.urgency);
-        let lowest = pool.iter().map(tier).min()?;
-        pool.retain(|queued| tier(queued) == lowest);
+    fn draw(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
+        let mut lowest = None;
+        let mut pool = Vec::new();
+        for queued in
+            self.waiting.iter().filter(|queued| queued.is_open() && !queued.item.is_of_calls() && fits(queued))
+        {
+            let tier = (self.level(queued.item), !queued.item.is_short(), queued.urgency);
+            if lowest.is_none_or(|lowest| tier < lowest) {
+                lowest = Some(tier);
+                pool.clear();
+            }
+            if lowest == Some(tier) {
+                pool.push(*queued);
+            }
+        }
+        if pool.is_empty() {
+            return None;
+        }
 
-        let situations = Vec::from_iter(BTreeSet::from_iter(pool.iter().map(|queued| &queued.item.situation)));
+        let situations: HashSet<_, RandomState> = pool.iter().map(|queued| &queued.item.situation).collect();
+        let mut situations = Vec::from_iter(situations);
+        situations.sort_unstable();
         let situation = situations[self.chance.random_range(0..situations.len())];
         pool.retain(|queued| queued.item.situation == *situation);
         Some(pool[self.chance.random_range(0..pool.len())])
@@ -196,10 +235,12 @@ impl<'a> Queue<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use temblor_workloads::draw::Wishes;
     use temblor_workloads::draw::items::{ItemPlanner, Recordings, Step};
 
-    use super::{BTreeSet, ChainPosition, Claim, Item, Queue, Queued, Urgency};
+    use super::{ChainPosition, Claim, Item, Queue, Queued, Urgency};
     use crate::config::options::SystemArgs;
     use crate::systems::System;
 

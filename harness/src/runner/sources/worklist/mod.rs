@@ -4,9 +4,10 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use serde::{Deserialize, Serialize};
+use foldhash::fast::RandomState;
+use serde::{Deserialize, Serialize, Serializer};
 
 pub(crate) use table::{Counts, Row, Table};
 
@@ -115,20 +116,28 @@ impl Tried {
     }
 }
 
-/// The results, by item and workload.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Results(BTreeMap<String, BTreeMap<String, Tried>>);
+/// The results, by item and workload. The scheduler looks up every item for each plan while other workers wait, and the
+/// keys have long common prefixes, so a tree would be too slow.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub(crate) struct Results(HashMap<String, BTreeMap<String, Tried>, RandomState>);
+
+/// The keys are sorted, so equal results give equal files.
+impl Serialize for Results {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        BTreeMap::from_iter(&self.0).serialize(serializer)
+    }
+}
 
 impl Results {
     /// How much an item needs a run; `None` if this search should leave it alone.
     pub fn urgency(&self, entry: &Entry, context: &Context) -> Option<Urgency> {
-        let all = || self.0.get(&entry.key).into_iter().flatten().map(|(_, tried)| tried);
+        let Some(by_workload) = self.0.get(&entry.key) else { return Some(Urgency::Untried) };
         let is_done = |tried: &Tried| {
             tried.outcome == Outcome::Failed
                 || tried.blocked >= 2
                 || entry.expiry == Expiry::NewSearch && tried.outcome == Outcome::Held
         };
-        if all().any(|tried| tried.search == context.search && is_done(tried)) {
+        if by_workload.values().any(|tried| tried.search == context.search && is_done(tried)) {
             return None;
         }
 
@@ -136,9 +145,9 @@ impl Results {
             Expiry::NewBuild => tried.build == context.build,
             Expiry::NewSearch => tried.search == context.search,
         };
-        let mut finished = all().filter(|tried| tried.outcome != Outcome::NotTried);
+        let mut finished = by_workload.values().filter(|tried| tried.outcome != Outcome::NotTried);
         let mut current = finished.clone().filter(is_current);
-        let own = self.own(&entry.key, context);
+        let own = by_workload.get(&context.workload);
         Some(match (current.next(), current.next()) {
             _ if own.is_some_and(|own| own.cut || own.outcome == Outcome::NotTried) => Urgency::Unfinished,
             // Only the workload that showed the failure may be able to show it again.
@@ -159,11 +168,6 @@ impl Results {
 
     fn own(&self, key: &str, context: &Context) -> Option<&Tried> {
         self.0.get(key)?.get(&context.workload)
-    }
-
-    /// Whether the latest try of an item, under some workload, was made by the search with this name.
-    pub fn was_tried_by(&self, key: &str, search: &str) -> bool {
-        self.0.get(key).into_iter().flatten().any(|(_, tried)| tried.search == search)
     }
 
     /// How often an item has been tried.
@@ -215,7 +219,7 @@ impl Results {
 
     /// Adds the results of another shard or search.
     pub fn unite(&mut self, other: Self) {
-        for (key, all) in other.0 {
+        for (key, all) in BTreeMap::from_iter(other.0) {
             let ours = self.0.entry(key).or_default();
             for (workload, tried) in all {
                 let united = match ours.remove(&workload) {
