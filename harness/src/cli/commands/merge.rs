@@ -30,6 +30,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::files::copy_folder;
 use crate::host::text::{counted, wrap};
 use crate::report::html::{self, run::REPORT};
+use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::store::folder::point_latest;
 use crate::store::history::History;
@@ -52,6 +53,8 @@ struct Attempt {
     was_killed: bool,
     /// The regressions that its runs belong to.
     found: BTreeSet<String>,
+    /// The failures, each with its run.
+    failures: Vec<(u64, Cause)>,
 }
 
 /// The run or the regression that a line of a journal is about.
@@ -107,6 +110,8 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
             exit = exit.worst(worse);
         }
     }
+    let merged_failures = failed_runs(entries);
+    summary.reasons.extend(attempts.iter().flat_map(|attempt| attempt.replaced_failures(&merged_failures)));
     summary.exit = exit.code();
     summary.outcome = word(exit).to_owned();
     for (shard, runs) in &summary.here.shards {
@@ -241,7 +246,21 @@ impl Attempt {
             found.extend(triage.regression.clone());
             found.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
         }
-        Self { folder: part.folder.clone(), was_killed, found }
+        Self { folder: part.folder.clone(), was_killed, found, failures: failed_runs(&part.entries) }
+    }
+
+    /// Describes the failures that the merged journal lacks, because another attempt failed differently in the same run.
+    fn replaced_failures(&self, merged: &[(u64, Cause)]) -> Vec<String> {
+        let mut known = Vec::from_iter(merged.iter().map(|(_, cause)| cause));
+        let mut sentences = Vec::new();
+        for (k, cause) in &self.failures {
+            if !known.iter().any(|known| known.is(cause)) {
+                known.push(cause);
+                let folder = self.folder.path().display();
+                sentences.push(format!("run {k} failed differently in {folder}: {}", cause.sentence));
+            }
+        }
+        sentences
     }
 
     fn folder(&self) -> ShardFolder<'_> {
@@ -275,6 +294,17 @@ impl Subject {
             Line::Began(_) | Line::Canary(_) | Line::Ended(_) => None,
         }
     }
+}
+
+/// The unexpected failures in a journal, each with its run.
+fn failed_runs(entries: &Entries) -> Vec<(u64, Cause)> {
+    let mut failures = Vec::new();
+    for runs in entries.runs() {
+        if matches!(runs.line.outcome(), RunOutcome::Failed) {
+            failures.extend(runs.line.causes().into_iter().map(|cause| (runs.line.k, cause)));
+        }
+    }
+    failures
 }
 
 /// Checks that all are shards of the same campaign, and that no folder is named twice.
