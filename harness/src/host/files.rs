@@ -187,17 +187,19 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     fs::create_dir_all(to).with_context(failed)?;
+
+    // Subfolders come last. If the disk fills up, a run then has its history and its plan, and only lacks its nodes' data.
+    let mut subfolders = Vec::new();
     for entry in fs::read_dir(from).with_context(failed)? {
         let entry = entry.with_context(failed)?;
         let kind = entry.file_type().with_context(failed)?;
-        let target = to.join(entry.file_name());
         if kind.is_dir() {
-            copy_folder(&entry.path(), &target)?;
+            subfolders.push(entry.file_name());
         } else if kind.is_file() {
-            fs::copy(entry.path(), &target).with_context(failed)?;
+            fs::copy(entry.path(), to.join(entry.file_name())).with_context(failed)?;
         }
     }
-    Ok(())
+    subfolders.iter().try_for_each(|name| copy_folder(&from.join(name), &to.join(name)))
 }
 
 #[cfg(test)]

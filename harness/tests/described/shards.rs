@@ -12,6 +12,10 @@ use crate::runner::{Need, Trial};
 
 /// Shows a command the files of a control group, in the folder `cgroup`. Nothing is enforced.
 const IN_CGROUP: &str = "unshare --map-root-user --mount sh -ec 'mount --bind cgroup /sys/fs/cgroup; exec \"$@\"' -";
+/// Plays the kernel in such a group, and counts one more OOM kill.
+const COUNT_KILL: &str = "echo oom_kill $(date +%s%N) >{here}/cgroup/memory.events";
+const WITHOUT_INOTIFY: &str =
+    "unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_inotify_instances; exec \"$@\"' -";
 
 pub fn trials() -> Vec<Trial> {
     vec![
@@ -27,6 +31,20 @@ pub fn trials() -> Vec<Trial> {
         trial("shards: a run that is out of memory alone is reported so", || out_of_memory("always", 1))
             .and([Need::Namespaces]),
         trial("shards: an OOM kill excuses no other crash", || out_of_memory("aborts", 1)).and([Need::Namespaces]),
+        trial("shards: a test that the kernel killed beside others is repeated", || killed_test("kill -KILL $$", 0))
+            .and([Need::Namespaces]),
+        trial("shards: an OOM kill excuses no test that failed by itself", || killed_test("exit 1", 1))
+            .and([Need::Namespaces]),
+        trial("shards: the kill of a test excuses no case that it has reported as failed", || {
+            let report = r#"<testsuite><testcase name="audit"><failure message="lost"/></testcase></testsuite>"#;
+            killed_test(&format!("echo '{report}' >{{junit}} && kill -KILL $$"), 1)
+        })
+        .and([Need::Namespaces]),
+        trial("shards: an exploration repeats a run that the kernel killed", killed_exploration)
+            .and([Need::Namespaces, Need::Fuse]),
+        trial("shards: a wrong TEMBLOR_SCRATCH is refused before any file is written", wrong_scratch),
+        trial("shards: a resumed shard keeps the split of its first session", resumed_split).and([Need::Fuse]),
+        trial("shards: a run says if a fault could not wait for a write", no_inotify_for_fault).and([Need::Namespaces]),
         trial("shards: a run says if it could not watch its program", no_inotify).and([Need::Namespaces]),
     ]
 }
@@ -79,6 +97,10 @@ fn split() {
     assert!(held[0].is_disjoint(&held[1]), "{held:?}");
     temblor.run("merge 1/latest 2/latest");
     assert_eq!(held_items(&temblor, "results/latest"), &held[0] | &held[1]);
+
+    temblor.write("1/latest/learned.json", "");
+    assert_says(&temblor.run("merge 1/latest 2/latest --out damaged").expect(5), "repeat this shard's items");
+    assert!(temblor.read("damaged/night.learned.json").contains("steps"));
 }
 
 fn killed() {
@@ -132,7 +154,10 @@ fn replaced_attempt() {
     }
     temblor.shell("mkdir results && cp -R a/kept results && cp -R b/kept results").expect(0);
 
-    temblor.run("merge a/latest b/latest").expect(1);
+    let merged = temblor.run("merge a/latest b/latest").expect(1);
+    for words in ["run 0 failed differently", "index is corrupt", "lease table overflow"] {
+        assert_says(&merged, words);
+    }
     assert_eq!(temblor.shell("ls results/kept/*.json").expect(0).out.lines().count(), 2);
 }
 
@@ -179,11 +204,10 @@ fn no_memory() {
 /// Makes two runs at once, whose nodes play the kernel: they count an OOM kill, and end.
 fn out_of_memory(when: &str, code: i32) {
     let temblor = registers("none");
-    let count = "echo oom_kill $(date +%s%N) >{here}/cgroup/memory.events";
     let end = match when {
-        "first" => format!("mkdir {{here}}/once && {count} && kill -KILL $$"),
-        "aborts" => format!("mkdir {{here}}/once && {count} && kill -ABRT $$"),
-        _ => format!("{count} && kill -KILL $$"),
+        "first" => format!("mkdir {{here}}/once && {COUNT_KILL} && kill -KILL $$"),
+        "aborts" => format!("mkdir {{here}}/once && {COUNT_KILL} && kill -ABRT $$"),
+        _ => format!("{COUNT_KILL} && kill -KILL $$"),
     };
     describe(&temblor, &daemon(&format!("sleep 1; {end}; {IDLE}"), ""));
     let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '3s'";
@@ -195,12 +219,67 @@ fn out_of_memory(when: &str, code: i32) {
     assert_eq!(ended.out_has("out of memory"), when == "always", "{}", ended.out);
 }
 
+/// Makes two runs at once. One execution of their test counts an OOM kill, and ends in this way.
+fn killed_test(end: &str, code: i32) {
+    let temblor = registers("none");
+    // A test that has never passed would only show a mistake in the set-up.
+    let script =
+        format!("sleep 0.3; mkdir {{data}}/passed && exit; mkdir {{here}}/once && {COUNT_KILL} && {end}; true");
+    describe(
+        &temblor,
+        &format!("test = [{{ name = 'check', when = 'during', judges = true, command = ['sh', '-c', {script:?}] }}]"),
+    );
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '3s'";
+    temblor.write("night.toml", format!("seed = 1\nruns = 2\njobs = 2\ncanary = false\n{scenario}"));
+    temblor.shell("mkdir cgroup && echo oom_kill 0 >cgroup/memory.events").expect(0);
+
+    let ended = temblor.shell(&format!("{IN_CGROUP} temblor campaign night.toml")).expect(code);
+    assert_eq!(ended.err_has("repeating an affected run alone"), code == 0, "{}", ended.err);
+}
+
+fn killed_exploration() {
+    let temblor = searched_store();
+    // The fifth start waits for another one before it is killed, so its run is not alone.
+    let script = format!(
+        "cd {{here}}; echo >>starts; if [ $(wc -l <starts) -gt 4 ] && mkdir once; then n=$(wc -l <starts); \
+         until [ $(wc -l <starts) -gt $n ]; do sleep 0.05; done; {COUNT_KILL}; kill -KILL $$; fi; \
+         exec python3 -S store.py {{data}} none"
+    );
+    describe(&temblor, &format!("adapter = {{ command = ['sh', '-c', {script:?}], asks = ['lin-kv'] }}"));
+    describe(&temblor, "promises = { lin-kv = ['linearizable'] }");
+    temblor.shell("mkdir cgroup && echo oom_kill 0 >cgroup/memory.events").expect(0);
+
+    let explore = "temblor explore store.toml --nemesis kill --no-shortcuts --jobs 2 --states 12 --seed 1";
+    assert_says(&temblor.shell(&format!("{IN_CGROUP} {explore}")).expect(0), "repeating an affected run alone");
+}
+
+fn wrong_scratch() {
+    let temblor = searched_store();
+    assert_says(&temblor.shell("TEMBLOR_SCRATCH=store.py temblor campaign night.toml").expect(2), "TEMBLOR_SCRATCH");
+    assert!(!temblor.file("results").exists());
+}
+
+fn resumed_split() {
+    let temblor = searched_store();
+    start_shard(&temblor, 1, "--runs 6").end();
+    assert!(temblor.read("1/night.learned.json").contains("steps"));
+
+    temblor.run("campaign --resume 1/latest");
+    assert!(!temblor.read("1/latest/inherited.json").contains("steps"));
+    start_shard(&temblor, 1, "--runs 2").end();
+    assert!(temblor.read("1/latest/inherited.json").contains("steps"));
+}
+
+fn no_inotify_for_fault() {
+    let run = "temblor run raft --nemesis lose-unsynced --time-limit 3s --seed 1";
+    assert_says(&Temblor::new().shell(&format!("{WITHOUT_INOTIFY} {run}")), "could not wait for a write");
+}
+
 fn no_inotify() {
     let temblor = registers("none");
     describe(&temblor, "programs = ['{here}/store.py']");
-    let without = "unshare --map-root-user sh -ec 'echo 0 >/proc/sys/user/max_inotify_instances; exec \"$@\"' -";
-    let ended =
-        temblor.shell(&format!("{without} temblor run store.toml --bin ./store.py --nemesis none --time-limit 1s"));
+    let ended = temblor
+        .shell(&format!("{WITHOUT_INOTIFY} temblor run store.toml --bin ./store.py --nemesis none --time-limit 1s"));
     for words in ["fs.inotify.max_user_instances", "failed to check that a node used"] {
         assert_says(&ended, words);
     }

@@ -6,7 +6,7 @@
 use std::fs::{self, DirBuilder};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
@@ -18,6 +18,13 @@ use crate::host::{info, trusted};
 const VARIABLE: &str = "TEMBLOR_SCRATCH";
 
 impl CampaignFolder {
+    /// Refuses a `TEMBLOR_SCRATCH` in which no folder can be created, before the campaign has any files.
+    pub(crate) fn check_scratch() -> Result<()> {
+        let Some(disk) = local_disk() else { return Ok(()) };
+        let probe = fs::create_dir_all(&disk).and_then(|()| tempfile::tempfile_in(&disk));
+        probe.map(drop).map_err(|error| usage(format!("{VARIABLE}: failed to write to {}: {error}", disk.display())))
+    }
+
     /// Creates the folder for temporary runs, if necessary.
     pub(crate) fn make_scratch(&self) -> Result<PathBuf> {
         let Some(path) = self.local_scratch() else { return self.make(SCRATCH) };
@@ -51,9 +58,13 @@ impl CampaignFolder {
     }
 
     fn local_scratch(&self) -> Option<PathBuf> {
-        let disk = std::env::var_os(VARIABLE).filter(|disk| !disk.is_empty())?;
+        let disk = local_disk()?;
         let own = self.path().canonicalize().unwrap_or_else(|_| self.path().to_owned());
         let name = format!("temblor-{}", info::hash(own.as_os_str().as_bytes()));
-        std::path::absolute(Path::new(&disk).join(name)).ok()
+        std::path::absolute(disk.join(name)).ok()
     }
+}
+
+fn local_disk() -> Option<PathBuf> {
+    std::env::var_os(VARIABLE).filter(|disk| !disk.is_empty()).map(PathBuf::from)
 }

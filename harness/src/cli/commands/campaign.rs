@@ -186,6 +186,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
         keep: definition.keep,
         regressions: definition.regressions.clone(),
     };
+    CampaignFolder::check_scratch()?;
     let folder = CampaignFolder::create(&args.out, &text, &invocation)?;
     // This makes it possible to resume it.
     foreign(&definition).for_each(remember);
