@@ -18,7 +18,7 @@ fn main() -> Result<()> {
     figures::heading("cargo bench --workspace --bench scheduler");
     let numbers = env::args().skip(1).filter(|word| word != "--bench").map(|word| word.parse());
     let numbers: Vec<usize> = numbers.collect::<Result<_, _>>().context("the arguments are SECONDS WORKERS...")?;
-    let seconds = numbers.first().copied().unwrap_or(30);
+    let seconds = numbers.first().copied().unwrap_or(60);
     let all_workers = numbers.get(1..).filter(|rest| !rest.is_empty()).unwrap_or(&[4, 64]);
 
     println!("| workers | items listed | runs | time in the scheduler | workers kept busy |\n|{}", " --- |".repeat(5));
