@@ -1,6 +1,10 @@
-//! The conductor: the state of one run, and its reaction to each event.
+//! The conductor: the state machine that interprets the plan (the timed operations and faults) of one run.
 //!
-//! Each event is handled completely: its meaning is recorded, and its consequences (a request, a signal) become orders, which
+//! A run starts the nodes, plays the plan (the main phase), heals all faults, lets the system settle (the drain) and
+//! makes its final reads. The conductor does no I/O on nodes: an executor gives it events and the time, and carries out
+//! its orders. This file holds the state and dispatches events and timers to the handlers in the sibling modules.
+//!
+//! Each event is handled completely: it is recorded, and its consequences (a request, a signal) become orders, which
 //! the executor gets once the record is written. So an `invoke` is always in the history before its request leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,15 +40,15 @@ use crate::systems::daemons::{Layout, MemberView};
 /// The settings of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Task<'a> {
-    /// What is to be done.
+    /// The operations and faults to run.
     pub plan: &'a Plan,
     /// The first line of the history.
     pub header: &'a Header,
-    /// The bound of the system's model: the longest drain, in ms.
+    /// The time that the system may take to settle after the heal, and so the longest drain, in ms.
     pub bound_ms: u64,
-    /// How long a node may take to answer its introduction, in us.
+    /// How long a node may take to answer `init`, its first request, in us.
     pub init_timeout_us: u64,
-    /// Whether the nodes are a real system, which reports nothing of what its copies hold.
+    /// Whether the nodes are a real system, which does not report what its replicas hold.
     pub is_real: bool,
 }
 
@@ -52,29 +56,44 @@ pub struct Task<'a> {
 pub struct Conductor<'a> {
     pub(super) task: Task<'a>,
     pub(super) now_ns: u64,
+    /// Writes the history.
     pub(super) recorder: Recorder,
     pub(super) nodes: Vec<ClusterNode>,
     pub(super) phases: Phases,
     pub(super) requests: Requests,
+    /// The user's own test commands.
     pub(super) own_tests: OwnTests,
     pub(super) nemesis: Nemesis,
     pub(super) workload: &'static Workload,
     pub(super) schedule: Schedule,
+    /// What the nodes must still deliver or show before the drain can end.
     pub(super) obligations: Obligations,
+    /// What the system claims about itself, such as a time within which it serves.
     pub(super) guarantees: Guarantees,
+    /// The operations and faults that wait for an event instead of a time.
     pub(super) triggers: Triggers,
+    /// Counts of the elections, restarts, actions and named events, which show whether the faults tested anything.
     pub(super) reached: Reached,
+    /// How the system behaved, for the searches that choose further plans by coverage.
     pub(super) sightings: Sightings,
     /// The exits and crashes that faults have excused.
     pub(super) stops: Vec<Stop>,
+    /// The faults that the user's scripts request while the run is under way.
     pub(super) scripts: Scripts,
+    /// The kinds of events (deliveries, leaders) that nodes announced they would report, and those they did report.
     pub(super) offers: Offers,
+    /// The timers of jobs: commands on a node, such as set-up steps and readiness checks.
     pub(super) job_timers: JobTimers,
+    /// The record of the executor's inputs to the conductor.
     pub(super) input_log: InputLog,
+    /// The roles, set-up steps and tests of the system.
     pub(super) layout: Layout,
+    /// The cluster's membership as it is shown to the system's commands.
     pub(super) view: MemberView,
-    /// For each role the latest claim to lead, with its node. Claims are ranked by their terms, or else by their order.
+    /// The latest claim to lead each role (group of like nodes), as `(rank, node)`. Claims are ranked by their terms,
+    /// or else by their order.
     pub(super) leaders: BTreeMap<usize, (u64, usize)>,
+    /// The orders that the executor has yet to fetch.
     pub(super) orders: Outbox,
     pub(super) report: Report,
 }
@@ -84,21 +103,24 @@ pub struct Conductor<'a> {
 pub struct Report {
     /// Notes for the user.
     pub notes: Vec<String>,
-    /// Whether it ended before the drain was over.
+    /// Whether the run ended before the drain was over.
     pub aborted: bool,
     /// When the main phase began, in ns.
     pub main_phase_ns: u64,
-    /// How late harness or nodes were in the drain.
+    /// How far the harness or the nodes lagged during the drain.
     pub lateness: Lateness,
     /// Why the run failed to start, if it did.
     pub failure: Option<String>,
 }
 
 impl<'a> Conductor<'a> {
-    /// A new run.
+    /// Creates the conductor of a run that has not started yet.
     pub fn new(task: Task<'a>, mut recorder: Recorder) -> Self {
+        // Only runs of real systems track which faults have had an effect.
         recorder.effective = task.is_real.then(BTreeSet::new);
-        let (nodes, workload) = (task.plan.nodes.len(), workloads::of_plan(task.plan));
+        let nodes = task.plan.nodes.len();
+        let workload = workloads::of_plan(task.plan);
+
         Self {
             task,
             now_ns: 0,
@@ -128,21 +150,17 @@ impl<'a> Conductor<'a> {
         }
     }
 
-    /// Handles an event completely.
+    /// Records an event from the executor and queues the orders that follow from it.
     pub(super) fn handle_event(&mut self, now_ns: u64, event: Event) {
         self.set_time(now_ns);
+
         match event {
-            Event::Started(node) => {
-                let mut value = json!({ "incarnation": self.nodes[node].incarnation });
-                if !self.task.header.versions.is_empty() {
-                    value["version"] = json!(if self.is_upgraded(node) { "new" } else { "old" });
-                }
-                self.recorder.node(self.name(node), "start", &value);
-            }
+            Event::Started(node) => self.record_node_start(node),
             Event::NotStarted { node, why } => self.not_started(node, &why),
             Event::Ready { node, reports_syncs } => {
-                (self.nodes[node].stage, self.nodes[node].reports_syncs) = (Stage::Ready, reports_syncs);
-                self.note_disruption();
+                self.nodes[node].stage = Stage::Ready;
+                self.nodes[node].reports_syncs = reports_syncs;
+                self.note_possible_data_loss();
                 self.with_nemesis(|nemesis, cx| nemesis.on_node_ready(node, cx));
             }
             Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
@@ -150,6 +168,7 @@ impl<'a> Conductor<'a> {
             Event::Misbehaved { node, misdeed } => self.misbehaved(node, misdeed),
             Event::Exited { node, status, why } => self.exited(node, &status, why),
             Event::Unsent { client, why } => self.unsent(client, why),
+            // These events report the progress of a fault, which the nemesis tracks by its id.
             Event::Stopped(Signalled { fault, .. })
             | Event::Inspected { fault, .. }
             | Event::Continued(Signalled { fault, .. })
@@ -162,21 +181,36 @@ impl<'a> Conductor<'a> {
             | Event::Impaired { fault, .. }
             | Event::Administered { fault, .. } => self.with_nemesis(|nemesis, cx| nemesis.on_event(fault, &event, cx)),
             Event::Overflowed { node, what } => self.end_by_harness(&format!("the disk of {} {what}", self.name(node))),
+            // A network message that an entry of the plan waits for has been seen.
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
-            Event::Weighed(lateness) => self.weighed(lateness),
-            // Nodes went on meanwhile, and what was due came late: the run proves nothing.
+            // The executor has measured how long the harness and the nodes waited for a CPU.
+            Event::Weighed(lateness) => self.handle_lag_report(lateness),
+            // The nodes ran on while the harness was halted, so due entries came late: the run proves nothing.
             Event::Halted(reason) => {
                 self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
                 self.recorder.blame.get_or_insert(Blame::Host);
             }
         }
+
+        // The event may have unblocked the next step of the start, or freed a client for a queued operation.
         self.advance_start();
-        self.serve();
+        self.dispatch_queued_operations();
     }
 
-    /// Handles one entry that is due. Returns whether there was one.
+    /// Records the start of a node in the history, with its version if the run has several.
+    fn record_node_start(&mut self, node: usize) {
+        let mut value = json!({ "incarnation": self.nodes[node].incarnation });
+        if !self.task.header.versions.is_empty() {
+            value["version"] = json!(if self.is_upgraded(node) { "new" } else { "old" });
+        }
+        self.recorder.node(self.name(node), "start", &value);
+    }
+
+    /// Advances the clock and handles one schedule entry or job timer that is due. Returns whether there was one.
     pub(super) fn handle_due(&mut self, now_ns: u64) -> bool {
         self.set_time(now_ns);
+
+        // Triggers, lag samples, tests and background load have their own deadlines, outside the schedule.
         self.end_overdue_waits();
         self.sample_lateness();
         if !self.layout.tests.is_empty() {
@@ -186,24 +220,26 @@ impl<'a> Conductor<'a> {
         if !self.layout.background.is_empty() {
             self.advance_background();
         }
-        let due = self.schedule.pop(now_ns);
-        if let Some(due) = due {
-            self.act(due);
-            self.serve();
-        }
-        due.is_some() || self.wake_job()
+
+        let Some(due) = self.schedule.pop(now_ns) else { return self.wake_job() };
+        self.run_schedule_entry(due);
+        self.dispatch_queued_operations();
+        true
     }
 
-    /// When the next entry is due, in ns.
+    /// The time at which the conductor next has work to do without an event, in ns.
     pub fn next_ns(&self) -> Option<u64> {
-        let of_tests = self.layout.tests.first().and_then(|_| self.own_tests.next_test_ns(self.now_ns));
+        let test_ns = if self.layout.tests.is_empty() { None } else { self.own_tests.next_test_ns(self.now_ns) };
+        let background_ns =
+            if self.layout.background.is_empty() { None } else { self.own_tests.next_background_ns(self.now_ns) };
+
         [
             self.schedule.next_ns(),
             self.triggers.next_ns(),
             self.phases.next_sample_ns(),
             self.job_timers.next_ns(),
-            of_tests,
-            self.layout.background.first().and_then(|_| self.own_tests.next_background_ns(self.now_ns)),
+            test_ns,
+            background_ns,
         ]
         .into_iter()
         .flatten()
@@ -216,7 +252,7 @@ impl<'a> Conductor<'a> {
         self.recorder.failure().is_none()
     }
 
-    /// Does this after a delay, in ns.
+    /// Schedules an entry that an input of the executor has triggered. A fault without a delay begins at once.
     pub(super) fn follow_input(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
         self.set_time(now_ns);
         match due {
@@ -255,25 +291,34 @@ impl<'a> Conductor<'a> {
         &self.task.plan.nodes[node]
     }
 
-    fn act(&mut self, due: ScheduleEntry) {
+    /// Dispatches a schedule entry that is due. Operations, rules and faults are given by their index in the plan.
+    fn run_schedule_entry(&mut self, due: ScheduleEntry) {
         let plan = self.task.plan;
         match due {
+            // An entry with a trigger first waits for its event.
             ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_) if self.begin_wait(due) => {}
-            ScheduleEntry::Operation(_) if self.is_scene_decided() => {}
+            // The fault that the plan waits for has hit, and more requests could repair its damage.
+            ScheduleEntry::Operation(_) if self.has_awaited_fault_hit() => {}
             ScheduleEntry::Operation(at) => {
                 self.requests.enqueue(self.now_ns, position(plan, &plan.operations[at].node), at)
             }
+
+            // A rule makes a node broadcast in reaction to a delivery.
             ScheduleEntry::Rule(at) => {
                 let rule = &plan.rules[at];
                 self.ask(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));
             }
+
+            // A probe is a write that is not in the plan, and tests whether the node serves.
             ScheduleEntry::Probe(node) => self.probe(node),
             ScheduleEntry::Read(node, asked) => self.read(node, asked),
             ScheduleEntry::Release(client) => self.resume_client(client),
             ScheduleEntry::Watch(task) => self.wake_task(task),
-            ScheduleEntry::Rested => self.requests.end_rest(),
+            // A client that backed off because its node was down may send again.
+            ScheduleEntry::Rested => self.requests.end_backoff(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
             ScheduleEntry::Lift(id) => self.with_nemesis(|nemesis, cx| nemesis.lift(id, cx)),
+            // A running fault is due to change its state, as a flapping link does.
             ScheduleEntry::Turn(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
             ScheduleEntry::Overdue(client, msg_id) => self.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),

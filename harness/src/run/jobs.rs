@@ -37,15 +37,15 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         match job {
             JobId::Fault(id) => self.with_nemesis(|nemesis, cx| nemesis.on_outcome(id, &outcome, cx)),
-            JobId::SetUp(step) => self.attempted(step, &outcome),
-            JobId::Readiness(check) => self.checked_readiness(check, &outcome),
+            JobId::SetUp(step) => self.handle_step_outcome(step, &outcome),
+            JobId::Readiness(check) => self.handle_readiness_outcome(check, &outcome),
             JobId::Test(execution) => self.executed(execution, &outcome),
             JobId::Upgrade => self.with_nemesis(|nemesis, cx| nemesis.on_upgrade_result(&outcome, cx)),
-            JobId::Copy(id) => self.printed_copy(id, &outcome),
+            JobId::Copy(id) => self.handle_copy_outcome(id, &outcome),
             JobId::Background(id) => self.background_ended(id, &outcome),
         }
         self.advance_start();
-        self.serve();
+        self.dispatch_queued_operations();
     }
 
     /// Handles one timer that is due. Returns whether there was one.
@@ -58,7 +58,7 @@ impl Conductor<'_> {
                 unreachable!("{job:?} sets no timer")
             }
         }
-        self.serve();
+        self.dispatch_queued_operations();
         true
     }
 }

@@ -1,7 +1,9 @@
-//! The output of nodes, checked before anything else uses it.
+//! Parses and validates the JSON messages of nodes: replies to clients, and *indications*, the events that a node
+//! reports about itself (such as a delivery). `raw` is always the text of a message's body, and `body` its common
+//! fields.
 //!
-//! A history must not contain anything that the judge can't parse, or anything that a node wrote in the harness's name: by
-//! reporting its own `start`, a node could hide a duplicate. Refused lines are recorded as invalid.
+//! A history must not contain anything that the checker can't parse, or anything that a node wrote in the harness's
+//! name: by reporting its own `start`, a node could hide a duplicate. Refused lines are recorded as invalid.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -20,7 +22,7 @@ const DEPTH_MAX: usize = 100;
 /// The highest position in a delivery log.
 const POSITION_MAX: u64 = u32::MAX as u64;
 /// The longest excerpt of an invalid line, in bytes.
-const SHOWN: usize = 200;
+const EXCERPT_MAX: usize = 200;
 /// The events of a node that only the harness may report.
 const RESERVED: &[&str] =
     &["start", "exit", "nonsense", "silent", "flood", "breach", "forbidden-line", "process-exit", "process-start"];
@@ -34,7 +36,7 @@ pub enum NodeOutput {
     Answer(Answer),
     /// An invalid line.
     Nonsense {
-        /// An excerpt of it.
+        /// An excerpt of the line.
         line: String,
         /// What is wrong with it.
         why: String,
@@ -48,7 +50,7 @@ pub struct Answer {
     pub client: u32,
     /// The request's number.
     pub in_reply_to: u64,
-    /// Its content.
+    /// The content of the reply.
     pub reply: Reply,
 }
 
@@ -79,11 +81,11 @@ impl Reply {
 /// An event that a node reports.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Indication {
-    /// It accepted a message for broadcast.
+    /// The node accepted a message for broadcast.
     Broadcast(u64),
-    /// It delivered a message, at this position if it has a delivery log.
+    /// The node delivered a message, at this position if it has a delivery log.
     Deliver(u64, Option<u64>),
-    /// It claims to lead this term.
+    /// The node claims to lead this term.
     Leader(u64),
     /// Anything else: its name, and its value.
     Other(String, Value),
@@ -92,7 +94,7 @@ pub enum Indication {
 /// Parses an indication.
 ///
 /// # Errors
-/// Why it can't be in a history, in words.
+/// The reason why the indication can't be in a history.
 pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> {
     if raw.get().len() > LENGTH_MAX {
         return Err("the indication is too long".to_owned());
@@ -101,11 +103,12 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
         return Ok(Indication::Other(body.kind.to_string(), value));
     }
 
+    // A broadcast or delivery may name a group, such as a topic. Only then is the whole body parsed.
     let plain = without_group(raw, body)?;
     if !matches!(plain, Indication::Broadcast(_) | Indication::Deliver(..)) || !raw.get().contains("\"group\"") {
         return Ok(plain);
     }
-    let Some(group) = messaging::group_of(&value(&body.kind, raw)?)? else { return Ok(plain) };
+    let Some(group) = messaging::group_of(&indication_value(&body.kind, raw)?)? else { return Ok(plain) };
     let value = match plain {
         Indication::Broadcast(message) | Indication::Deliver(message, None) => {
             json!({ "message": message, "group": group })
@@ -119,9 +122,9 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
 /// Parses an indication without an index, apart from the group of its message.
 fn without_group(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> {
     match body.kind.as_ref() {
-        "broadcast" => Ok(Indication::Broadcast(number("broadcast", "message", body.message)?)),
+        "broadcast" => Ok(Indication::Broadcast(checked_number("broadcast", "message", body.message)?)),
         "deliver" => {
-            let message = number("deliver", "message", body.message)?;
+            let message = checked_number("deliver", "message", body.message)?;
             let Some(pos) = &body.pos else { return Ok(Indication::Deliver(message, None)) };
             match pos.as_u64() {
                 Some(pos @ 1..=POSITION_MAX) => Ok(Indication::Deliver(message, Some(pos))),
@@ -129,12 +132,13 @@ fn without_group(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> 
             }
         }
         "leader" => {
-            let (term, claim) = (number("leader", "term", body.term)?, value("leader", raw)?);
+            let term = checked_number("leader", "term", body.term)?;
+            let claim = indication_value("leader", raw)?;
             let has_group = claim["group"].is_string() || claim["group"].is_u64();
             Ok(if has_group { Indication::Other("leader".to_owned(), claim) } else { Indication::Leader(term) })
         }
         kind if RESERVED.contains(&kind) => Err(format!("{kind}, which only temblor may report")),
-        kind => Ok(Indication::Other(kind.to_owned(), value(kind, raw)?)),
+        kind => Ok(Indication::Other(kind.to_owned(), indication_value(kind, raw)?)),
     }
 }
 
@@ -147,25 +151,28 @@ fn with_index(raw: &RawValue, body: &Body<'_>) -> Result<Option<Value>, String> 
     {
         return Ok(None);
     }
+
     let value: Value = serde_json::from_str(raw.get()).map_err(|error| format!("no body: {error}"))?;
     if !applied::has_index(kind, &value) {
         return Ok(None);
     }
     if !value["message"].is_null() {
-        number(kind, "a whole number as its message", body.message)?;
+        checked_number(kind, "a whole number as its message", body.message)?;
     }
     applied_value(kind, &value).map(Some)
 }
 
-/// Checks such a report, and returns its value for the history. Long contents are replaced by digests, which still compare correctly.
+/// Checks a report about a log index, and returns its value for the history. Long contents are replaced by digests,
+/// which still compare correctly.
 pub(super) fn applied_value(kind: &str, report: &Value) -> Result<Value, String> {
     applied::validate(kind, report)?;
+
     let mut value = Map::new();
     for key in ["message", "entry", "index", "state"].into_iter().filter(|key| !report[key].is_null()) {
         let mut field = report[key].clone();
         field.sort_all_objects();
         let text = field.to_string();
-        if key != "message" && (text.len() > SHOWN || !is_shallow(report)) {
+        if key != "message" && (text.len() > EXCERPT_MAX || !is_shallow(report)) {
             field = format!("{}...{}", excerpt(text.as_bytes()), info::hash(text.as_bytes())).into();
         }
         value.insert(key.to_owned(), field);
@@ -178,27 +185,41 @@ pub(super) fn applied_value(kind: &str, report: &Value) -> Result<Value, String>
 
 /// Parses a reply to a client.
 pub fn answer(client: u32, raw: &RawValue, body: &Body<'_>) -> Answer {
-    let is_plain = || !raw.get().contains("\"served_by\"");
-    let fields = || raw.get().bytes().filter(|byte| *byte == b':').count();
-    let is_bare = || fields() <= 2 + usize::from(raw.get().contains("\"msg_id\":"));
     let reply = match body.kind.as_ref() {
-        "error" if is_plain() => {
+        "error" if !raw.get().contains("\"served_by\"") => {
             Reply::Refused(body.code.unwrap_or(0), body.text.as_deref().unwrap_or_default().to_owned())
         }
-        // They are frequent, and usually say no more than that. A description's own requests may have these names too.
-        kind @ ("broadcast_ok" | "charge_ok") if is_bare() => Reply::Told(kind.to_owned(), Value::Null),
-        kind => {
-            let mut body = serde_json::from_str(raw.get()).unwrap_or_default();
-            if !["echo_ok", "generate_ok"].contains(&kind) {
-                make_whole(&mut body);
-            }
-            if let Some(id) = body.get_mut("id").filter(|id| id.is_f64() && kind == "generate_ok") {
-                *id = exact_id(raw).into();
-            }
-            Reply::Told(kind.to_owned(), body)
-        }
+
+        // These replies are frequent and usually empty, and are then not parsed. A user-defined request may have the
+        // same name and return more.
+        kind @ ("broadcast_ok" | "charge_ok") if has_only_envelope(raw) => Reply::Told(kind.to_owned(), Value::Null),
+        kind => Reply::Told(kind.to_owned(), reply_body(kind, raw)),
     };
     Answer { client, in_reply_to: body.in_reply_to.unwrap_or(0), reply }
+}
+
+/// Whether a reply has no more fields than `type`, `in_reply_to` and perhaps `msg_id`, judging by its colons.
+fn has_only_envelope(raw: &RawValue) -> bool {
+    let colons = raw.get().bytes().filter(|byte| *byte == b':').count();
+    let envelope_fields = if raw.get().contains("\"msg_id\":") { 3 } else { 2 };
+    colons <= envelope_fields
+}
+
+/// Parses the body of a reply. Numbers are normalized, except in echoes and generated ids.
+fn reply_body(kind: &str, raw: &RawValue) -> Value {
+    let mut body: Value = serde_json::from_str(raw.get()).unwrap_or_default();
+    match kind {
+        "echo_ok" => {}
+        "generate_ok" => {
+            if let Some(id) = body.get_mut("id")
+                && id.is_f64()
+            {
+                *id = exact_id(raw).into();
+            }
+        }
+        _ => make_whole(&mut body),
+    }
+    body
 }
 
 /// An id as its node wrote it: numbers with more than 64 bits would be rounded, and different ids look the same.
@@ -233,7 +254,7 @@ pub fn nonsense(line: &[u8], why: String) -> NodeOutput {
 
 /// An excerpt of a line, for a message.
 pub fn excerpt(line: &[u8]) -> String {
-    String::from_utf8_lossy(&line[..line.len().min(SHOWN)]).into_owned()
+    String::from_utf8_lossy(&line[..line.len().min(EXCERPT_MAX)]).into_owned()
 }
 
 /// Whether a value is not nested too deeply for a history.
@@ -248,7 +269,8 @@ pub fn is_shallow(value: &Value) -> bool {
     fits(value, DEPTH_MAX)
 }
 
-fn number(kind: &str, key: &str, number: Option<u64>) -> Result<u64, String> {
+/// Checks that the field `key` of an indication is present, and small enough for a double to hold exactly.
+fn checked_number(kind: &str, key: &str, number: Option<u64>) -> Result<u64, String> {
     match number {
         Some(number) if number <= MAX_MESSAGE => Ok(number),
         Some(number) => Err(format!("{kind} with {key} {number}; the largest number is 2^53 - 1")),
@@ -257,13 +279,15 @@ fn number(kind: &str, key: &str, number: Option<u64>) -> Result<u64, String> {
 }
 
 /// An indication's value: its body without `type`, which becomes the op's `f`.
-fn value(kind: &str, raw: &RawValue) -> Result<Value, String> {
+fn indication_value(kind: &str, raw: &RawValue) -> Result<Value, String> {
     let mut value: Value = serde_json::from_str(raw.get()).map_err(|error| format!("no body: {error}"))?;
     let Some(body) = value.as_object_mut() else { return Err("the body is not an object".to_owned()) };
     body.shift_remove("type");
+
+    // In the kinds of indication that temblor knows, every number must be in range.
     if OBSERVE.contains(&kind) {
         for (key, entry) in body.iter() {
-            number(kind, key, Some(entry.as_u64().unwrap_or_default()))?;
+            checked_number(kind, key, Some(entry.as_u64().unwrap_or_default()))?;
         }
     }
     if is_shallow(&value) { Ok(value) } else { Err(format!("{kind} with a value that is nested too deeply")) }

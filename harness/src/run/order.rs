@@ -1,7 +1,11 @@
-//! The interface between the conductor of a run and its executor: the machine, or virtual time.
+//! The interface between the *conductor*, which interprets a run's plan without I/O, and its *executor*, which runs the
+//! nodes as real processes or in virtual time.
 //!
-//! The conductor decides. It sends an [`Order`] for everything that it can't do itself, and gets all results and other events
-//! as an [`Event`]. Frames between nodes are the executor's own business, and need no orders.
+//! The conductor sends an [`Order`] for everything that it can't do itself, and gets all results and other events as an
+//! [`Event`]. *Frames*, the messages between nodes, are the executor's own business and need no orders.
+//!
+//! A node of a real system is a *machine* (a sandbox) with *daemons* (server processes). The system's *description* is
+//! the file that defines its commands. A *life* lasts from a start of a node to its exit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +29,7 @@ pub enum Order {
     Start {
         /// The node.
         node: usize,
-        /// Which life.
+        /// The life that begins.
         life: Life,
     },
     /// Send a client's request to a node.
@@ -41,7 +45,7 @@ pub enum Order {
     CutPower(usize),
     /// Kill a node, like SIGKILL.
     Kill(usize),
-    /// Stop a node.
+    /// Pause a node, like SIGSTOP.
     Stop {
         /// The fault.
         fault: u32,
@@ -53,7 +57,7 @@ pub enum Order {
         /// The fault.
         fault: u32,
     },
-    /// Continue it.
+    /// Resume a paused node.
     Continue {
         /// The fault.
         fault: u32,
@@ -64,23 +68,23 @@ pub enum Order {
     Disturb {
         /// The fault.
         fault: u32,
-        /// What it does.
+        /// The kind of fault, with its parameters.
         kind: Kind,
-        /// Where.
+        /// The affected links.
         links: Places,
     },
-    /// Stop affecting them.
+    /// End the effect of a fault on these links.
     Calm {
         /// The fault.
         fault: u32,
-        /// Where.
+        /// The affected links.
         links: Places,
     },
     /// Reset the open connections on these links once.
     Reset {
         /// The fault.
         fault: u32,
-        /// Where.
+        /// The affected links.
         links: Places,
     },
     /// Damage the files of a node that has just been killed.
@@ -89,7 +93,7 @@ pub enum Order {
         fault: u32,
         /// The node.
         node: usize,
-        /// How.
+        /// The kind of damage.
         kind: Kind,
         /// The durable parts of its files.
         synced: Synced,
@@ -100,7 +104,7 @@ pub enum Order {
         fault: u32,
         /// The node.
         node: usize,
-        /// In this way.
+        /// How the write is interrupted.
         write: Write,
         /// The time limit, in us.
         wait_us: u64,
@@ -111,7 +115,7 @@ pub enum Order {
         fault: u32,
         /// The node.
         node: usize,
-        /// What it does.
+        /// The kind of fault, with its parameters.
         kind: Kind,
     },
     /// Stop waiting for a write or a call.
@@ -122,10 +126,10 @@ pub enum Order {
         fault: u32,
         /// The node.
         node: usize,
-        /// What it does.
+        /// The kind of fault, with its parameters.
         kind: Kind,
     },
-    /// End it, and report its evidence.
+    /// End a lasting fault of a disk or clock, and report its effects.
     Restore {
         /// The fault.
         fault: u32,
@@ -138,7 +142,7 @@ pub enum Order {
         fault: u32,
         /// The node.
         node: usize,
-        /// What.
+        /// The operation.
         admin: Admin,
     },
     /// Report when these frames are seen, by their positions in the list.
@@ -147,12 +151,12 @@ pub enum Order {
     Explain {
         /// The node.
         node: usize,
-        /// Its misbehaviour, in words that follow its name.
+        /// The node's misbehaviour, in words that follow its name.
         what: String,
     },
-    /// Begin to watch whether harness and nodes get enough processor time.
+    /// Begin to measure how long the harness and the nodes wait for a processor.
     Watch,
-    /// Report whether they did.
+    /// Report the waits since the last [`Order::Watch`], as [`Event::Weighed`].
     Weigh,
 }
 
@@ -162,12 +166,12 @@ pub enum Order {
 pub enum Admin {
     /// Run an action of the description.
     Run {
-        /// Its name.
+        /// The name of the action.
         action: String,
         /// The other node that its command may name.
         peer: usize,
     },
-    /// Kill that command.
+    /// Kill the command that was started for the same fault or job.
     Cancel,
     /// Send SIGTERM to the daemons.
     Terminate,
@@ -177,21 +181,21 @@ pub enum Admin {
     Remove(usize),
     /// Run the command that adds this node, before it starts.
     Add(usize),
-    /// Run the command that follows its start.
+    /// Run the command that completes the addition of this node, after it has started.
     Promote(usize),
     /// Run the command with this key in the description's `[upgrade]`.
     Upgrade(&'static str),
     /// Run the command that shows whether the node is ready.
     CheckReady,
-    /// Run the command that prints the node's own copy.
+    /// Run the command that prints the node's own copy of the data, for comparing replicas.
     PrintCopy,
     /// Run a test of the description.
     Test {
-        /// Its position.
+        /// The test's position in the description.
         test: usize,
-        /// The node whose words it gets.
+        /// The node that the placeholders in the test's command refer to.
         server: usize,
-        /// Its seed.
+        /// The seed of the test's random choices.
         seed: u32,
     },
     /// Run this command for a script.
@@ -200,17 +204,17 @@ pub enum Admin {
     Daemon(String, DaemonOrder),
 }
 
-/// What became of that.
+/// The result of an [`Admin`] operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// It did not begin, for this reason.
+    /// The operation did not begin, for this reason.
     Refused(String),
     /// An order for one daemon has had this effect.
     Done(String),
     /// The command of an action has ended.
     Ran {
-        /// Its status in the words of a history.
+        /// The exit status as a history writes it.
         status: String,
         /// The end of its output.
         output: String,
@@ -227,7 +231,7 @@ pub enum Outcome {
 /// A new life of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Life {
-    /// Its number, from 1.
+    /// The number of the life, from 1.
     pub incarnation: u32,
     /// The seed of its random choices.
     pub seed: u64,
@@ -240,7 +244,7 @@ pub struct OutgoingRequest {
     pub client: u32,
     /// The request's number.
     pub msg_id: u64,
-    /// Its kind.
+    /// The operation and its arguments.
     pub asked: Asked,
 }
 
@@ -264,51 +268,51 @@ pub enum Event {
     NotStarted {
         /// The node.
         node: usize,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// A node has answered its introduction.
+    /// A node has answered `init`, its first request.
     Ready {
         /// The node.
         node: usize,
-        /// Whether it reports its syncs.
+        /// Whether the node reports its syncs.
         reports_syncs: bool,
     },
-    /// A node has refused its introduction.
+    /// A node has refused `init`, its first request.
     Refused {
         /// The node.
         node: usize,
         /// The reason.
         why: String,
     },
-    /// Handles a message from a node.
+    /// A node has sent a message to the harness or to a client.
     Said {
         /// The node.
         node: usize,
-        /// What.
+        /// The message.
         said: NodeOutput,
     },
     /// A node misbehaves and must be ended.
     Misbehaved {
         /// The node.
         node: usize,
-        /// What.
+        /// What the node did.
         misdeed: Misdeed,
     },
     /// A node has ended, and all its output has been read.
     Exited {
         /// The node.
         node: usize,
-        /// Its status in the words of a history: `code 101`, `signal 9`.
+        /// The exit status as a history writes it: `code 101`, `signal 9`.
         status: String,
         /// Further details, in words.
         why: Option<String>,
     },
     /// A request could not be sent.
     Unsent {
-        /// Its client.
+        /// The client of the request.
         client: u32,
-        /// Why.
+        /// The reason.
         why: &'static str,
     },
     /// The result of stopping a node.
@@ -317,7 +321,7 @@ pub enum Event {
     Inspected {
         /// The fault that stopped it.
         fault: u32,
-        /// If there is any, the node runs somewhere else.
+        /// The number of bytes. Any output shows that the node really runs somewhere else.
         restless: u64,
     },
     /// The result of continuing a node.
@@ -355,7 +359,7 @@ pub enum Event {
         fault: u32,
         /// An object with its effects.
         evidence: Value,
-        /// Whether it had any.
+        /// Whether the fault had any effect.
         has_bitten: bool,
     },
     /// A fault has made a call of a node fail, for the first time.
@@ -380,10 +384,10 @@ pub enum Event {
         fault: u32,
         /// The node.
         node: usize,
-        /// What became of it.
+        /// The result of the operation.
         outcome: Outcome,
     },
-    /// The frame at this position in the list has been seen.
+    /// The frame at this position in the list of [`Order::LookOut`] has been seen.
     Seen(usize),
     /// The lateness since the executor began to watch.
     Weighed(Lateness),
@@ -394,11 +398,11 @@ pub enum Event {
 /// The kinds of misbehaviour for which a node is ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Misdeed {
-    /// It does not answer, with the details.
+    /// The node does not answer, with the details.
     Silent(String),
-    /// It wrote too much, in bytes.
+    /// The node wrote too much, in bytes.
     Flood(u64),
-    /// It broke the rules of the virtual clock; the text follows its name.
+    /// The node broke the rules of the virtual clock; the text follows its name.
     Breach(String),
 }
 
@@ -407,7 +411,7 @@ pub enum Misdeed {
 pub struct Signalled {
     /// The fault.
     pub fault: u32,
-    /// Whether it was seen.
+    /// Whether the node was seen to stop or continue.
     pub seen: bool,
     /// How long it took, in ns.
     pub after_ns: u64,
@@ -424,24 +428,24 @@ pub struct Lateness {
     pub harness_ns: u64,
     /// The longest wait of a node, in ns.
     pub node_ns: u64,
-    /// How long any process on this machine waited, in ns. Many a node starts by a chain of scripts, whose processes are gone before
-    /// anybody can ask them.
+    /// How long any process on the host waited, in ns. Many nodes start through a chain of scripts, whose processes are
+    /// gone before they can be measured.
     pub crowd_ns: u64,
 }
 
 impl Lateness {
-    /// Whether missing events within that time prove nothing, because the harness was late by a tenth of it, or a node could
-    /// not run for a third of it.
+    /// Whether missing events within `span_ns` prove nothing, because the harness was late by a tenth of that time, or
+    /// a node could not run for a third of it.
     pub fn excuses(self, span_ns: u64) -> bool {
         self.harness_ns >= span_ns / 10 || self.node_ns.max(self.crowd_ns) >= span_ns / 3
     }
 
-    /// The same for nodes that have been up for a while: all of their processes can be asked.
+    /// The lateness without `crowd_ns`, for nodes that have been up for a while: all their processes can be measured.
     pub fn of_settled_nodes(self) -> Self {
         Self { crowd_ns: 0, ..self }
     }
 
-    /// The longest of them, in us.
+    /// The longest of the three waits, in us.
     pub fn worst_us(self) -> u64 {
         self.harness_ns.max(self.node_ns).max(self.crowd_ns) / 1_000
     }

@@ -1,7 +1,9 @@
-//! The schedule: the entries with their times, and those that wait for an event.
+//! The timer queue of a run: the plan's operations and faults, and internal timers such as time-outs.
 //!
-//! Entries of the plan are due at a time, or some time after an anchor. An anchor fires only once, when its event is seen for
-//! the first time.
+//! An entry of the plan is due at a time, or some time after an *anchor*: an event such as a delivery, an election, a
+//! *frame* (a message between nodes) or a node's nth *input* (any event that it handles). An anchor fires only once. A
+//! plan may be divided into *scenes*, whose entries are queued only when their scene begins. A *rule* of the plan makes
+//! a node broadcast when it delivers a certain message.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, VecDeque};
@@ -61,17 +63,24 @@ type Waiting = Vec<(u64, ScheduleEntry)>;
 /// The schedule of one run.
 #[derive(Debug, Default)]
 pub struct Schedule {
+    /// The queued entries as `(due_ns, sequence number, entry)`, the earliest first.
     queue: BinaryHeap<Reverse<(u64, u64, ScheduleEntry)>>,
+    /// The last sequence number, which keeps entries with the same time in order.
     pushed: u64,
     /// The entries of each scene that has not begun.
     scenes: VecDeque<Waiting>,
+    /// The entries that wait for a node's nth delivery.
     deliveries: BTreeMap<NodeNumber, Waiting>,
-    /// Every delivery looks here, and a plan may have a million rules. Nothing depends on their order.
+    /// The entries that wait for a node to deliver a message. This is a hash map because every delivery looks here, a
+    /// plan may have a million rules, and nothing depends on their order.
     deliver: HashMap<NodeNumber, Waiting>,
+    /// The entries that wait for a leader, as `(lowest term, delay_ns, entry)`.
     leaders: Vec<(u64, u64, ScheduleEntry)>,
+    /// The entries that wait for the end of the fault with this id.
     faults: BTreeMap<u32, Waiting>,
+    /// The entries that wait for a frame, with their delays in ns. An anchor that has fired has `nth == 0`.
     frames: Vec<(FrameAnchor, u64, ScheduleEntry)>,
-    /// By node and number of the input; with the cut.
+    /// The entries that wait for a node's nth input, as `(cut, delay_ns, entry)`; see `LaterInput` for the cut.
     inputs: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
     /// Anchors for inputs that are counted from some time on.
     later_inputs: Vec<LaterInput>,
@@ -87,6 +96,7 @@ struct LaterInput {
     since_ns: u64,
     /// The number of remaining inputs, including this one.
     left: u64,
+    /// How many outputs the node produces for the input before the anchor fires.
     cut: u32,
     delay_ns: u64,
     due: ScheduleEntry,
@@ -96,8 +106,12 @@ impl Schedule {
     /// All entries of `plan`, whose main phase begins at `start_ns`. Rules wait for their deliveries.
     pub fn new(plan: &Plan, start_ns: u64) -> Self {
         let mut schedule = Self { scenes: vec![Vec::new(); plan.scenes.len()].into(), ..Self::default() };
-        for (at, operation) in plan.operations.iter().enumerate().filter(|_| !plan.surroundings.closed_loop) {
-            schedule.enter(plan, &operation.when, start_ns, ScheduleEntry::Operation(at));
+
+        // In a closed loop, operations follow each other instead of the clock.
+        if !plan.surroundings.closed_loop {
+            for (at, operation) in plan.operations.iter().enumerate() {
+                schedule.enter(plan, &operation.when, start_ns, ScheduleEntry::Operation(at));
+            }
         }
         for (at, fault) in plan.faults.iter().enumerate() {
             schedule.enter(plan, &fault.when, start_ns, ScheduleEntry::Fault(at));
@@ -134,7 +148,7 @@ impl Schedule {
         self.queue.pop().map(|Reverse((_, _, due))| due)
     }
 
-    /// Removes the faults that wait for their turn and fit. Returns their positions in the plan, in order.
+    /// Removes the queued faults whose positions in the plan satisfy `fits`, and returns those positions.
     pub(super) fn take_faults(&mut self, fits: impl Fn(usize) -> bool) -> BTreeSet<usize> {
         let mut taken = BTreeSet::new();
         self.queue.retain(|Reverse((_, _, due))| match due {
@@ -149,25 +163,40 @@ impl Schedule {
 
     /// Removes all remaining entries of the plan, but keeps time-outs of requests. Returns notes about these entries.
     pub fn drop_plan(&mut self) -> Vec<String> {
-        let waiting = self.deliveries.values().chain(self.deliver.values()).chain(self.faults.values());
-        let rules = |due: &ScheduleEntry| !matches!(due, ScheduleEntry::Rule(_));
-        let mut unseen = waiting.flatten().filter(|(_, due)| rules(due)).count();
-        unseen += self.leaders.len() + self.unseen_frames() + self.inputs.values().map(Vec::len).sum::<usize>();
-        unseen += self.later_inputs.len();
-        // Ends of faults and changes of their states don't count, because the heal ends them.
-        let entry = |due: &ScheduleEntry| matches!(due, ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_));
-        let late = self.queue.iter().filter(|Reverse((_, _, due))| entry(due)).count()
-            + self.scenes.iter().map(Vec::len).sum::<usize>();
+        let untriggered = self.count_untriggered();
+        let late = self.count_not_yet_due();
+
         self.queue.retain(|Reverse((_, _, due))| {
             matches!(due, ScheduleEntry::Timeout(..) | ScheduleEntry::Release(_) | ScheduleEntry::Watch(_))
         });
         *self = Self { queue: std::mem::take(&mut self.queue), pushed: self.pushed, ..Self::default() };
-        let note = |count: usize, why: &str| {
-            (count > 0).then(|| format!("{} of the plan {why}", counted(count, "entry", "entries")))
-        };
-        let unseen = note(unseen, "never started: the triggering event did not happen in time");
-        let late = note(late, "came too late: the main phase had ended");
-        unseen.into_iter().chain(late).collect()
+
+        let mut notes = Vec::new();
+        for (count, why) in [
+            (untriggered, "never started: the triggering event did not happen in time"),
+            (late, "came too late: the main phase had ended"),
+        ] {
+            if count > 0 {
+                notes.push(format!("{} of the plan {why}", counted(count, "entry", "entries")));
+            }
+        }
+        notes
+    }
+
+    /// The number of operations and faults whose anchors have not fired.
+    fn count_untriggered(&self) -> usize {
+        let waiting = self.deliveries.values().chain(self.deliver.values()).chain(self.faults.values());
+        let without_rules = waiting.flatten().filter(|(_, due)| !matches!(due, ScheduleEntry::Rule(_))).count();
+        let on_inputs = self.inputs.values().map(Vec::len).sum::<usize>() + self.later_inputs.len();
+        without_rules + on_inputs + self.leaders.len() + self.unseen_frames()
+    }
+
+    /// The number of operations and faults whose time or scene has not come. Ends of faults and changes of their states
+    /// don't count, because all faults are about to be healed.
+    fn count_not_yet_due(&self) -> usize {
+        let queued = self.queue.iter().map(|Reverse((_, _, due))| due);
+        let planned = queued.filter(|due| matches!(due, ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_)));
+        planned.count() + self.scenes.iter().map(Vec::len).sum::<usize>()
     }
 
     /// The frame anchors that were not seen.
@@ -175,7 +204,7 @@ impl Schedule {
         self.frames.iter().filter(|(anchor, ..)| anchor.nth > 0).count()
     }
 
-    /// `node` delivered `message`, its `count`-th delivery.
+    /// Records that `node` delivered `message`, its `count`-th delivery.
     pub fn delivered(&mut self, now_ns: u64, node: usize, count: u64, message: u64) {
         if !self.deliveries.is_empty() {
             let waiting = self.deliveries.remove(&(node, count));
@@ -189,10 +218,10 @@ impl Schedule {
 
     /// Records that a node claims to lead `term`.
     pub fn led(&mut self, now_ns: u64, term: u64) {
-        let (fired, waiting) = std::mem::take(&mut self.leaders).into_iter().partition(|(least, _, _)| *least <= term);
-        self.leaders = waiting;
-        let fired: Vec<(u64, u64, ScheduleEntry)> = fired;
-        fired.into_iter().for_each(|(_, delay, due)| self.push(now_ns + delay, due));
+        let fired = Vec::from_iter(self.leaders.extract_if(.., |(lowest_term, _, _)| *lowest_term <= term));
+        for (_, delay, due) in fired {
+            self.push(now_ns + delay, due);
+        }
     }
 
     /// Records the end of the fault with this id.
@@ -211,13 +240,14 @@ impl Schedule {
         if let Some((anchor, delay, due)) = self.frames.get_mut(at) {
             // The anchor is removed, but its position stays, because others depend on it.
             anchor.nth = 0;
-            let (at_ns, due) = (now_ns + *delay, *due);
+            let at_ns = now_ns + *delay;
+            let due = *due;
             self.push(at_ns, due);
         }
     }
 
-    /// The entries for a moment within the `count`-th input of a node, which may be the leader: after how many outputs, the
-    /// delay, and the entry.
+    /// Counts the `count`-th input of a node, and removes the entries that it triggers. Returns for each the number of
+    /// outputs after which it fires, its delay in ns, and the entry. `leads` says whether the node is the leader.
     pub fn within_input(
         &mut self,
         now_ns: u64,
@@ -227,9 +257,11 @@ impl Schedule {
     ) -> Vec<(u32, u64, ScheduleEntry)> {
         let mut points =
             if self.inputs.is_empty() { Vec::new() } else { self.inputs.remove(&(node, count)).unwrap_or_default() };
+
         self.later_inputs.retain_mut(|later| {
-            let counts = later.since_ns <= now_ns && later.node.map_or(leads, |of| of == node);
-            later.left -= u64::from(counts);
+            if later.since_ns <= now_ns && later.node.map_or(leads, |awaited| awaited == node) {
+                later.left -= 1;
+            }
             if later.left == 0 {
                 points.push((later.cut, later.delay_ns, later.due));
             }
@@ -238,12 +270,14 @@ impl Schedule {
         points
     }
 
+    /// Queues the entries that have waited for an event, each after its delay.
     fn fire(&mut self, now_ns: u64, waiting: Option<Waiting>) {
         for (delay, due) in waiting.into_iter().flatten() {
             self.push(now_ns + delay, due);
         }
     }
 
+    /// Adds an entry of the plan to the queue, to its scene, or to its anchor.
     fn enter(&mut self, plan: &Plan, when: &When, start_ns: u64, due: ScheduleEntry) {
         match when {
             When::AtUs(at_us) => match plan.scenes_until(*at_us).checked_sub(1) {
@@ -254,6 +288,7 @@ impl Schedule {
         }
     }
 
+    /// Lets an entry wait for its anchor.
     fn wait(&mut self, plan: &Plan, anchor: &Anchor, start_ns: u64, due: ScheduleEntry) {
         let delay = anchor.delay_us * 1_000;
         match &anchor.seen {
@@ -265,17 +300,19 @@ impl Schedule {
             }
             Seen::Leader { term } => self.leaders.push((*term, delay, due)),
             Seen::Input { node, count, cut, since_us } if *since_us > 0 || node == LEADER => {
-                let (node, since_ns) = ((node != LEADER).then(|| position(plan, node)), start_ns + since_us * 1_000);
+                let node = (node != LEADER).then(|| position(plan, node));
+                let since_ns = start_ns + since_us * 1_000;
                 self.later_inputs.push(LaterInput { node, since_ns, left: *count, cut: *cut, delay_ns: delay, due });
             }
             Seen::Input { node, count, cut, .. } => {
                 self.inputs.entry((position(plan, node), *count)).or_default().push((*cut, delay, due));
             }
-            // The conductor lets it wait when it comes due.
+            // This entry is queued for `from_us`, and only then begins to wait for the next such event.
             Seen::Next { from_us, .. } => self.enter(plan, &When::AtUs(*from_us), start_ns, due),
             Seen::Fault { id } => self.faults.entry(*id).or_default().push((delay, due)),
             Seen::Frame { from, to, key, nth } => {
-                let (from, to) = (position(plan, from), position(plan, to));
+                let from = position(plan, from);
+                let to = position(plan, to);
                 self.frames.push((FrameAnchor { from, to, key: key.clone(), nth: *nth }, delay, due));
             }
         }

@@ -7,7 +7,7 @@ use temblor_workloads::plan::Plan;
 use super::conductor::{Conductor, Task};
 use super::node_output::{Answer, Indication, NodeOutput, Reply};
 use super::order::{Event, Lateness, Order, OutgoingRequest};
-use super::phases::PATIENCE;
+use super::phases::EXTENSIONS_MAX;
 use super::recorder::Recorder;
 use crate::run::client_op::Asked;
 
@@ -94,7 +94,7 @@ fn a_node_is_blamed_for_its_silence_only_where_it_had_a_processor() {
     assert!(!excused.contains(r#""f":"silent""#) && excused.contains(r#""late_us":400000"#), "{excused}");
     // A crowd may have held up the scripts that start a node, but not for ever.
     let crowded = silent(Lateness { crowd_ns: 400 * MS, ..Lateness::default() }, false);
-    let waited = format!("\"time\":{}", u64::from(PATIENCE + 1) * 1_000 * MS);
+    let waited = format!("\"time\":{}", u64::from(EXTENSIONS_MAX + 1) * 1_000 * MS);
     assert!(crowded.contains(r#""f":"silent""#) && crowded.contains(&waited), "{crowded}");
     // A real system that never starts has broken no promise: most often its description is wrong.
     let real = silent(Lateness::default(), true);
@@ -199,7 +199,7 @@ fn who_had_no_processor_for_its_introduction_is_not_blamed_for_the_last_reads() 
         [0, 1].into_iter().for_each(|node| conductor.react(0, Event::Started(node)));
         // Busy for as long as there is patience, and then no more.
         let mut lateness =
-            std::iter::repeat_n(Lateness { node_ns: 400 * MS, ..Lateness::default() }, PATIENCE as usize + 1);
+            std::iter::repeat_n(Lateness { node_ns: 400 * MS, ..Lateness::default() }, EXTENSIONS_MAX as usize + 1);
         for now_ns in (100..2_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
             if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {

@@ -85,7 +85,7 @@ impl Conductor<'_> {
     /// Ends the waits for this event.
     pub(super) fn happened(&mut self, event: &str, node: usize) {
         if ![WRITE, STARTS, READY, OPERATIONS_DONE].contains(&event) {
-            self.took_step(node, event, 1);
+            self.record_step(node, event, 1);
         }
         self.triggers.fire(event, node, self.now_ns, self.task.plan, &mut self.schedule);
     }
@@ -107,7 +107,7 @@ impl Conductor<'_> {
     }
 
     /// Ends the waits for the events that `fits` accepts.
-    pub(super) fn happened_if(&mut self, node: usize, fits: impl Fn(&str) -> bool) {
+    pub(super) fn trigger_matching_waits(&mut self, node: usize, fits: impl Fn(&str) -> bool) {
         self.end_waits(|wait| wait.node.is_none_or(|its| its == node) && fits(&wait.event));
     }
 
@@ -125,7 +125,7 @@ impl Conductor<'_> {
     }
 
     /// Gives the waiting entries back to the schedule, which is about to drop and count them.
-    pub(super) fn drop_waits(&mut self) {
+    pub(super) fn cancel_trigger_waits(&mut self) {
         self.end_waits(|_| true);
     }
 

@@ -1,7 +1,11 @@
-//! Behaviours: what the nodes did, in a form that is the same from run to run. A search looks for new ones, and tries faults at them.
+//! Collects *behaviours*: what the nodes did, in a form that is the same from run to run. They are the coverage signal
+//! of a search, which looks for new ones and aims faults at them.
 //!
-//! A real system shows the templates of its log lines, and its calls on the disk with the patterns of their files. Any other node
-//! shows the last three kinds of message, start or crash that it met.
+//! A real system (third-party servers) shows the templates of its log lines, and its disk calls with the patterns of
+//! their files. Any other node shows its last three events: kinds of message, start or crash.
+//!
+//! A *sighting* is the first occurrence of a behaviour in a run, and its *spot* says where and when that was. A *step*
+//! counts one behaviour or named event at one node within one *scene* (section of the plan).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -61,11 +65,13 @@ pub(crate) struct Observed {
     /// The nodes that got requests in a scene and served them all: how many scenes had begun, and the name in the plan.
     #[serde(default)]
     pub served: BTreeSet<(usize, String)>,
-    /// For a failed chain: the time from the first possible cause of its earliest violation until that showed, in ns.
+    /// For a failed plan that chains several experiments: the time from the first possible cause of its earliest
+    /// violation until that showed, in ns.
     #[serde(skip)]
     pub harm_ns: Option<RangeInclusive<u64>>,
     /// The remote calls of a run that records them.
     pub calls: super::calls::RemoteCalls,
+    /// What the run was waiting for, if it was interrupted.
     pub awaited: Option<Awaited>,
 }
 
@@ -77,10 +83,11 @@ pub(crate) struct SeenStep {
     /// The name of the node in the plan.
     pub node: String,
     pub event: String,
-    /// When it came first, in us, and how often.
+    /// When the event first occurred, in us.
     pub at_us: u64,
+    /// How often the event occurred.
     pub times: u32,
-    /// In which life of the node it came first.
+    /// The node's incarnation (number of starts) at the first occurrence.
     #[serde(default)]
     pub incarnation: u32,
 }
@@ -93,12 +100,21 @@ pub(crate) struct Sighting {
     pub scene_us: Option<u64>,
 }
 
-/// Those of a real system so far.
+/// The occurrences of one event at one node in one scene.
+#[derive(Debug)]
+struct StepCount {
+    first_us: u64,
+    first_incarnation: u32,
+    times: u64,
+}
+
+/// What a real system has shown so far. Fields with the same names as in [`Observed`] mean the same.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Sightings {
+    /// The first sighting of each behaviour in each stage of a node: first start, service or recovery.
     first: BTreeMap<(Stage, String), Sighting>,
-    /// By scene, node and event: the first time, in us, the count, and the node's incarnation at first.
-    steps: BTreeMap<(usize, usize, String), (u64, u64, u32)>,
+    /// The steps by scene, node and event.
+    steps: BTreeMap<(usize, usize, String), StepCount>,
     /// The time of each node's latest packet, in ns.
     packets_ns: BTreeMap<usize, u64>,
     /// The faults of which only a part came about.
@@ -115,48 +131,63 @@ pub(in crate::run) struct Sightings {
 }
 
 impl Conductor<'_> {
-    /// Takes a line of a node's logs.
+    /// Handles a line of a node's logs: triggers the plan's entries that wait for it, and records its template.
     pub(in crate::run) fn wrote_line(&mut self, now_ns: u64, node: usize, line: &str) {
         self.set_time(now_ns);
         let template = template(line);
-        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Logs(text)) if text == template || contains(line, text)));
+        self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
+            Some(Behaviour::Logs(text)) => text == template || contains(line, text),
+            _ => false,
+        });
+
         if template.chars().filter(|c| c.is_alphabetic()).count() >= LETTERS_MIN && !is_stack_frame(line) {
-            self.saw(node, Behaviour::Logs(&template).to_string(), 1);
+            self.record_behaviour(node, Behaviour::Logs(&template).to_string(), 1);
         }
     }
 
-    /// Takes so many calls on a file.
+    /// Handles `times` disk calls on a file: passes them to the tests, triggers and faults, and records their pattern.
     pub(in crate::run) fn called(&mut self, now_ns: u64, node: usize, (call, path): (Call, &str), times: u64) {
         self.set_time(now_ns);
-        // The files of a test that has servers are only its notes.
+
+        // A disk call shows that a test uses the system only if there are no servers, or a fault affects this node's
+        // disk or clock. Otherwise the files are only the test's notes.
         if self.layout.roles.iter().all(|role| !role.has_daemons) || self.own_tests.is_degraded(node) {
             self.own_tests.used(node, now_ns, now_ns);
         }
-        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && is_meant(file, path)));
+
+        self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
+            Some(Behaviour::Calls(awaited, file)) => awaited == call && is_meant(file, path),
+            _ => false,
+        });
         self.nemesis.count_disk_calls(node, call, path, times);
+
+        // A behaviour is useful only if a plan can name it.
         let behaviour = Behaviour::Calls(call, &file_pattern(path)).to_string();
         if Behaviour::parse(&behaviour).is_some() {
-            self.saw(node, behaviour, times);
+            self.record_behaviour(node, behaviour, times);
         }
     }
 
-    /// Whether the steps of the nodes are recorded.
+    /// Whether steps are recorded: until the faults are healed, and only if the first scenes wait for conditions.
     fn records_steps(&self) -> bool {
         self.task.is_real
-            && !self.phases.heals()
+            && !self.phases.has_heal_begun()
             && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
     }
 
-    /// Whether the executor has to report packets for that, or for an entry of the plan.
+    /// Whether the executor has to report packets, for the steps or for an entry of the plan.
     pub(crate) fn follows_bursts(&self) -> bool {
         self.records_steps() || self.triggers.await_packets()
     }
 
-    /// Takes the packets that a node has sent or got in this time.
+    /// Records that a node has sent or received packets in this interval. After a silence, they begin a burst.
     pub(in crate::run) fn had_packets(&mut self, node: usize, first_ns: u64, last_ns: u64) {
         let latest_ns = self.sightings.packets_ns.entry(node).or_default();
-        if first_ns > std::mem::replace(latest_ns, last_ns.max(*latest_ns)) + SILENCE_NS {
-            self.took_step(node, &Behaviour::Burst(1).to_string(), 1);
+        let begins_burst = first_ns > *latest_ns + SILENCE_NS;
+        *latest_ns = last_ns.max(*latest_ns);
+
+        if begins_burst {
+            self.record_step(node, &Behaviour::Burst(1).to_string(), 1);
             self.count_burst(node);
         }
     }
@@ -166,104 +197,95 @@ impl Conductor<'_> {
         if self.task.is_real
             && let Some(leader) = self.cluster().leader_of(0)
         {
-            self.sightings.leaders.insert(fault, self.name(self.cluster().meant(self.name(leader))).to_owned());
+            self.sightings.leaders.insert(fault, self.name_in_plan(leader).to_owned());
         }
     }
 
+    /// The name by which the plan now refers to a node. A scene may swap two names, so that one means the leader.
+    fn name_in_plan(&self, node: usize) -> &str {
+        self.name(self.cluster().meant(self.name(node)))
+    }
+
     /// Records a step.
-    pub(in crate::run) fn took_step(&mut self, node: usize, event: &str, times: u64) {
+    pub(in crate::run) fn record_step(&mut self, node: usize, event: &str, times: u64) {
         // A talkative log must leave room for the calls, and those for the events that prove a situation.
         let most = match Behaviour::parse(event) {
             Some(Behaviour::Logs(_)) => STEPS_MAX / 2,
             Some(_) => STEPS_MAX,
             None => 2 * STEPS_MAX,
         };
+
         if self.records_steps() && self.sightings.steps.len() < most {
             let key = (self.phases.scenes_begun(), self.cluster().meant(self.name(node)), event.to_owned());
-            let first = (self.now_ns / 1_000, 0, self.nodes[node].incarnation);
-            self.sightings.steps.entry(key).or_insert(first).1 += times;
+            let first =
+                StepCount { first_us: self.now_ns / 1_000, first_incarnation: self.nodes[node].incarnation, times: 0 };
+            self.sightings.steps.entry(key).or_insert(first).times += times;
         }
     }
 
-    fn saw(&mut self, node: usize, behaviour: String, times: u64) {
-        self.took_step(node, &behaviour, times);
+    /// Counts a behaviour as a step, and records its sighting if it is new for the node's stage.
+    fn record_behaviour(&mut self, node: usize, behaviour: String, times: u64) {
+        self.record_step(node, &behaviour, times);
         let state = &self.nodes[node];
         let stage = match (state.stage, state.incarnation) {
             (state::Stage::Ready, _) => Stage::Service,
             (_, 1) if self.cluster().is_member(node) => Stage::FirstStart,
             _ => Stage::Recovery,
         };
-        let (key, scene) = ((stage, behaviour), self.present_scene());
+
+        let key = (stage, behaviour);
+        let scene = self.present_scene();
         if let Some(known) = self.sightings.first.get_mut(&key) {
             known.spot.times += times;
         } else if self.sightings.first.len() < BEHAVIOURS_MAX {
             let mut spot = Spot::default();
-            // Two names that have changed places stand for each other.
-            (spot.behaviour, spot.stage, spot.node) =
-                (key.1.clone(), stage, self.name(self.cluster().meant(self.name(node))).to_owned());
-            (spot.after_us, spot.times) = (scene.map_or(0, |(_, after_us)| after_us), times);
+            spot.behaviour.clone_from(&key.1);
+            spot.stage = stage;
+            spot.node = self.name_in_plan(node).to_owned();
+            spot.after_us = scene.map_or(0, |(_, after_us)| after_us);
+            spot.times = times;
             spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
             self.sightings.first.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
         }
     }
 
-    /// Each behaviour with a `*` for a word that varies in an otherwise fixed line or path.
+    /// Maps each behaviour to its *folded* name, which has a `*` for a word that varies in an otherwise fixed text.
     fn folded_names(&self) -> BTreeMap<&str, String> {
         let mut names = BTreeMap::new();
         for (kind, separator) in [("log:", ':'), ("disk:", ' ')] {
             let all = self.sightings.first.keys().map(|(_, name)| name.as_str()).filter(|name| name.starts_with(kind));
             let parts = Vec::from_iter(all.filter_map(|name| Some((name, name.split_once(separator)?))));
             let texts = folded(&Vec::from_iter(parts.iter().map(|(_, (_, text))| *text)));
-            names.extend(
-                parts.iter().zip(texts).map(|((name, (head, _)), text)| (*name, format!("{head}{separator}{text}"))),
-            );
+
+            for ((name, (head, _)), text) in parts.iter().zip(texts) {
+                names.insert(*name, format!("{head}{separator}{text}"));
+            }
         }
         names
     }
 
     /// What a real system has shown to a search.
     pub(crate) fn observed(&self) -> Observed {
-        // Without the time of a start, a search puts no faults into it. Tests have to come before them.
+        // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
+        // tests or a set-up event have to come before any fault.
         let is_prepared = self.layout.awaits_setup || self.layout.tests.iter().any(|test| test.when == When::Before);
-        let is_calm = !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
+        let has_plain_start =
+            !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
+
         let names = self.folded_names();
-        let fold = |behaviour: &str| names.get(behaviour).map_or(behaviour, String::as_str).to_owned();
-        let mut sightings: BTreeMap<(Stage, String), Sighting> = BTreeMap::new();
-        for ((stage, behaviour), sighting) in &self.sightings.first {
-            let known =
-                sightings.entry((*stage, fold(behaviour))).and_modify(|known| known.spot.times += sighting.spot.times);
-            known.or_insert_with(|| sighting.clone()).spot.behaviour = fold(behaviour);
-        }
-        let step =
-            |((scene, node, event), (at_us, times, incarnation)): (&(usize, usize, String), &(u64, u64, u32))| {
-                SeenStep {
-                    scene: *scene,
-                    node: self.name(*node).to_owned(),
-                    event: fold(event),
-                    at_us: *at_us,
-                    times: u32::try_from(*times).unwrap_or(u32::MAX),
-                    incarnation: *incarnation,
-                }
-            };
+        let effective = self.recorder.effective.iter().flatten().copied();
         let served = self.sightings.served.iter().filter(|(_, is_served)| **is_served);
         Observed {
-            sightings: sightings.into_values().collect(),
-            effective: self
-                .recorder
-                .effective
-                .iter()
-                .flatten()
-                .copied()
-                .filter(|id| !self.sightings.incomplete.contains(id))
-                .collect(),
-            start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
+            sightings: self.merged_sightings(&names),
+            effective: effective.filter(|id| !self.sightings.incomplete.contains(id)).collect(),
+            start_us: has_plain_start.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.phases.is_in_first_start(),
             has_mistake: self.own_tests.has_failed_before_faults() || self.phases.has_never_agreed(),
             has_unread_writes: self.has_unread_writes(),
             crashes: self.sightings.crashes.clone(),
             tests: self.own_tests.passed_cases().clone(),
             assertions: self.own_tests.checked_assertions().clone(),
-            steps: self.sightings.steps.iter().map(step).collect(),
+            steps: self.seen_steps(&names),
             scenes: self.phases.scenes_begun(),
             expired: self.sightings.expired.clone(),
             scenes_ns: self.sightings.scenes_ns.clone(),
@@ -273,20 +295,50 @@ impl Conductor<'_> {
             awaited: self.sightings.awaited.clone(),
         }
     }
+
+    /// The sightings under their folded names. Those that share a name are merged, and their counts added.
+    fn merged_sightings(&self, names: &BTreeMap<&str, String>) -> Vec<Sighting> {
+        let mut merged: BTreeMap<(Stage, String), Sighting> = BTreeMap::new();
+        for ((stage, behaviour), sighting) in &self.sightings.first {
+            let name = names.get(behaviour.as_str()).unwrap_or(behaviour);
+            let known = merged
+                .entry((*stage, name.clone()))
+                .and_modify(|known| known.spot.times += sighting.spot.times)
+                .or_insert_with(|| sighting.clone());
+            known.spot.behaviour.clone_from(name);
+        }
+        merged.into_values().collect()
+    }
+
+    /// The steps under their folded names.
+    fn seen_steps(&self, names: &BTreeMap<&str, String>) -> Vec<SeenStep> {
+        self.sightings
+            .steps
+            .iter()
+            .map(|((scene, node, event), count)| SeenStep {
+                scene: *scene,
+                node: self.name(*node).to_owned(),
+                event: names.get(event.as_str()).unwrap_or(event).clone(),
+                at_us: count.first_us,
+                times: u32::try_from(count.times).unwrap_or(u32::MAX),
+                incarnation: count.first_incarnation,
+            })
+            .collect()
+    }
 }
 
 /// The template of a path. A name like `tmp123` keeps its letters, or a fault at it would hit any file beside it.
 fn file_pattern(path: &str) -> String {
-    let (pattern, stem) = (
-        template_of_path(path),
-        path.rsplit('/').next().unwrap_or(path).trim_end_matches(|c: char| c.is_ascii_digit()),
-    );
+    let pattern = template_of_path(path);
+    let stem = path.rsplit('/').next().unwrap_or(path).trim_end_matches(|c: char| c.is_ascii_digit());
+
+    // A letter after `f` tells a word from a hexadecimal number.
     let is_word = (3..8).contains(&stem.len())
         && stem.bytes().all(|byte| byte.is_ascii_lowercase())
         && stem.bytes().any(|byte| byte > b'f');
-    match pattern.strip_suffix('*').filter(|folder| is_word && (folder.is_empty() || folder.ends_with('/'))) {
-        Some(folder) => format!("{folder}{stem}*"),
-        None => pattern,
+    match pattern.strip_suffix('*') {
+        Some(folder) if is_word && (folder.is_empty() || folder.ends_with('/')) => format!("{folder}{stem}*"),
+        _ => pattern,
     }
 }
 
@@ -294,52 +346,64 @@ fn file_pattern(path: &str) -> String {
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
     kinds: Vec<String>,
-    /// The last three kinds of each node, by their positions from 1.
+    /// The last three events of each node, one in each byte and the newest lowest, as 1 + their index in `kinds`.
     recent: Vec<u32>,
     /// When each sequence came first, in ns, and how often.
     seen: BTreeMap<u32, (u64, u64)>,
 }
 
 impl Sequences {
-    /// Takes what a node has met.
+    /// Records an event of this kind at a node, and counts the sequence that it completes.
     pub fn met(&mut self, now_ns: u64, node: usize, kind: &str) {
-        let at = self.kinds.iter().position(|known| known == kind).or_else(|| {
-            let has_room = self.kinds.len() < KINDS_MAX && kind.len() <= KIND_MAX;
-            has_room.then(|| (self.kinds.len(), self.kinds.push(kind.to_owned())).0)
-        });
-        let Some(at) = at else { return };
+        let Some(index) = self.intern(kind) else { return };
         self.recent.resize(self.recent.len().max(node + 1), 0);
-        self.recent[node] = (self.recent[node] << 8 | (at as u32 + 1)) & 0xff_ffff;
-        if self.seen.len() < BEHAVIOURS_MAX || self.seen.contains_key(&self.recent[node]) {
-            self.seen.entry(self.recent[node]).or_insert((now_ns, 0)).1 += 1;
+        let sequence = (self.recent[node] << 8 | (index as u32 + 1)) & 0xff_ffff;
+        self.recent[node] = sequence;
+
+        if self.seen.len() < BEHAVIOURS_MAX || self.seen.contains_key(&sequence) {
+            let (_, times) = self.seen.entry(sequence).or_insert((now_ns, 0));
+            *times += 1;
         }
     }
 
-    /// Takes a message. Its kind is the beginning of its key or, if that is a hash, its type.
+    /// The index of a kind, which is added if it is new. `None` if that would exceed the limits.
+    fn intern(&mut self, kind: &str) -> Option<usize> {
+        if let Some(index) = self.kinds.iter().position(|known| known == kind) {
+            return Some(index);
+        }
+        if self.kinds.len() >= KINDS_MAX || kind.len() > KIND_MAX {
+            return None;
+        }
+        self.kinds.push(kind.to_owned());
+        Some(self.kinds.len() - 1)
+    }
+
+    /// Records a message. Its kind is the beginning of its key or, if that is a hash, its type.
     pub fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
         if !crate::testbed::proxy::frames::is_hash(key.as_bytes()) {
-            return self.met(
-                now_ns,
-                node,
-                key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit()),
-            );
+            let kind = key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit());
+            return self.met(now_ns, node, kind);
         }
+
+        // Find the string after `"type"`, without parsing the JSON.
         let after =
             memchr::memmem::find(body, b"\"type\"").and_then(|at| body[at + 6..].split(|byte| *byte == b'"').nth(1));
         self.met(now_ns, node, after.and_then(|kind| str::from_utf8(kind).ok()).unwrap_or("message"));
     }
 
-    /// All of them, for a main phase that began at this time.
+    /// All sequences as sightings, with their times counted from `main_phase_ns`, when the plan began.
     pub fn observed(&self, main_phase_ns: u64) -> Observed {
-        let sighting = |(sequence, (at_ns, times)): (&u32, &(u64, u64))| {
+        let mut sightings = Vec::with_capacity(self.seen.len());
+        for (sequence, (at_ns, times)) in &self.seen {
             let kinds =
                 sequence.to_be_bytes().into_iter().filter(|at| *at > 0).map(|at| &*self.kinds[usize::from(at) - 1]);
             let mut spot = Spot::default();
             spot.behaviour = kinds.collect::<Vec<_>>().join(", ");
-            (spot.after_us, spot.times) = (at_ns.saturating_sub(main_phase_ns) / 1_000, *times);
-            Sighting { spot, scene_us: None }
-        };
-        Observed { sightings: self.seen.iter().map(sighting).collect(), ..Observed::default() }
+            spot.after_us = at_ns.saturating_sub(main_phase_ns) / 1_000;
+            spot.times = *times;
+            sightings.push(Sighting { spot, scene_us: None });
+        }
+        Observed { sightings, ..Observed::default() }
     }
 }
 

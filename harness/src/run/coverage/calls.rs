@@ -1,4 +1,9 @@
-//! The remote calls of a run that records them, and the steps that a search makes of them.
+//! Records the remote calls (such as HTTP requests) between nodes, so that a search can aim a fault at each.
+//!
+//! A fault names its target as "the nth call of this *kind*". A kind consists of the *roles* (groups of like nodes) of
+//! caller and server, the port, a name or a pattern for names, and optionally the shape of the payload. This file
+//! groups the calls into *steps*, one for each kind, and numbers their occurrences exactly as such a fault would count
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -16,14 +21,16 @@ use crate::testbed::machines::calls::SeenCall;
 /// The most calls of a recording.
 pub(crate) const CALLS_MAX: usize = 20_000;
 
-/// By their ids, which are in the order of their beginnings.
+/// The recorded calls by their ids, which are in the order of their beginnings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RemoteCalls(BTreeMap<u64, Recorded>);
 
 /// What the conductor knows about a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::run) struct Circumstances {
+    /// How many scenes (sections of the plan) had begun.
     pub scene: usize,
+    /// The roles of the caller and of the server.
     pub roles: (String, String),
     /// The names of the tests that are running.
     pub tests: Vec<String>,
@@ -33,21 +40,26 @@ pub(in crate::run) struct Circumstances {
 struct Recorded {
     seen: SeenCall,
     circumstances: Circumstances,
-    /// Once it has a reply: what it looked like, and the id of the latest call by then.
+    /// Once the call has a reply: a hash of what it looked like, and the id of the latest call by then.
     answer: Option<(u64, u64)>,
 }
 
 impl Conductor<'_> {
-    /// All links, or those that a fault of the plan may mean: within a role, names can change places.
+    /// The links on which calls are intercepted: `all`, or those between the roles that a call fault of the plan names.
+    /// Whole roles count, because their nodes can swap names during the run.
     pub(crate) fn links_with_calls(&self, all: bool) -> Places {
-        let (plan, count) = (self.task.plan, self.nodes.len());
-        let role = |name: &String| self.layout.role_of(position(plan, name));
-        let links = plan.faults.iter().filter(|of| of.fault.remote_call().is_some()).flat_map(|of| of.fault.links());
-        let roles = Vec::from_iter(links.map(|(from, to)| (role(from), role(to))));
-        let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
-        pairs
-            .filter(|(from, to)| all || roles.contains(&(self.layout.role_of(*from), self.layout.role_of(*to))))
-            .collect()
+        let plan = self.task.plan;
+        let layout = &self.layout;
+        let mut role_pairs = Vec::new();
+        for planned in plan.faults.iter().filter(|planned| planned.fault.remote_call().is_some()) {
+            for (from, to) in planned.fault.links() {
+                role_pairs.push((layout.role_of(position(plan, from)), layout.role_of(position(plan, to))));
+            }
+        }
+
+        let count = self.nodes.len();
+        let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+        links.filter(|(from, to)| all || role_pairs.contains(&(layout.role_of(*from), layout.role_of(*to)))).collect()
     }
 
     pub(in crate::run) fn record_call(&mut self, call: SeenCall) {
@@ -64,7 +76,7 @@ impl Conductor<'_> {
 }
 
 impl RemoteCalls {
-    /// Returns whether this was the last call that it has room for.
+    /// Records a call if there is room. Returns whether it took the last place.
     pub(in crate::run) fn add(&mut self, seen: SeenCall, circumstances: Circumstances) -> bool {
         if self.0.len() == CALLS_MAX {
             return false;
@@ -73,57 +85,42 @@ impl RemoteCalls {
         self.0.len() == CALLS_MAX
     }
 
+    /// Records the reply to a call. `access` is what the call may have done to the server's data.
     pub(in crate::run) fn answer(&mut self, id: u64, likeness: u64, latest: u64, access: Access) {
         if let Some(call) = self.0.get_mut(&id) {
-            (call.answer, call.seen.identity.access) = (Some((likeness, latest)), access);
+            call.answer = Some((likeness, latest));
+            call.seen.identity.access = access;
         }
     }
 
-    /// The kinds of call in these scenes. Their occurrences are counted as by a fault that begins with the first of them.
+    /// The kinds of call in these scenes. Their occurrences are counted as by a fault that begins with the first of
+    /// them.
     pub fn steps(&self, scenes: &impl RangeBounds<usize>) -> Vec<Step> {
         let calls = Vec::from_iter(self.0.values().filter(|call| scenes.contains(&call.circumstances.scene)));
         let patterns = patterns(&calls);
-        let distinct = BTreeSet::from_iter(patterns.values().map(String::as_str));
-        let shared =
-            BTreeSet::from_iter(calls.iter().filter(|call| self.has_rival(call)).map(|call| call.seen.route.port));
-        let (mut counts, mut loose_counts) = (BTreeMap::new(), BTreeMap::new());
+        let mut numbering = Numbering::new(&patterns);
+        let shared_ports = BTreeSet::from_iter(
+            calls.iter().filter(|call| self.may_have_concurrent_client(call)).map(|call| call.seen.route.port),
+        );
+
+        // Each kind has the id of its first call, which orders the steps.
         let mut kinds: BTreeMap<RemoteCall, (u64, Vec<Occurrence>)> = BTreeMap::new();
         for call in calls {
-            let identity = &call.seen.identity;
-            let matching = distinct.iter().filter(|pattern| identity.name_for(Some(pattern), false).is_some());
-            let loose = call.kind(identity.name(), true).loose_name();
-            let loose_position = loose.map_or(0, |name| count(&mut loose_counts, &call.kind(&name, false)));
-            let mut own = None;
-            for (name, exact) in [(identity.name(), true)].into_iter().chain(matching.map(|pattern| (*pattern, false)))
-            {
-                let mut occurrence = Occurrence::default();
-                let mut kind = call.kind(name, exact);
-                (occurrence.position, occurrence.loose_position) = (count(&mut counts, &kind), loose_position);
-                kind.payload = Some(identity.payload());
-                occurrence.nth = count(&mut counts, &kind);
-                if exact || patterns.get(identity.name()).is_some_and(|pattern| pattern == name) {
-                    own = Some((kind, occurrence));
-                }
+            let (mut kind, mut occurrence) = numbering.add(call);
+
+            // A turn (what a client sends until the server speaks) is a call only if it gets a reply.
+            if call.seen.is_turn && call.answer.is_none() {
+                continue;
             }
-            // A fault for the calls with that name would count this one too.
-            if let Some(other) = &identity.by_first_bytes {
-                let mut kind = call.kind(other.name(), true);
-                let is_renamed = other.name() != identity.name();
-                if is_renamed {
-                    count(&mut counts, &kind);
-                }
-                if is_renamed || other.shape != identity.shape {
-                    kind.payload = Some(other.payload());
-                    count(&mut counts, &kind);
-                }
-            }
-            // A last word that gets no reply is no call.
-            if let Some((mut kind, mut occurrence)) = own.filter(|_| call.answer.is_some() || !call.seen.is_turn) {
-                (kind.is_to_s3, occurrence.access) = (identity.is_to_s3, identity.access);
-                (occurrence.context, occurrence.is_alone) = (self.context(call), !shared.contains(&kind.port));
-                kinds.entry(kind).or_insert((call.seen.id, Vec::new())).1.push(occurrence);
-            }
+
+            kind.is_to_s3 = call.seen.identity.is_to_s3;
+            occurrence.access = call.seen.identity.access;
+            occurrence.context = self.context(call);
+            occurrence.is_alone = !shared_ports.contains(&kind.port);
+            let (_, occurrences) = kinds.entry(kind).or_insert((call.seen.id, Vec::new()));
+            occurrences.push(occurrence);
         }
+
         let in_order = kinds.into_iter().map(|(kind, (first, occurrences))| (first, kind.step(occurrences)));
         BTreeMap::from_iter(in_order).into_values().collect()
     }
@@ -131,14 +128,14 @@ impl RemoteCalls {
     /// A hash of what a call looked like, what came before it on its connection, and its test.
     fn context(&self, call: &Recorded) -> u32 {
         let before = call.seen.previous.and_then(|id| self.0.get(&id)).map(|before| &before.seen.identity);
-        // How its bytes were split is chance.
-        let before = before.map(|its| (&its.full_name, &its.short_name, its.shape, its.access, its.is_to_s3));
+        // `by_first_bytes` is left out, because it depends on how the bytes happened to be split.
+        let before = before.map(|call| (&call.full_name, &call.short_name, call.shape, call.access, call.is_to_s3));
         let text = format!("{before:?} {:?}", call.circumstances.tests);
         mix(of_bytes(text.as_bytes()), &[call.answer.map_or(0, |(likeness, _)| likeness)]) as u32
     }
 
     /// Whether another client could write while a call waits for its reply.
-    fn has_rival(&self, call: &Recorded) -> bool {
+    fn may_have_concurrent_client(&self, call: &Recorded) -> bool {
         let latest = call.answer.map_or(call.seen.id, |(_, latest)| latest);
         let mut meanwhile = self.0.range(call.seen.id..=latest).skip(1);
         call.circumstances.tests.len() != 1
@@ -146,30 +143,109 @@ impl RemoteCalls {
     }
 }
 
+/// Counts calls under every kind by which a fault could match them.
+struct Numbering<'a> {
+    /// The pattern for each name that has one.
+    patterns: &'a BTreeMap<&'a str, String>,
+    distinct_patterns: BTreeSet<&'a str>,
+    counts: BTreeMap<RemoteCall, u32>,
+    /// The counts by loose name, in which every part of the path is a wildcard: `POST /*/*`.
+    loose_counts: BTreeMap<RemoteCall, u32>,
+}
+
+impl<'a> Numbering<'a> {
+    fn new(patterns: &'a BTreeMap<&'a str, String>) -> Self {
+        let distinct_patterns = patterns.values().map(String::as_str).collect();
+        Self { patterns, distinct_patterns, counts: BTreeMap::new(), loose_counts: BTreeMap::new() }
+    }
+
+    /// Counts a call. Returns its kind and numbers under the pattern for its name, or else under the exact name.
+    fn add(&mut self, call: &Recorded) -> (RemoteCall, Occurrence) {
+        let identity = &call.seen.identity;
+        let exact = call.kind(identity.name(), true);
+        let loose_position =
+            exact.loose_name().map_or(0, |name| count(&mut self.loose_counts, &call.kind(&name, false)));
+
+        let mut chosen = count_occurrence(&mut self.counts, call, exact);
+        for pattern in &self.distinct_patterns {
+            let is_match = identity.name_for(Some(pattern), false).is_some();
+            if !is_match {
+                continue;
+            }
+            let counted = count_occurrence(&mut self.counts, call, call.kind(pattern, false));
+            if self.patterns.get(identity.name()).is_some_and(|own| own == pattern) {
+                chosen = counted;
+            }
+        }
+        self.count_by_first_bytes(call);
+
+        let (kind, mut occurrence) = chosen;
+        occurrence.loose_position = loose_position;
+        (kind, occurrence)
+    }
+
+    /// Counts a call under the other identity that its first bytes alone give it, as a fault for that one would.
+    fn count_by_first_bytes(&mut self, call: &Recorded) {
+        let identity = &call.seen.identity;
+        let Some(other) = &identity.by_first_bytes else { return };
+
+        let mut kind = call.kind(other.name(), true);
+        let is_renamed = other.name() != identity.name();
+        if is_renamed {
+            count(&mut self.counts, &kind);
+        }
+        if is_renamed || other.shape != identity.shape {
+            kind.payload = Some(other.payload());
+            count(&mut self.counts, &kind);
+        }
+    }
+}
+
 impl Recorded {
+    /// The kind of this call under an `exact` name or a pattern, with any payload.
     fn kind(&self, name: &str, exact: bool) -> RemoteCall {
         let mut kind = RemoteCall::default();
-        (kind.roles, kind.port) = (self.circumstances.roles.clone(), self.seen.route.port);
-        (kind.during, kind.name, kind.exact) = (self.seen.during.clone(), name.to_owned(), exact);
+        kind.roles = self.circumstances.roles.clone();
+        kind.port = self.seen.route.port;
+        kind.during = self.seen.during.clone();
+        kind.name = name.to_owned();
+        kind.exact = exact;
         kind
     }
 }
 
+/// Increments the count of a kind, and returns it.
 fn count(counts: &mut BTreeMap<RemoteCall, u32>, kind: &RemoteCall) -> u32 {
     *counts.entry(kind.clone()).and_modify(|count| *count += 1).or_insert(1)
 }
 
-/// The pattern for each name whose path has many siblings, since such a part is probably another one in each run.
+/// Counts a call under `kind`, first with any payload and then with its own. Returns the latter kind and both counts.
+fn count_occurrence(
+    counts: &mut BTreeMap<RemoteCall, u32>,
+    call: &Recorded,
+    mut kind: RemoteCall,
+) -> (RemoteCall, Occurrence) {
+    let mut occurrence = Occurrence::default();
+    occurrence.position = count(counts, &kind);
+    kind.payload = Some(call.seen.identity.payload());
+    occurrence.nth = count(counts, &kind);
+    (kind, occurrence)
+}
+
+/// Maps each name whose path has many siblings to a pattern, such as `GET /jobs/*`. The part that varies is probably
+/// different in each run.
 fn patterns<'c>(calls: &[&'c Recorded]) -> BTreeMap<&'c str, String> {
     let names = BTreeSet::from_iter(calls.iter().map(|call| call.seen.identity.name()));
     let paths =
         Vec::from_iter(names.iter().map(|name| name.split(' ').find(|word| word.starts_with('/')).unwrap_or("")));
+
     let mut patterns = BTreeMap::new();
     for ((name, path), folded) in names.iter().zip(&paths).zip(folded(&paths)) {
         if folded != *path && folded.matches('/').count() == path.matches('/').count() {
             patterns.insert(*name, name.replacen(path, &folded, 1));
         }
     }
+
     // Siblings that were a `*` from the beginning belong to their pattern too.
     let masked = Vec::from_iter(patterns.values().filter_map(|pattern| names.get(pattern.as_str()).copied()));
     patterns.extend(masked.into_iter().map(|name| (name, name.to_owned())));

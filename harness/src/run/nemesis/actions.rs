@@ -56,7 +56,7 @@ impl Action {
     pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
         if let Some(until_ns) = self.until_ns
             && cx.now_ns < until_ns
-            && !cx.phases.is_in_a_hurry()
+            && !cx.phases.is_plan_abandoned()
         {
             cx.schedule.push(until_ns, ScheduleEntry::Lift(self.id));
             cx.notify(Notice::ProlongHeal(until_ns));

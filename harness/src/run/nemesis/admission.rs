@@ -32,7 +32,7 @@ impl Nemesis {
     /// Queues a change. Returns whether another of its class was due before it.
     fn queue_behind_others(&mut self, at: usize, cx: &Context<'_>) -> bool {
         let faults = &cx.task.plan.faults;
-        if cx.phases.heals() || !is_change(&faults[at].fault) {
+        if cx.phases.has_heal_begun() || !is_change(&faults[at].fault) {
             return false;
         }
 

@@ -92,8 +92,8 @@ impl Nemesis {
         // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
         let is_first = cx.nodes[node].stopped_after.replace(cause) != Some(cause);
         let is_due = match cx.nodes[node].restored_ns {
-            Some(_) => !cx.phases.heals() || matches!(cx.phases.current(), Phase::Healing { .. }),
-            None => is_first && !cx.phases.heals(),
+            Some(_) => !cx.phases.has_heal_begun() || matches!(cx.phases.current(), Phase::Healing { .. }),
+            None => is_first && !cx.phases.has_heal_begun(),
         };
         let is_error = kind.is_some_and(|kind| !kind.damages());
         if is_error && is_due && cx.allows_restarts() && !self.restarts_after_error(node) {
@@ -161,7 +161,7 @@ impl Degradation {
         let is_starting = node.stage == Stage::Starting && cx.now_ns - node.started_ns < START_WAIT_NS;
         let awaits_read = matches!(self.scope, Scope::Reads) && self.state == State::Applied && is_starting;
 
-        if awaits_read && !cx.phases.heals() {
+        if awaits_read && !cx.phases.has_heal_begun() {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
         } else {
             cx.orders.push(Order::Restore { fault: self.id, node: self.node });

@@ -145,7 +145,7 @@ impl Change {
         self.restart_ns = cx.now_ns + RESTART_NS;
         match exit.killed_by {
             Some(id) if id == self.id => ops::complete_kill(id, exit.node, exit.status, cx),
-            None if cx.phases.heals() => self.count_exit(exit.how, cx.now_ns),
+            None if cx.phases.has_heal_begun() => self.count_exit(exit.how, cx.now_ns),
             _ => {}
         }
         Progress::Running

@@ -41,7 +41,7 @@ impl Probation {
 
     pub fn start_timer(&self, cx: &mut Context<'_>) -> Progress {
         // No requests come during the heal, so there is nothing to wait for.
-        let length_ns = if cx.phases.heals() { 0 } else { PROBATION_NS };
+        let length_ns = if cx.phases.has_heal_begun() { 0 } else { PROBATION_NS };
         cx.schedule_in(length_ns, ScheduleEntry::Lift(self.id));
         Progress::Running
     }
@@ -51,7 +51,7 @@ impl Probation {
         let cluster = cx.cluster();
         let state = &cx.nodes[self.node];
         let takes_writes = state.written > self.since && state.unwritten <= self.since;
-        if takes_writes || !cluster.is_reached(self.node) {
+        if takes_writes || !cluster.is_reachable_member(self.node) {
             return Progress::Ended;
         }
 
@@ -67,7 +67,8 @@ impl Probation {
             return Progress::Ended;
         }
 
-        let away = peers.iter().filter(|&&peer| !cluster.is_reached(peer) || cx.nodes[peer].stage != Stage::Ready);
+        let away =
+            peers.iter().filter(|&&peer| !cluster.is_reachable_member(peer) || cx.nodes[peer].stage != Stage::Ready);
         if away.count() >= allowed || others.is_busy_with(self.node, cx) {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
             return Progress::Running;

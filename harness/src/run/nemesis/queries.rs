@@ -73,7 +73,7 @@ impl Nemesis {
     }
 
     /// Whether a change of the members is under way, or a node that has left waits to come back.
-    pub fn has_change(&self) -> bool {
+    pub fn has_membership_change(&self) -> bool {
         self.running.changes().next().is_some()
     }
 

@@ -45,7 +45,7 @@ impl Nemesis {
     pub fn on_upgrade_timer(&mut self, cx: &mut Context<'_>) {
         let stop_reason = self.rollout.stop_reason(cx);
         let Some(command) = &mut self.rollout.command else { return };
-        if cx.phases.is_in_a_hurry() || stop_reason.is_some() {
+        if cx.phases.is_plan_abandoned() || stop_reason.is_some() {
             return self.rollout.stop(stop_reason.unwrap_or_else(|| "the run has ended early".to_owned()), cx);
         }
 
@@ -178,7 +178,7 @@ impl Rollout {
 impl UpgradeCommand {
     fn run_on_next_member(&mut self, cx: &mut Context<'_>) {
         let mut able = cx.cluster().members_beside(self.beside);
-        able.retain(|node| cx.nodes[*node].stage == Stage::Ready && cx.cluster().is_reached(*node));
+        able.retain(|node| cx.nodes[*node].stage == Stage::Ready && cx.cluster().is_reachable_member(*node));
         if able.is_empty() {
             return;
         }

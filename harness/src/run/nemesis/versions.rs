@@ -92,7 +92,9 @@ impl Rollout {
             return true;
         }
         let Ok(node) = self.next_node(fault, cx) else { return false };
-        cx.nodes[node].stage != Stage::Ready || !cx.cluster().is_reached(node) || running.is_busy_with(node, cx)
+        cx.nodes[node].stage != Stage::Ready
+            || !cx.cluster().is_reachable_member(node)
+            || running.is_busy_with(node, cx)
     }
 
     /// The position in the plan of a late change that can begin now, when all faults are over.

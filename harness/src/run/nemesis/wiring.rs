@@ -94,7 +94,7 @@ impl Conductor<'_> {
     fn apply_notices(&mut self, notices: Vec<Notice>) {
         for notice in notices {
             match notice {
-                Notice::Disruption => self.note_disruption(),
+                Notice::Disruption => self.note_possible_data_loss(),
                 Notice::ProlongHeal(until_ns) => self.phases.prolong_heal(until_ns),
                 Notice::NodeRestarted => self.reached.restarts += 1,
                 Notice::DaemonRestarted => {

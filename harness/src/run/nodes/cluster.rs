@@ -31,7 +31,7 @@ impl Conductor<'_> {
     }
 
     /// Marks the nodes that owe nothing at first: the spares, and those without an adapter.
-    pub(in crate::run) fn set_aside(&mut self) {
+    pub(in crate::run) fn exempt_non_serving_nodes(&mut self) {
         for node in 0..self.nodes.len() {
             if self.task.header.spares.iter().any(|name| name == self.name(node)) {
                 self.nodes[node].membership = MemberState::Out;

@@ -130,8 +130,9 @@ impl Conductor<'_> {
 
     /// The members that should be ready, and are not.
     pub(crate) fn unready(&self) -> Vec<usize> {
-        let is_owed =
-            |node: usize| self.phases.heals() && self.cluster().is_member(node) && !self.cluster().stays_faulty(node);
+        let is_owed = |node: usize| {
+            self.phases.has_heal_begun() && self.cluster().is_member(node) && !self.cluster().stays_faulty(node)
+        };
         (0..self.nodes.len()).filter(|node| is_owed(*node) && self.nodes[*node].stage != Stage::Ready).collect()
     }
 

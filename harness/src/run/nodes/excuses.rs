@@ -48,7 +48,7 @@ impl Conductor<'_> {
     }
 
     /// Takes the end of a daemon or an adapter that nobody killed. A memory error that has caused it is added to the op's value.
-    pub(super) fn note_end_by_itself(&mut self, node: usize, daemon: Option<&str>, status: &str, value: &mut Value) {
+    pub(super) fn note_unforced_exit(&mut self, node: usize, daemon: Option<&str>, status: &str, value: &mut Value) {
         let is_cause = |logged: &mut Dereference| {
             logged.process == daemon.unwrap_or(Hit::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
         };
@@ -68,7 +68,7 @@ impl Conductor<'_> {
             self.note_memory_error(node);
         }
         if let Some(fault) = self.disk_excuse(node).filter(|_| crash_signal(status).is_some()) {
-            self.list_exit(node, fault, Some(daemon), status);
+            self.list_excused_exit(node, fault, Some(daemon), status);
         }
     }
 
@@ -90,7 +90,7 @@ impl Conductor<'_> {
     }
 
     /// Lists the exit of a node or of one of its daemons, which this fault excuses.
-    pub(super) fn list_exit(&mut self, node: usize, fault: &'static str, daemon: Option<&str>, status: &str) {
+    pub(super) fn list_excused_exit(&mut self, node: usize, fault: &'static str, daemon: Option<&str>, status: &str) {
         // The crash in its log belongs to this exit.
         let logged = self.nodes[node].logged_crash.take().filter(|at| self.stops[*at].status.is_none());
         let crash_lines = logged.map(|at| std::mem::take(&mut self.stops[at].crash_lines)).unwrap_or_default();

@@ -57,7 +57,7 @@ impl Conductor<'_> {
 
     /// Handles the end of a node, by a kill or by itself.
     pub(in crate::run) fn exited(&mut self, node: usize, status: &str, why: Option<String>) {
-        self.note_disruption();
+        self.note_possible_data_loss();
         let is_unstarted = self.is_unstarted(node);
         self.nodes[node].unready_ns = self.unready_ns(node);
         self.nodes[node].stage = Stage::Down;
@@ -81,9 +81,9 @@ impl Conductor<'_> {
         self.note_crash_in_join(node, status, &how);
         if killed_by.is_none() {
             self.note_crash(node, daemon.as_deref(), status);
-            self.note_end_by_itself(node, daemon.as_deref(), status, &mut value);
+            self.note_unforced_exit(node, daemon.as_deref(), status, &mut value);
             if let Some(fault) = self.disk_excuse(node).or(of_daemon.map(|_| "kill-process")) {
-                self.list_exit(node, fault, daemon.as_deref(), status);
+                self.list_excused_exit(node, fault, daemon.as_deref(), status);
             }
         }
         if let Some(daemon) = daemon {

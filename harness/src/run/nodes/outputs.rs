@@ -105,7 +105,7 @@ impl Conductor<'_> {
         let is_new = latest.is_none_or(|(latest, leader)| rank > latest && (term.is_some() || leader != node));
         if is_new && !self.phases.is_starting() {
             self.reached.elections += 1;
-            self.note_disruption();
+            self.note_possible_data_loss();
             self.happened(LEADER, node);
         }
         self.leaders.insert(role, latest.unwrap_or((rank, node)).max((rank, node)));

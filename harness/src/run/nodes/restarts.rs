@@ -1,5 +1,8 @@
-//! Daemons that exit under their restart policies. Their machines start them again; the conductor records that, and lets the drain go on
-//! until it is clear whether they keep exiting.
+//! Tracks *daemons* (a node's server processes) that exit and are restarted under their restart policies.
+//!
+//! The node's supervisor restarts them. This file records that in the history, and looks for crash loops: it keeps the
+//! *drain* (the time to settle after all faults are healed) open until it is clear whether a daemon keeps exiting. A
+//! *life* is the time from one start of a daemon to its exit.
 
 use serde_json::json;
 use temblor_checkers::faults::RecoveryStep;
@@ -14,7 +17,7 @@ use crate::run::order::Lateness;
 /// The shortest time for which a restarted daemon is watched, in ns.
 const WATCH_NS: u64 = 1_000_000_000;
 
-/// One such exit.
+/// The exit of a daemon that will be restarted.
 #[derive(Clone, Debug)]
 pub(crate) struct DaemonExit {
     pub daemon: String,
@@ -23,7 +26,7 @@ pub(crate) struct DaemonExit {
     pub error: Option<String>,
     /// The exceptions in the stack trace with which its log ends.
     pub final_exceptions: Vec<String>,
-    /// Whether the claims of its node to lead are this daemon's.
+    /// Whether this daemon makes its node's claims to lead, so that its exit ends them.
     pub steps_down: bool,
 }
 
@@ -32,23 +35,29 @@ pub(crate) struct DaemonExit {
 pub(in crate::run) struct Supervised {
     /// The latest line of this life that shows a crash, and is no violation by itself.
     pub crash: Option<String>,
-    /// The latest failed assertion or dereference of null in this life, with its time in ns. It is a crash if the daemon did not catch it.
+    /// The latest failed assertion or dereference of null in this life, with its time in ns. It is a crash if the
+    /// daemon did not catch it.
     pub exception: Option<(String, u64)>,
     exits: u64,
-    /// How and when it last exited, in ns.
+    /// The status and the error of the last exit.
     how: String,
+    /// When the daemon last exited, in ns.
     exited_ns: u64,
-    /// When it last started, and how long the life before that was, in ns.
+    /// When the daemon last started, in ns.
     pub(super) started_ns: u64,
+    /// The length of the last completed life, in ns.
     lived_ns: u64,
     is_down: bool,
-    /// Whether it has exited after the start of the cluster.
+    /// Whether the daemon has exited after the cluster had started.
     is_watched: bool,
 }
 
 impl Supervised {
+    /// Records that the daemon starts with its node.
     pub fn begin(&mut self, now_ns: u64) {
-        (self.started_ns, self.is_down, self.crash) = (now_ns, false, None);
+        self.started_ns = now_ns;
+        self.is_down = false;
+        self.crash = None;
         self.exception = None;
     }
 
@@ -66,80 +75,100 @@ impl Supervised {
 }
 
 impl Conductor<'_> {
+    /// Records the exit of a daemon, with the crash that caused it if there is one.
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
         self.nodes[node].supervised.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
-        let (DaemonExit { daemon, status, error, steps_down, .. }, name) = (exit, self.name(node));
+        let DaemonExit { daemon, status, error, steps_down, .. } = exit;
         self.note_crash(node, Some(&daemon), &status);
-        let (booted_ns, is_scripted) = (self.nodes[node].started_ns, self.is_scripted());
+
+        let name = self.name(node);
+        let booted_ns = self.nodes[node].started_ns;
+        let is_scripted = self.is_scripted();
         let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();
         state.lived_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
-        (state.exits, state.exited_ns, state.is_down) = (state.exits + 1, now_ns, true);
+        state.exits += 1;
+        state.exited_ns = now_ns;
+        state.is_down = true;
         state.is_watched = !self.phases.is_starting();
         state.how = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
+
+        // The first exit is shown at once if the cluster is still starting, or is run for the user's script.
         if state.exits == 1 && (is_scripted || !state.is_watched) {
             self.orders
                 .push(Command::News(format!("{daemon} on {name} exited and is being restarted ({})", state.how)));
         }
+
         let mut value = json!({ "process": daemon, "status": status, "steps_down": steps_down });
         if let Some(error) = error {
             value["error"] = error.into();
         }
         if let Some(crash) = state.crash.take() {
             value["crash"] = crash.into();
-            // That note says that it is no violation.
+            // Withdraw the earlier note, which says that the logged crash is no violation.
             self.report.notes.retain(|note| !note.starts_with(&format!("the log of {daemon} shows a crash on ")));
         }
-        self.note_end_by_itself(node, Some(&daemon), &status, &mut value);
+
+        // Add a memory error that caused the exit, and list the exit as excused if a disk fault explains it.
+        self.note_unforced_exit(node, Some(&daemon), &status, &mut value);
         if let Some(fault) = self.disk_excuse(node) {
-            self.list_exit(node, fault, Some(&daemon), &status);
+            self.list_excused_exit(node, fault, Some(&daemon), &status);
         }
         self.recorder.node(name, "process-exit", &value);
-        self.note_disruption();
-        self.forget_readiness();
+
+        // Earlier reads and readiness checks say nothing about the restarted daemon.
+        self.note_possible_data_loss();
+        self.reset_readiness_checks();
     }
 
+    /// Records that a daemon has been started again.
     pub(in crate::run) fn daemon_restarted(&mut self, now_ns: u64, node: usize, daemon: String) {
         self.set_time(now_ns);
         let mut value = json!({ "process": daemon });
+
+        // After a disk fault, the restart of a node's only daemon is a step of recovery, like that of the node.
         if self.nodes[node].impaired_by.is_some() && self.layout.role(node).has_one_daemon {
             value["only"] = true.into();
             self.nodes[node].recover(RecoveryStep::Started, self.task.header);
         }
         self.recorder.node(self.name(node), "process-start", &value);
 
-        self.note_disruption();
+        self.note_possible_data_loss();
         self.nodes[node].failed_write = None;
         let state = self.nodes[node].supervised.entry(daemon).or_default();
-        // A line of the new life may have been read already.
-        (state.started_ns, state.is_down) = (now_ns, false);
+        // `crash` and `exception` are kept, because a log line of the new life may have been read already.
+        state.started_ns = now_ns;
+        state.is_down = false;
     }
 
-    /// Whether the drain has to go on: until each such daemon has run for the time to settle and is ready, or one has exited too late.
+    /// Whether the drain has to go on: until each restarted daemon has stayed up for a while and all nodes are ready.
     pub(in crate::run) fn watches_restarts(&mut self) -> bool {
-        let (healed_ns, settle_ns) = (self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
-        let is_owed = |node: usize| {
-            self.cluster().is_member(node) && self.cluster().is_reached(node) && !self.phases.is_interrupted()
-        };
+        let healed_ns = self.phases.drain_begun_ns();
+        let settle_ns = self.task.bound_ms * 1_000_000;
         let watched = Vec::from_iter(
-            self.exited_daemons().filter(|(node, _, of)| is_owed(*node) && (of.is_watched || of.is_down)),
+            self.exited_daemons()
+                .filter(|(node, _, state)| self.must_stay_up(*node) && (state.is_watched || state.is_down)),
         );
-        let Some((node, daemon, last)) = watched.iter().max_by_key(|(.., of)| of.started_ns) else { return false };
+        let Some((node, daemon, last)) = watched.iter().max_by_key(|(.., state)| state.started_ns) else {
+            return false;
+        };
+
+        // A broken set-up, or an exit after the time to settle, already decides the run.
         if self.own_tests.has_failed_before_faults()
-            || watched.iter().any(|(.., of)| of.exited_ns > healed_ns + settle_ns)
+            || watched.iter().any(|(.., state)| state.exited_ns > healed_ns + settle_ns)
         {
             return false;
         }
-        let span_ns = |of: &Supervised| match self.phases.is_hasty() {
-            true => WATCH_NS,
-            // Its lives may be longer than the time to settle.
-            false => (2 * of.lived_ns).clamp(settle_ns, 3 * settle_ns).max(WATCH_NS),
-        };
-        if watched.iter().any(|(.., of)| of.is_down || self.now_ns < of.started_ns + span_ns(of)) {
+        if watched
+            .iter()
+            .any(|(.., state)| state.is_down || self.now_ns < state.started_ns + self.required_uptime_ns(state))
+        {
             return true;
         }
-        let has_time =
-            self.now_ns < (last.started_ns + span_ns(last)).max(healed_ns + settle_ns) + self.task.ready_ns();
+
+        // All daemons have stayed up. The nodes now get their start-up time to pass their readiness checks.
+        let has_time = self.now_ns
+            < (last.started_ns + self.required_uptime_ns(last)).max(healed_ns + settle_ns) + self.task.ready_ns();
         let reason = format!("not all nodes got ready after {daemon} on {} was restarted", self.name(*node));
         let is_ready = self.are_all_ready();
         if !is_ready && !has_time {
@@ -148,39 +177,60 @@ impl Conductor<'_> {
         !is_ready && has_time
     }
 
-    /// Records the lateness of the drain, if it may be why a daemon exited after the time to settle.
-    pub(in crate::run) fn excuse_exits(&mut self, lateness: Lateness) {
-        if self.exited_daemons().any(|(.., of)| of.exited_ns > self.phases.drain_begun_ns()) {
+    /// Whether a node's daemons have to stay up: it is a running, reachable member, and the run is not interrupted.
+    fn must_stay_up(&self, node: usize) -> bool {
+        self.cluster().is_member(node) && self.cluster().is_reachable_member(node) && !self.phases.is_interrupted()
+    }
+
+    /// How long a restarted daemon must run to count as stable, in ns.
+    fn required_uptime_ns(&self, daemon: &Supervised) -> u64 {
+        if self.phases.ends_early() {
+            return WATCH_NS;
+        }
+
+        // The lives in a crash loop may be longer than the time to settle, so the last one is doubled, within limits.
+        let settle_ns = self.task.bound_ms * 1_000_000;
+        (2 * daemon.lived_ns).clamp(settle_ns, 3 * settle_ns).max(WATCH_NS)
+    }
+
+    /// Records how busy the host was during the drain, if it may be why a daemon exited after the time to settle.
+    pub(in crate::run) fn record_lag_behind_exits(&mut self, lateness: Lateness) {
+        if self.exited_daemons().any(|(.., state)| state.exited_ns > self.phases.drain_begun_ns()) {
             self.record_lateness(lateness, self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
         }
     }
 
     /// When a daemon of this node last exited, in ns; 0 if none has.
     pub(in crate::run) fn last_exit_ns(&self, node: usize) -> u64 {
-        self.nodes[node].supervised.values().map(|of| of.exited_ns).max().unwrap_or(0)
+        self.nodes[node].supervised.values().map(|state| state.exited_ns).max().unwrap_or(0)
     }
 
-    /// The number of all such exits.
+    /// The number of exits of all daemons.
     pub(in crate::run) fn exit_count(&self) -> u64 {
-        self.exited_daemons().map(|(.., of)| of.exits).sum()
+        self.exited_daemons().map(|(.., state)| state.exits).sum()
     }
 
     /// Adds a note for each daemon that has exited, and for each node whose check still fails.
     pub(in crate::run) fn note_restarts(&mut self) {
-        let mut notes = Vec::from_iter(self.exited_daemons().map(|(node, daemon, of)| {
-            let times = counted(of.exits, "time", "times");
-            format!("{daemon} on {} exited {times} under its restart policy, last with {}", self.name(node), of.how)
+        let mut notes = Vec::from_iter(self.exited_daemons().map(|(node, daemon, state)| {
+            let times = counted(state.exits, "time", "times");
+            format!("{daemon} on {} exited {times} under its restart policy, last with {}", self.name(node), state.how)
         }));
-        let check = |node: usize| {
-            Some(format!("{} is not ready: {}", self.name(node), self.nodes[node].failed_check.as_ref()?))
-        };
-        notes.extend(self.unready().into_iter().filter(|node| self.nodes[*node].is_awaited()).filter_map(check));
+
+        for node in self.unready() {
+            if self.nodes[node].is_awaited()
+                && let Some(failure) = &self.nodes[node].failed_check
+            {
+                notes.push(format!("{} is not ready: {failure}", self.name(node)));
+            }
+        }
         self.report.notes.extend(notes);
     }
 
+    /// The node, name and state of each daemon that has ever exited.
     fn exited_daemons(&self) -> impl Iterator<Item = (usize, &String, &Supervised)> {
         let all = self.nodes.iter().enumerate();
-        all.flat_map(|(node, of)| of.supervised.iter().map(move |(name, of)| (node, name, of)))
-            .filter(|(.., of)| of.exits > 0)
+        all.flat_map(|(node, owner)| owner.supervised.iter().map(move |(name, state)| (node, name, state)))
+            .filter(|(.., state)| state.exits > 0)
     }
 }

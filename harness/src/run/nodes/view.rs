@@ -46,11 +46,11 @@ impl ClusterView<'_> {
 
     /// Whether a request can be sent to a node now.
     pub fn takes_requests(&self, node: usize) -> bool {
-        self.is_reached(node) && self.serves(node)
+        self.is_reachable_member(node) && self.serves(node)
     }
 
     /// Whether a node is a running member, and not cut off for good.
-    pub fn is_reached(&self, node: usize) -> bool {
+    pub fn is_reachable_member(&self, node: usize) -> bool {
         self.nodes[node].is_up() && !self.stays_faulty(node) && self.is_member(node)
     }
 

@@ -69,7 +69,7 @@ impl Conductor<'_> {
     }
 
     /// Whether a scene that has waited since this time waits on, because load has yet to use the system.
-    pub(in crate::run) fn awaits_contact(&self, since_ns: u64) -> bool {
+    pub(in crate::run) fn awaits_test_traffic(&self, since_ns: u64) -> bool {
         let load = || self.own_tests.executions.running.values().filter(|of| of.test.when == When::During);
         let has_contact = self.own_tests.contact.latest_ns.is_some_and(|ns| self.now_ns < ns + RECENT_NS)
             || load().any(|of| of.contact_ns.is_some() || self.is_unseen(of));

@@ -1,4 +1,8 @@
-//! The executions of tests: how each begins, how long it may take, and how it ends.
+//! Starts, times and records *executions*: single runs of a user's test command, or of a command for a script.
+//!
+//! Each execution is one op in the history, and runs on a node's *machine* (sandbox). A test that *judges* causes a
+//! violation if it fails. One that runs during the faults and does not judge is only *load*. A test with `until_end` is
+//! meant to run until the faults have been *healed* (lifted at the end of the plan).
 //!
 //! The outcome is unknown if the test could not do its work: its own machine was hit, or temblor ended it early.
 
@@ -21,24 +25,25 @@ use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Manner, TestLayout, When};
 use crate::testbed::machines::control::{FLOODED, JobId};
 
-/// How long a machine may take to confirm that it has ended one, in ns.
+/// How long a machine may take to confirm that it has cancelled an execution, in ns.
 const CANCEL_NS: u64 = 2_000_000_000;
 /// How much of the output of a success is recorded, and of anything else, in characters.
 const OUTPUT_OF_SUCCESS: usize = 400;
 const OUTPUT_OF_FAILURE: usize = 4_000;
-/// How often one that is over its limit looks for the heal, in ns.
-const HEAL_LOOK_NS: u64 = 100_000_000;
-/// How many lines of its output a mistake in the set-up shows.
+/// How often an execution that is over its limit checks whether the heal is complete, in ns.
+const HEAL_POLL_NS: u64 = 100_000_000;
+/// How many lines of output are shown for a test that fails before any fault.
 const LINES_SHOWN: usize = 20;
 
-/// Those that are running.
+/// The running executions, and the facts about faults that decide their outcomes.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Executions {
     pub running: BTreeMap<u32, Execution>,
+    /// The number of executions so far, which is also the id of the latest.
     count: u32,
     /// When a fault was last in force, in ns.
     pub disturbed_ns: Option<u64>,
-    /// The limit of one that has failed by reaching it, in us.
+    /// The limit of an execution that has failed by reaching it, in us.
     pub missed_limit_us: Option<u64>,
     /// When the heal was complete, in ns.
     pub healed_ns: Option<u64>,
@@ -49,43 +54,55 @@ pub(in crate::run) struct Executions {
 
 impl Executions {
     pub fn is_degraded(&self, node: usize) -> bool {
-        self.degraded.values().any(|its| *its == node)
+        self.degraded.values().any(|degraded| *degraded == node)
     }
 }
 
+/// Who asked for an execution.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::run) enum Origin {
+    /// The schedule of the tests, for this copy of a test.
+    Test(Slot),
+    /// A script, which waits for the result on this connection.
+    Script { connection: u64 },
+}
+
+/// One run of a command.
 #[derive(Debug)]
 pub(in crate::run) struct Execution {
     pub test: TestLayout,
-    /// Its place among the tests; one that a script has asked for has none, but the connection that waits for it.
-    pub slot: Result<Slot, u64>,
+    pub origin: Origin,
     pub node: usize,
     client: u32,
+    /// The value of the op in the history.
     value: Value,
     pub begun_ns: u64,
-    /// Its limit, or the end of the wait for its machine, in ns.
+    /// The deadline of the execution or, once it is cancelled, of the machine's confirmation, in ns.
     pub until_ns: u64,
     /// Why a failure would prove nothing.
     pub excuse: Option<String>,
-    /// Why temblor has ended it, unless that is a failure.
+    /// Why temblor cancelled the execution, unless that counts as a failure.
     pub stopped: Option<String>,
     pub is_cancelled: bool,
-    /// Whether any fault had begun before its end, and whether one has hit its machine's disk or clock.
+    /// Whether any fault had begun before the execution ended.
     is_disturbed: bool,
+    /// Whether a fault has hit the disk or clock of the execution's machine.
     pub is_degraded: bool,
-    /// Its first and its last use of the system, in ns.
+    /// The times of the execution's first and last use of the system, in ns.
     pub contact_ns: Option<(u64, u64)>,
     pub junit: Option<Junit>,
     pub has_failed_assertion: bool,
+    /// Whether the file of assertions ends in half a line.
     pub has_torn_assertion: bool,
 }
 
 impl Execution {
-    /// Whether it may fail without a violation.
+    /// Whether the execution is load that has met a fault, and so may fail without a violation.
     pub fn is_load(&self) -> bool {
         self.test.when == When::During && !self.test.judges && self.is_disturbed
     }
 
-    /// Whether it has yet to reach its limit or the end of the faults.
+    /// Whether this is a test during the faults that is meant to finish, and is still within its limit.
     pub fn ends_by_itself(&self, now_ns: u64) -> bool {
         self.test.when == When::During && !self.test.until_end && (now_ns - self.begun_ns) / 1_000 < self.test.limit_us
     }
@@ -94,9 +111,12 @@ impl Execution {
 impl OwnTests {
     /// Ends an execution for this reason. Without a reason it has failed.
     pub(in crate::run) fn cancel(&mut self, cx: &mut Context<'_>, id: u32, why: Option<&str>) {
-        let Some(execution) = self.executions.running.get_mut(&id).filter(|of| !of.is_cancelled) else { return };
+        let Some(execution) = self.executions.running.get_mut(&id).filter(|execution| !execution.is_cancelled) else {
+            return;
+        };
         execution.stopped = why.map(str::to_owned);
-        (execution.is_cancelled, execution.until_ns) = (true, cx.now_ns + CANCEL_NS);
+        execution.is_cancelled = true;
+        execution.until_ns = cx.now_ns + CANCEL_NS;
         let node = execution.node;
         cx.orders.push(Command::Job { job: JobId::Test(id), node, admin: Admin::Cancel });
     }
@@ -106,6 +126,8 @@ impl OwnTests {
         if cx.layout.tests.is_empty() {
             return;
         }
+
+        // A fault of a disk or a clock only marks an execution, which excuses it if it crashes.
         self.executions.degraded.retain(|fault, _| cx.nemesis.is_running(*fault));
         for order in cx.orders.iter() {
             if let Order::Degrade { fault, node, .. }
@@ -115,14 +137,10 @@ impl OwnTests {
                 self.executions.degraded.insert(*fault, *node);
             }
         }
+
         for execution in self.executions.running.values_mut() {
             execution.is_degraded |= self.executions.degraded.values().any(|node| *node == execution.node);
-            let hits = |order: &Order| match order {
-                Order::Stop { node, .. } | Order::Kill(node) | Order::CutPower(node) => *node == execution.node,
-                Order::Administer { node, admin: Admin::Terminate, .. } => *node == execution.node,
-                _ => false,
-            };
-            if cx.orders.iter().any(hits) {
+            if cx.orders.iter().any(|order| halted_node(order) == Some(execution.node)) {
                 execution.excuse.get_or_insert_with(|| "a fault hit its own machine".to_owned());
             }
         }
@@ -131,37 +149,43 @@ impl OwnTests {
     /// Adds what the execution whose outcome comes next has left in files.
     pub(in crate::run) fn add_files(&mut self, id: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool) {
         if let Some(execution) = self.executions.running.get_mut(&id) {
-            (execution.junit, execution.has_torn_assertion) = (junit.map(|junit| *junit), has_torn_assertion);
+            execution.junit = junit.map(|junit| *junit);
+            execution.has_torn_assertion = has_torn_assertion;
         }
     }
 }
 
 impl Conductor<'_> {
-    /// Begins a test, or this command of a script.
-    pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, slot: Result<Slot, (u64, Vec<String>)>) {
+    /// Records the `invoke` of an execution and starts it. Only a script passes a `command`; a test has its own.
+    pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, origin: Origin, command: Vec<String>) {
         self.own_tests.executions.count += 1;
-        let (id, client) = (self.own_tests.executions.count, self.requests.new_client());
-        let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
-        let seed = (mix(seed, &[self.own_tests.executions.count.into()]) >> 33) as u32;
-        let (name, when, judges) = (&test.name, test.when, test.judges);
+        let id = self.own_tests.executions.count;
+        let client = self.requests.new_client();
+
+        // Each execution gets its own 31-bit seed.
+        let run_seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
+        let seed = (mix(run_seed, &[id.into()]) >> 33) as u32;
+
+        let TestLayout { name, when, judges, .. } = &test;
         let mut value = json!({ "node": self.name(node), "name": name, "when": when, "judges": judges, "seed": seed });
         if !test.fail_on.is_empty() {
             value["fail_on"] = true.into();
         }
-        let (slot, admin) = match slot {
-            Ok(slot) => (Ok(slot), Admin::Test { test: slot.test, server: self.server_of(slot), seed }),
-            Err((connection, command)) => {
+        let admin = match origin {
+            Origin::Test(slot) => Admin::Test { test: slot.test, server: self.server_of(slot), seed },
+            Origin::Script { .. } => {
                 value["command"] = json!(command);
-                (Err(connection), Admin::Execute(command))
+                Admin::Execute(command)
             }
         };
         self.recorder.any_client(client, Type::Invoke, "test", &value, None);
         self.order_job(JobId::Test(id), node, admin);
-        let (begun_ns, until_ns) =
-            (self.now_ns, if test.until_end { u64::MAX } else { self.now_ns + test.limit_us * 1_000 });
+
+        let begun_ns = self.now_ns;
+        let until_ns = if test.until_end { u64::MAX } else { begun_ns + test.limit_us * 1_000 };
         let execution = Execution {
             test,
-            slot,
+            origin,
             node,
             client,
             value,
@@ -180,48 +204,71 @@ impl Conductor<'_> {
         self.own_tests.executions.running.insert(id, execution);
     }
 
-    /// The node whose words a test gets: its own or, on a client machine, one of the main role for each copy.
+    /// The node that the placeholders in a test's command refer to. That is the test's own node if it runs servers. On
+    /// a client machine, the copies of the test are spread over the main role (the first group of nodes).
     pub(super) fn server_of(&self, Slot { node, copy, .. }: Slot) -> usize {
+        if self.layout.roles[self.layout.role_of(node)].has_daemons {
+            return node;
+        }
+
         let members = self.cluster().members_beside(self.layout.roles[0].nodes[0]);
-        let up =
-            Vec::from_iter(members.iter().copied().filter(|node| !self.phases.heals() || self.nodes[*node].is_up()));
-        let has_daemons = self.layout.roles[self.layout.role_of(node)].has_daemons;
-        up.get(copy % up.len().max(1)).copied().filter(|_| !has_daemons).unwrap_or(node)
+        let up = Vec::from_iter(
+            members.iter().copied().filter(|node| !self.phases.has_heal_begun() || self.nodes[*node].is_up()),
+        );
+        up.get(copy % up.len().max(1)).copied().unwrap_or(node)
     }
 
-    /// Ends those that have reached their limits.
+    /// Handles the executions whose deadlines have passed.
     pub(super) fn limit_executions(&mut self) {
         if !self.nemesis.is_idle() {
             self.own_tests.executions.disturbed_ns = Some(self.now_ns);
         }
-        let overdue = self.own_tests.executions.running.iter().filter(|(_, of)| of.until_ns <= self.now_ns);
-        for (id, is_cancelled) in Vec::from_iter(overdue.map(|(id, of)| (*id, of.is_cancelled))) {
-            match is_cancelled {
-                true => self.conclude_execution(id, "timeout", ""),
-                false => self.reach_limit(id),
+
+        let overdue =
+            self.own_tests.executions.running.iter().filter(|(_, execution)| execution.until_ns <= self.now_ns);
+        for (id, is_cancelled) in Vec::from_iter(overdue.map(|(id, execution)| (*id, execution.is_cancelled))) {
+            if is_cancelled {
+                self.conclude_execution(id, "timeout", "");
+            } else {
+                self.reach_limit(id);
             }
         }
     }
 
-    /// Faults may hold a test up. So one that judges gets the time to settle and its whole limit from the heal.
+    /// Extends or cancels an execution that has reached its time limit.
     fn reach_limit(&mut self, id: u32) {
-        let is_whole = self.nemesis.is_idle()
-            && (0..self.nodes.len()).all(|node| self.cluster().is_reached(node) || !self.cluster().is_member(node));
+        let is_cluster_healthy = self.nemesis.is_idle()
+            && (0..self.nodes.len())
+                .all(|node| self.cluster().is_reachable_member(node) || !self.cluster().is_member(node));
         let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
-        let (settle_ns, TestLayout { when, judges, limit_us, .. }) = (self.task.bound_ms * 1_000_000, &execution.test);
-        let is_disturbed = *when == When::During
-            && self.own_tests.executions.disturbed_ns.map(|ns| ns + settle_ns) >= Some(execution.begun_ns);
-        let is_patient = is_disturbed && *judges && !self.task.plan.surroundings.closed_loop;
-        let (limit, limit_ns) = (format!("it reached its limit of {} s", seconds(*limit_us)), limit_us * 1_000);
-        match self.own_tests.executions.healed_ns.map_or(self.now_ns + HEAL_LOOK_NS, |ns| ns + settle_ns + limit_ns) {
-            until_ns if is_patient && self.now_ns < until_ns => execution.until_ns = until_ns,
-            _ if is_patient && is_whole => {
-                self.sample_since_heal(limit_ns);
-                self.cancel(id, None);
+        let TestLayout { when, judges, limit_us, .. } = execution.test;
+        let limit_ns = limit_us * 1_000;
+        let settle_ns = self.task.bound_ms * 1_000_000;
+        let is_disturbed = when == When::During
+            && self.own_tests.executions.disturbed_ns.is_some_and(|ns| ns + settle_ns >= execution.begun_ns);
+
+        // Faults may hold a test up. So one that judges gets the time to settle and its whole limit from the heal.
+        if is_disturbed && judges && !self.task.plan.surroundings.closed_loop {
+            let healed_ns = self.own_tests.executions.healed_ns;
+            let until_ns = healed_ns.map_or(self.now_ns + HEAL_POLL_NS, |ns| ns + settle_ns + limit_ns);
+            if self.now_ns < until_ns {
+                execution.until_ns = until_ns;
+                return;
             }
-            _ if is_disturbed => self.cancel(id, Some(&format!("{limit} under faults"))),
-            _ if *judges => self.cancel(id, None),
-            _ => self.cancel(id, Some(&limit)),
+            if is_cluster_healthy {
+                // The test has failed, unless this sample shows that the host was too busy.
+                self.sample_since_heal(limit_ns);
+                return self.cancel(id, None);
+            }
+        }
+
+        let reason = format!("it reached its limit of {} s", seconds(limit_us));
+        if is_disturbed {
+            self.cancel(id, Some(&format!("{reason} under faults")));
+        } else if judges {
+            self.cancel(id, None);
+        } else {
+            self.cancel(id, Some(&reason));
         }
     }
 
@@ -229,15 +276,18 @@ impl Conductor<'_> {
         self.with_own_tests(|tests, cx| tests.cancel(cx, id, why));
     }
 
-    /// Ends those on a node that has exited, or all.
+    /// Ends the executions on a node that has exited, or on all nodes, with `why` as their excuse.
     pub(in crate::run) fn end_executions(&mut self, node: Option<usize>, why: &str) {
-        let there = self.own_tests.executions.running.iter().filter(|(_, of)| node.is_none_or(|node| node == of.node));
+        let there = self
+            .own_tests
+            .executions
+            .running
+            .iter()
+            .filter(|(_, execution)| node.is_none_or(|node| node == execution.node));
         for id in Vec::from_iter(there.map(|(id, _)| *id)) {
-            self.own_tests
-                .executions
-                .running
-                .entry(id)
-                .and_modify(|of| _ = of.excuse.get_or_insert_with(|| why.to_owned()));
+            if let Some(execution) = self.own_tests.executions.running.get_mut(&id) {
+                execution.excuse.get_or_insert_with(|| why.to_owned());
+            }
             self.conclude_execution(id, "", "");
         }
     }
@@ -261,80 +311,133 @@ impl Conductor<'_> {
             Outcome::Refused(why) => ("not started", &**why, Some(why.clone())),
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
         };
-        // Before any fault, that is a mistake in the set-up like any other.
+
+        // A test that has never passed gets no excuse before any fault: that is a mistake in the set-up like any other.
         let is_first = self.own_tests.executions.disturbed_ns.is_none()
             && !self.own_tests.turns.passed.contains_key(&execution.test.name);
-        execution.excuse = execution.excuse.take().or(excuse.filter(|_| !is_first));
+        if !is_first && execution.excuse.is_none() {
+            execution.excuse = excuse;
+        }
         self.conclude_execution(id, status, output);
     }
 
+    /// Decides the outcome of an execution, records it, and passes it on to whoever asked for the execution.
     fn conclude_execution(&mut self, id: u32, mut status: &str, output: &str) {
-        let Some(mut of) = self.own_tests.executions.running.remove(&id) else { return };
-        self.record_contact(&of);
-        let is_lost = |node: &usize| self.nodes[*node].impaired_by.is_some() && self.nodes[*node].stage != Stage::Ready;
-        let lost = (0..self.nodes.len()).filter(|_| matches!(of.test.when, When::After | When::Settled)).find(is_lost);
-        of.excuse = of.excuse.or(lost.map(|node| format!("{} is down after a fault of its disk", self.name(node))));
-        of.is_disturbed = self.own_tests.executions.disturbed_ns.is_some();
-        if of.test.until_end && status == "timeout" && !self.phases.is_in_a_hurry() {
-            // One that hangs is still running too.
-            match self.is_unseen(&of)
-                || of.junit.is_none() && has_reported_failure(&of.test, output)
-                || of.contact_ns.map(|(_, last_ns)| last_ns) >= self.own_tests.executions.disturbed_ns
-            {
-                true => status = RUNNING,
-                false => of.stopped = Some("it was still running, but used no server after the last fault".to_owned()),
+        let Some(mut execution) = self.own_tests.executions.running.remove(&id) else { return };
+        self.record_contact(&execution);
+        execution.is_disturbed = self.own_tests.executions.disturbed_ns.is_some();
+        if execution.excuse.is_none() && matches!(execution.test.when, When::After | When::Settled) {
+            execution.excuse = self.lost_node_excuse();
+        }
+
+        // An endless test is meant to be still running in the end, but so is one that hangs.
+        if execution.test.until_end && status == "timeout" && !self.phases.is_plan_abandoned() {
+            if self.counts_as_running(&execution, output) {
+                status = RUNNING;
+            } else {
+                execution.stopped = Some("it was still running, but used no server after the last fault".to_owned());
             }
         }
-        let mut value = of.value.take();
-        let kind = self.own_tests.executions.results.decide(&of, (status, output), &mut value);
-        let Execution { test, slot, node, client, begun_ns, is_cancelled, excuse, .. } = of;
-        let end = |length: usize| String::from_iter(output.chars().skip(output.chars().count().saturating_sub(length)));
-        (value["status"], value["output"]) =
-            (json!(status), json!(end(if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE })));
-        if test.when == When::Cleanup && kind != Type::Ok && self.own_tests.turns.is_last_attempt {
+
+        let mut value = execution.value.take();
+        let kind = self.own_tests.executions.results.decide(&execution, status, output, &mut value);
+        value["status"] = json!(status);
+        value["output"] = json!(tail(output, if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE }));
+        if execution.test.when == When::Cleanup && kind != Type::Ok && self.own_tests.turns.is_last_attempt {
             value["doubt"] = "did not succeed within its limit after the heal".into();
         }
-        self.recorder.any_client(client, kind, "test", &value, None);
-        let has_passed = self.own_tests.turns.passed.contains_key(&test.name);
-        if kind == Type::Fail && status == "timeout" {
+        self.recorder.any_client(execution.client, kind, "test", &value, None);
+
+        if kind == Type::Fail {
+            self.note_failed_execution(&execution, status, output);
+        }
+        if kind == Type::Info && (execution.is_cancelled || execution.excuse.is_some()) {
+            self.own_tests.turns.was_cut = true;
+        }
+        match execution.origin {
+            Origin::Test(slot) => self.end_turn(slot, kind, self.now_ns - execution.begun_ns),
+            Origin::Script { connection } => {
+                self.reply(connection, Ok(json!({ "status": status, "output": tail(output, OUTPUT_OF_FAILURE) })))
+            }
+        }
+    }
+
+    /// The excuse for a test after the heal, if a disk fault has left some node down.
+    fn lost_node_excuse(&self) -> Option<String> {
+        let lost = self.nodes.iter().position(|node| node.impaired_by.is_some() && node.stage != Stage::Ready)?;
+        Some(format!("{} is down after a fault of its disk", self.name(lost)))
+    }
+
+    /// Whether an endless test counts as working, not as hung: its use of the system cannot be observed, it has printed
+    /// a failure, or it has used the system since the last fault.
+    fn counts_as_running(&self, execution: &Execution, output: &str) -> bool {
+        self.is_unseen(execution)
+            || (execution.junit.is_none() && has_reported_failure(&execution.test, output))
+            || execution.contact_ns.map(|(_, last_ns)| last_ns) >= self.own_tests.executions.disturbed_ns
+    }
+
+    /// Remembers a missed time limit, and adds hints if the failure looks like a mistake in the set-up.
+    fn note_failed_execution(&mut self, execution: &Execution, status: &str, output: &str) {
+        let test = &execution.test;
+        if status == "timeout" {
             self.own_tests.executions.missed_limit_us = Some(test.limit_us);
+        }
+        if self.own_tests.turns.passed.contains_key(&test.name) {
+            return;
+        }
+
+        if status == "timeout" && test.when == When::During && test.manner == Manner::Free {
             let hint = format!(
                 "{} never finished; if it is meant to run until it finds something, set `until-end = true`",
                 test.name
             );
-            let is_endless = test.when == When::During
-                && test.manner == Manner::Free
-                && !has_passed
-                && !self.report.notes.contains(&hint);
-            self.report.notes.extend(is_endless.then_some(hint));
-        }
-        let is_test = test.when == When::During || test.judges && test.when != When::Script;
-        if kind == Type::Fail && self.own_tests.executions.disturbed_ns.is_none() && !has_passed && is_test {
-            self.note_mistake(&test.name, node, output);
-        }
-        self.own_tests.turns.was_cut |= kind == Type::Info && (is_cancelled || excuse.is_some());
-        match slot {
-            Ok(slot) => self.end_turn(slot, kind, self.now_ns - begun_ns),
-            Err(connection) => {
-                self.reply(connection, Ok(json!({ "status": status, "output": end(OUTPUT_OF_FAILURE) })))
+            if !self.report.notes.contains(&hint) {
+                self.report.notes.push(hint);
             }
+        }
+
+        let is_test = test.when == When::During || (test.judges && test.when != When::Script);
+        if is_test && self.own_tests.executions.disturbed_ns.is_none() {
+            self.note_mistake(&test.name, execution.node, output);
         }
     }
 
+    /// Marks the set-up as mistaken, and shows the output of the first test that failed before any fault.
     fn note_mistake(&mut self, test: &str, node: usize, output: &str) {
-        if std::mem::replace(&mut self.own_tests.turns.has_mistake, true) {
+        if self.own_tests.turns.has_mistake {
             return;
         }
-        let (name, lines) = (self.name(node), Vec::from_iter(output.lines().filter(|line| !line.trim().is_empty())));
+        self.own_tests.turns.has_mistake = true;
+
+        let name = self.name(node);
+        let lines = Vec::from_iter(output.lines().filter(|line| !line.trim().is_empty()));
+        for line in &lines[lines.len().saturating_sub(LINES_SHOWN)..] {
+            self.report.notes.push(format!("{name} {test}: {line}"));
+        }
+        self.report.notes.push(format!("log: nodes/{name}.test-{test}.log"));
+
         let is_local = ["localhost", "127.0.0.1", "::1"].iter().any(|host| output.contains(host));
-        let hint = (is_local && !self.layout.roles[self.layout.role_of(node)].has_daemons).then(|| {
-            format!(
+        if is_local && !self.layout.roles[self.layout.role_of(node)].has_daemons {
+            self.report.notes.push(format!(
                 "the test runs on {name}, where no server listens on localhost; \
                  add `localhost = [PORT]` to the description to forward a port"
-            )
-        });
-        let shown =
-            lines[lines.len().saturating_sub(LINES_SHOWN)..].iter().map(|line| format!("{name} {test}: {line}"));
-        self.report.notes.extend(shown.chain([format!("log: nodes/{name}.test-{test}.log")]).chain(hint));
+            ));
+        }
     }
+}
+
+/// The node that an order pauses, kills or shuts down.
+fn halted_node(order: &Order) -> Option<usize> {
+    match order {
+        Order::Stop { node, .. }
+        | Order::Kill(node)
+        | Order::CutPower(node)
+        | Order::Administer { node, admin: Admin::Terminate, .. } => Some(*node),
+        _ => None,
+    }
+}
+
+/// The last `length` characters of a text.
+fn tail(text: &str, length: usize) -> String {
+    text.chars().skip(text.chars().count().saturating_sub(length)).collect()
 }

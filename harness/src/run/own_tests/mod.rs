@@ -3,7 +3,7 @@
 pub(crate) mod assertions;
 mod background;
 mod contact;
-mod executions;
+pub(super) mod executions;
 mod results;
 mod turns;
 
@@ -113,7 +113,11 @@ impl OwnTests {
 
     /// The number of commands that scripts have running.
     pub fn script_commands(&self) -> usize {
-        self.executions.running.values().filter(|execution| execution.slot.is_err()).count()
+        self.executions
+            .running
+            .values()
+            .filter(|execution| matches!(execution.origin, executions::Origin::Script { .. }))
+            .count()
     }
 
     /// The cases that have passed, by the name of their test.

@@ -1,4 +1,10 @@
-//! What the end of an execution means. It has passed only if its exit code, its JUnit and its assertions all say so.
+//! Decides whether an *execution* (one run of a user's test command) is `ok`, `fail` or `info` in the history.
+//!
+//! It has passed only if its exit code, its JUnit report and its assertions all say so. It is `info` if it has an
+//! *excuse*, such as a fault on its own machine, or if there is a *doubt*, such as cases that were skipped.
+//!
+//! A test that *judges* must not fail. *Load*, which only exercises the system under faults, may. A failure of load
+//! still *counts* as a violation if it is a crash, or matches one of the test's `fail-on` patterns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,128 +33,188 @@ const NAMED: usize = 5;
 /// What executions have shown so far.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Results {
-    /// By the name and the invocation of a test: the cases that have passed, and the fewest cases of a successful execution.
-    passed: BTreeMap<(String, String), (BTreeSet<String>, usize)>,
+    /// What has passed before the faults were healed, by a test's name and invocation (its full command).
+    passed: BTreeMap<(String, String), Baseline>,
     /// By the name of a test: the cases that have passed in any execution.
     pub passed_cases: BTreeMap<String, BTreeSet<String>>,
+    /// The failures of load that don't count.
     pub load: LoadFailures,
 }
 
+/// What earlier executions of a test have achieved, against which a later one is compared.
+#[derive(Debug, Default)]
+struct Baseline {
+    passed: BTreeSet<String>,
+    /// The fewest cases of a successful execution; 0 if there was none.
+    fewest_cases: usize,
+}
+
 impl Results {
-    /// Decides on an execution, and adds the evidence to the value of its op.
-    pub fn decide(&mut self, of: &Execution, (status, output): (&str, &str), value: &mut Value) -> Type {
-        let none = Junit::default();
-        let (test, junit) = (&of.test, of.junit.as_ref().unwrap_or(&none));
-        let has_reported = of.junit.is_none() && has_reported_failure(test, output);
-        let is_clean = ProcessStatus::parse(status).is_success() || status == RUNNING && !has_reported;
-        let has_failed_case = junit.failed().next().is_some();
-        let signal = signal(status, output);
-        let crash = crash(signal, if is_clean || has_failed_case { "" } else { output });
-        let has_crashed = crash.is_some() || junit.failed().any(|(_, failure)| failure.crash.is_some());
-        let excuse =
-            of.excuse.clone().or((has_crashed && of.is_degraded).then(|| "a fault hit its own machine".to_owned()));
-        let is_cut_short = excuse.is_some() || of.is_cancelled;
-        if of.junit.is_some() {
+    /// Decides the outcome of an execution, and adds the evidence to the value of its op.
+    pub fn decide(&mut self, execution: &Execution, status: &str, output: &str, value: &mut Value) -> Type {
+        let test = &execution.test;
+        let no_junit = Junit::default();
+        let junit = execution.junit.as_ref().unwrap_or(&no_junit);
+        if execution.junit.is_some() {
             let [passed, skipped] = [CaseEnd::Passed, CaseEnd::Skipped].map(|end| junit.names(end).count());
             value["junit"] = json!({ "passed": passed, "failed": junit.failed().count(), "skipped": skipped });
         }
-        // Load that dies of a fault may leave half a file.
-        let unread = unread(of).filter(|_| !is_cut_short && (is_clean || test.judges));
-        let doubt = unread.or_else(|| self.skipped(of, is_clean && !has_failed_case).filter(|_| !is_cut_short));
-        if let Some(doubt) = doubt.as_ref().filter(|_| test.judges || test.when == When::During) {
+
+        let has_reported = execution.junit.is_none() && has_reported_failure(test, output);
+        let is_clean = ProcessStatus::parse(status).is_success() || (status == RUNNING && !has_reported);
+        let has_failed_case = junit.failed().next().is_some();
+        let has_succeeded = is_clean && !has_failed_case;
+
+        // The output is searched for a crash only if no failed case explains the status. A fault of the test's own
+        // disk or clock excuses a crash.
+        let signal = signal(status, output);
+        let crash = crash(signal, if is_clean || has_failed_case { "" } else { output });
+        let has_crashed = crash.is_some() || junit.failed().any(|(_, failure)| failure.crash.is_some());
+        let mut excuse = execution.excuse.clone();
+        if excuse.is_none() && has_crashed && execution.is_degraded {
+            excuse = Some("a fault hit its own machine".to_owned());
+        }
+
+        let is_cut_short = excuse.is_some() || execution.is_cancelled;
+        let doubt = if is_cut_short { None } else { self.doubt(execution, is_clean, has_succeeded) };
+        if doubt.is_some() && (test.judges || test.when == When::During) {
             value["doubt"] = json!(doubt);
         }
-        let lacks_cases = status != RUNNING
-            && !test.when.is_helper()
-            && junit.names(CaseEnd::Passed).next().is_none()
-            && (of.junit.is_some() || self.passed.keys().any(|(_, invocation)| *invocation == test.invocation));
-        self.remember(test, junit, is_clean && !has_failed_case);
-        let reason = if is_clean && !has_failed_case {
-            let reason = doubt
-                .map(|doubt| format!("it {doubt}"))
-                .or(lacks_cases.then(|| {
-                    if of.junit.is_some() { "none of its cases passed" } else { "it wrote no JUnit this time" }
-                        .to_owned()
-                }))
-                .or(of.has_failed_assertion.then(|| "one of its assertions failed".to_owned()));
-            let Some(reason) = reason else { return Type::Ok };
-            reason
-        } else if let Some(excuse) =
-            excuse.or(of.stopped.clone().filter(|_| !has_failed_case && !has_crashed && !has_reported))
-        {
+
+        // Being stopped by temblor does not excuse a failure that the test had already shown.
+        let why_unknown = if has_succeeded {
+            doubt.map(|doubt| format!("it {doubt}")).or_else(|| self.flaw_of_success(execution, junit, status))
+        } else if has_failed_case || has_crashed || has_reported {
             excuse
         } else {
-            if signal.is_some() || status == "timeout" && of.stopped.is_none() {
-                value["killed"] = true.into();
-            }
-            if let Some(crash) = crash {
-                (value["crash"], value["counts"]) = (crash.into(), true.into());
-            }
-            if has_failed_case {
-                self.add_cases(of, junit, value)
-            } else {
-                self.add_output(of, (status, output), value)
-            }
-            return Type::Fail;
+            excuse.or_else(|| execution.stopped.clone())
         };
-        value["reason"] = reason.into();
-        Type::Info
+        self.remember(test, junit, has_succeeded);
+        if let Some(reason) = why_unknown {
+            value["reason"] = reason.into();
+            return Type::Info;
+        }
+        if has_succeeded {
+            return Type::Ok;
+        }
+
+        if signal.is_some() || (status == "timeout" && execution.stopped.is_none()) {
+            value["killed"] = true.into();
+        }
+        if let Some(crash) = crash {
+            value["crash"] = crash.into();
+            value["counts"] = true.into();
+        }
+        if has_failed_case {
+            self.add_cases(execution, junit, value);
+        } else {
+            self.add_output(execution, status, output, value);
+        }
+        Type::Fail
     }
 
-    fn remember(&mut self, test: &TestLayout, junit: &Junit, is_complete: bool) {
+    /// Why the results of an execution may be incomplete. `is_clean` means that its exit status shows no failure.
+    fn doubt(&self, execution: &Execution, is_clean: bool, has_succeeded: bool) -> Option<String> {
+        // Load that dies of a fault may leave half a file, which is no reason for doubt.
+        if (is_clean || execution.test.judges)
+            && let Some(damage) = damaged_file(execution)
+        {
+            return Some(damage);
+        }
+        self.skipped(execution, has_succeeded)
+    }
+
+    /// Why an execution has not passed, although neither its status nor any case has failed.
+    fn flaw_of_success(&self, execution: &Execution, junit: &Junit, status: &str) -> Option<String> {
+        // Commands that are still running, or only prepare for other tests, need no cases.
+        let needs_cases = status != RUNNING && !execution.test.when.is_helper();
+        if needs_cases && junit.names(CaseEnd::Passed).next().is_none() {
+            if execution.junit.is_some() {
+                return Some("none of its cases passed".to_owned());
+            }
+            if self.passed.keys().any(|(_, invocation)| *invocation == execution.test.invocation) {
+                return Some("it wrote no JUnit this time".to_owned());
+            }
+        }
+        execution.has_failed_assertion.then(|| "one of its assertions failed".to_owned())
+    }
+
+    /// Records the cases that have passed, and updates the test's baseline.
+    fn remember(&mut self, test: &TestLayout, junit: &Junit, has_succeeded: bool) {
         self.passed_cases.entry(test.name.clone()).or_default().extend(junit.names(CaseEnd::Passed).cloned());
         if junit.names(CaseEnd::Passed).next().is_some() && matches!(test.when, When::Before | When::During) {
-            let (names, fewest) = self.passed.entry((test.name.clone(), test.invocation.clone())).or_default();
-            names.extend(junit.names(CaseEnd::Passed).cloned());
-            if is_complete && (*fewest == 0 || junit.cases.len() < *fewest) {
-                *fewest = junit.cases.len();
+            let baseline = self.passed.entry((test.name.clone(), test.invocation.clone())).or_default();
+            baseline.passed.extend(junit.names(CaseEnd::Passed).cloned());
+            if has_succeeded && (baseline.fewest_cases == 0 || junit.cases.len() < baseline.fewest_cases) {
+                baseline.fewest_cases = junit.cases.len();
             }
         }
     }
 
-    /// The cases that passed earlier, and did not run after the heal. Some runners leave a skipped case or module out.
-    fn skipped(&self, of: &Execution, is_complete: bool) -> Option<String> {
-        let (test, junit) = (&of.test, of.junit.as_ref().filter(|_| of.test.when == When::After)?);
+    /// Describes the cases that passed earlier, and did not run after the faults were healed.
+    fn skipped(&self, execution: &Execution, has_succeeded: bool) -> Option<String> {
+        let test = &execution.test;
+        if test.when != When::After {
+            return None;
+        }
+        let junit = execution.junit.as_ref()?;
         let ran =
             BTreeSet::from_iter(junit.cases.iter().filter(|case| case.end != CaseEnd::Skipped).map(|case| &case.name));
-        let (skipped, mut names) = (BTreeSet::from_iter(junit.names(CaseEnd::Skipped)), BTreeSet::new());
-        for ((name, invocation), (passed, fewest)) in &self.passed {
-            let is_same = *invocation == test.invocation;
-            let has_shrunk = is_same && is_complete && junit.cases.len() < *fewest;
-            let is_skipped = |case: &&String| {
-                !ran.contains(case) && (has_shrunk || (is_same || *name == test.name) && skipped.contains(case))
-            };
-            names.extend(passed.iter().filter(is_skipped).map(String::as_str));
+        let skipped = BTreeSet::from_iter(junit.names(CaseEnd::Skipped));
+
+        let mut names = BTreeSet::new();
+        for ((name, invocation), baseline) in &self.passed {
+            let is_same_command = *invocation == test.invocation;
+            let is_same_test = is_same_command || *name == test.name;
+
+            // Some runners leave a skipped case or module out, so in a shorter report every missing case counts.
+            let has_shrunk = is_same_command && has_succeeded && junit.cases.len() < baseline.fewest_cases;
+            for case in &baseline.passed {
+                if !ran.contains(case) && (has_shrunk || (is_same_test && skipped.contains(case))) {
+                    names.insert(case.as_str());
+                }
+            }
         }
+
         let more = if names.len() > NAMED { format!(" and {} more", names.len() - NAMED) } else { String::new() };
         let names = Vec::from_iter(names.into_iter().take(NAMED));
         (!names.is_empty())
             .then(|| format!("skipped {}{more} after the heal, which had passed before", names.join(", ")))
     }
 
-    fn add_cases(&mut self, of: &Execution, junit: &Junit, value: &mut Value) {
-        let counts =
-            |(name, failure): &(&str, &CaseFailure)| failure.crash.is_some() || is_named(&of.test, name, failure);
-        let (named, mut others): (Vec<_>, Vec<_>) = junit.failed().partition(counts);
-        others.iter().for_each(|(name, failure)| self.add_load(of, name, &failure.cause, failure.kind));
-        if of.is_load() {
+    /// Adds the failed cases to the value of the op, as far as they fit. Those that count come first.
+    fn add_cases(&mut self, execution: &Execution, junit: &Junit, value: &mut Value) {
+        let (counting, mut others): (Vec<_>, Vec<_>) = junit
+            .failed()
+            .partition(|(name, failure)| failure.crash.is_some() || matches_fail_on(&execution.test, name, failure));
+        for (name, failure) in &others {
+            self.add_load(execution, name, &failure.cause, failure.kind);
+        }
+        if execution.is_load() {
             others.sort_by_key(|(_, failure)| failure.kind);
         }
-        let (mut cases, mut bytes) = (Vec::new(), 0);
-        for (name, failure) in named.iter().chain(&others).take(CASES_MAX) {
+
+        let mut cases = Vec::new();
+        let mut bytes = 0;
+        for (name, failure) in counting.iter().chain(&others).take(CASES_MAX) {
             let mut case = json!(failure);
             case["name"] = json!(name);
-            if cases.len() < named.len() {
+            if cases.len() < counting.len() {
                 case["counts"] = true.into();
-                if let Some(cause) = cause_with_match(&of.test, name, failure) {
+                if let Some(cause) = cause_with_match(&execution.test, name, failure) {
                     case["cause"] = cause.into();
                 }
             }
             bytes += case.to_string().len();
-            cases.extend((bytes <= CASE_BYTES_MAX).then_some(case));
+            if bytes <= CASE_BYTES_MAX {
+                cases.push(case);
+            }
         }
-        if let Some(more @ 1..) = (named.len() + if of.is_load() { 0 } else { others.len() }).checked_sub(cases.len()) {
-            value["more_cases"] = more.into();
+
+        // For load, only omitted cases that count are worth a mention.
+        let relevant = counting.len() + if execution.is_load() { 0 } else { others.len() };
+        if relevant > cases.len() {
+            value["more_cases"] = (relevant - cases.len()).into();
         }
         if let Some(cause) = cases.iter().find_map(|case| case.get("cause")) {
             value["cause"] = cause.clone();
@@ -156,38 +222,48 @@ impl Results {
         value["cases"] = cases.into();
     }
 
-    /// The same for a failure without a failed case.
-    fn add_output(&mut self, of: &Execution, (status, output): (&str, &str), value: &mut Value) {
-        // A traceback quotes source code, so other lines may have the message of an assertion that was never evaluated.
+    /// Adds the cause of a failure without a failed case to the value of the op, by reading the output.
+    fn add_output(&mut self, execution: &Execution, status: &str, output: &str, value: &mut Value) {
+        // Error messages are preferred to raw lines: a traceback quotes source code, which may have the message of an
+        // assertion that was never evaluated. If there is a JUnit report, only the last message is used.
         let mut texts = messages(output);
-        if of.junit.is_some() {
+        if execution.junit.is_some() {
             texts.drain(..texts.len().saturating_sub(1));
         }
         let last = texts.last().map_or("", String::as_str);
-        let (cause, kind) = (first_line(last), kind_with_causes(FailureKind::of(last, "", false), output));
+        let cause = first_line(last);
+        let kind = kind_with_causes(FailureKind::of(last, "", false), output);
         let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
-        let line = matching_line(of.test.fail_on.iter(), output)
-            .filter(|_| of.junit.is_none() && !is_named(&of.test, "", &failure));
-        if let Some(line) = line {
+
+        // Without a report or a matching message, any other line may match `fail-on`.
+        let mut counts = matches_fail_on(&execution.test, "", &failure);
+        if !counts
+            && execution.junit.is_none()
+            && let Some(line) = matching_line(execution.test.fail_on.iter(), output)
+        {
             failure.cause = line.chars().take(TEXT_MAX).collect();
             failure.kind = FailureKind::of(line, "", false);
+            counts = true;
         }
-        if line.is_some() || is_named(&of.test, "", &failure) {
+
+        if counts {
             value["counts"] = true.into();
-            failure.cause = cause_with_match(&of.test, "", &failure).unwrap_or(failure.cause);
+            failure.cause = cause_with_match(&execution.test, "", &failure).unwrap_or(failure.cause);
         } else if value.get("crash").is_none() {
-            self.add_load(of, "", if failure.cause.is_empty() { status } else { &failure.cause }, failure.kind);
+            self.add_load(execution, "", if failure.cause.is_empty() { status } else { &failure.cause }, failure.kind);
         }
         if !failure.cause.is_empty() {
-            (value["cause"], value["kind"]) = (failure.cause.into(), json!(failure.kind));
+            value["cause"] = failure.cause.into();
+            value["kind"] = json!(failure.kind);
         }
     }
 
-    fn add_load(&mut self, of: &Execution, case: &str, message: &str, kind: FailureKind) {
-        if of.is_load() {
+    /// Tallies a failure that does not count, if the execution is load.
+    fn add_load(&mut self, execution: &Execution, case: &str, message: &str, kind: FailureKind) {
+        if execution.is_load() {
             self.load.add(LoadFailure {
                 kind,
-                test: of.test.name.clone(),
+                test: execution.test.name.clone(),
                 case: case.to_owned(),
                 message: message.to_owned(),
                 count: 1,
@@ -196,49 +272,64 @@ impl Results {
     }
 }
 
-/// Whether load that has not exited has printed a message of `fail-on`. It may hang afterwards, or go on in other threads.
+/// Whether load that has not exited has printed a message of `fail-on`. It may hang afterwards, or go on in other
+/// threads.
 pub(super) fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
-    // A single word may be the name of a case, which runners also print when it passes.
-    let is_message = |text: &&String| text.trim().contains(' ') && !text.trim().ends_with(':');
+    // A single word may be the name of a case, which runners also print when it passes. So it matches only in the line
+    // of a failed assertion.
+    let phrases = test.fail_on.iter().filter(|text| text.trim().contains(' ') && !text.trim().ends_with(':'));
     let mut assertions = output.lines().filter(|line| line.starts_with("AssertionError"));
-    matching_line(test.fail_on.iter().filter(is_message), output).is_some()
+    matching_line(phrases, output).is_some()
         || assertions.any(|line| matching_line(test.fail_on.iter(), line).is_some())
 }
 
 /// The last line of an output that has one of these texts, and is neither quoted source code nor a runner's progress.
 fn matching_line<'a, 't>(texts: impl Iterator<Item = &'t String>, output: &'a str) -> Option<&'a str> {
+    // Patterns that match anything are ignored.
     let texts = Vec::from_iter(texts.filter(|text| !contains("", text)));
     output.lines().rfind(|line| {
         !line.starts_with([' ', '>']) && !is_progress(line) && texts.iter().any(|text| contains(line, text))
     })
 }
 
-/// Whether `fail-on` names a failure. A case alone does not name its broken connections, which a correct system causes too.
-fn is_named(test: &TestLayout, case: &str, CaseFailure { texts, kind, .. }: &CaseFailure) -> bool {
-    test.fail_on.iter().any(|pattern| match contains(&format!("{case}: "), pattern) {
-        true => *kind != FailureKind::Connection,
-        false => texts.iter().any(|text| contains(&format!("{case}: {text}"), pattern)),
+/// Whether a `fail-on` pattern matches a failure. A pattern that matches the name of the case alone does not match its
+/// broken connections, which a correct system causes too.
+fn matches_fail_on(test: &TestLayout, case: &str, CaseFailure { texts, kind, .. }: &CaseFailure) -> bool {
+    test.fail_on.iter().any(|pattern| {
+        if contains(&format!("{case}: "), pattern) {
+            *kind != FailureKind::Connection
+        } else {
+            texts.iter().any(|text| contains(&format!("{case}: {text}"), pattern))
+        }
     })
 }
 
 /// The cause with the text of `fail-on` that has matched, if that is further on in the message.
 fn cause_with_match(test: &TestLayout, case: &str, CaseFailure { cause, texts, .. }: &CaseFailure) -> Option<String> {
-    let found_in = |text: &String| test.fail_on.iter().find(|pattern| contains(&format!("{case}: {text}"), pattern));
-    let (text, pattern) =
-        texts.iter().find_map(|text| Some((text, found_in(text)?))).filter(|_| found_in(cause).is_none())?;
+    if matching_pattern(test, case, cause).is_some() {
+        return None;
+    }
+    let (text, pattern) = texts.iter().find_map(|text| Some((text, matching_pattern(test, case, text)?)))?;
+
     let first = first_line(text);
-    if found_in(&first).is_some() {
+    if matching_pattern(test, case, &first).is_some() {
         return Some(first);
     }
     let beginning = String::from_iter(first.chars().take(BEFORE_MATCH));
     Some(format!("{beginning} ... {pattern}").chars().take(TEXT_MAX).collect())
 }
 
-fn unread(of: &Execution) -> Option<String> {
-    let junit = of
-        .junit
-        .as_ref()
-        .and_then(|junit| junit.damage.as_ref())
-        .map(|why| format!("wrote JUnit that can't be read ({why})"));
-    junit.or(of.has_torn_assertion.then(|| "left half a line in the file of the Antithesis SDK".to_owned()))
+/// The first `fail-on` pattern that matches `CASE: TEXT`.
+fn matching_pattern<'a>(test: &'a TestLayout, case: &str, text: &str) -> Option<&'a String> {
+    test.fail_on.iter().find(|pattern| contains(&format!("{case}: {text}"), pattern))
+}
+
+/// Describes a result file of an execution that cannot be read.
+fn damaged_file(execution: &Execution) -> Option<String> {
+    if let Some(junit) = &execution.junit
+        && let Some(why) = &junit.damage
+    {
+        return Some(format!("wrote JUnit that can't be read ({why})"));
+    }
+    execution.has_torn_assertion.then(|| "left half a line in the file of the Antithesis SDK".to_owned())
 }

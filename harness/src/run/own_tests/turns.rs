@@ -1,25 +1,33 @@
-//! Which tests run when: one after the other before the faults and after the heal, and side by side in between.
+//! Schedules the user's test commands. One run of a command is an *execution*.
+//!
+//! - Before the faults, and after they are *healed*, tests run one at a time from a queue. `Cleanup` (after failed
+//!   load) and `Settled` (which shows that the system has recovered) are retried until they succeed.
+//! - In between, in the *main phase*, the `During` tests run again and again as *load*. `Free` ones run side by side.
+//!   The others are Antithesis *drivers*, which are drawn at random, and whose `Manner` limits what may run with them.
+//!
+//! A test that *judges* causes a violation if it fails. One with `until_end` is not meant to finish.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::json;
 use temblor_workloads::chance::mix;
 
-use super::executions::Execution;
+use super::executions::{Execution, Origin};
 use super::{Context, OwnTests};
 use crate::host::text::seconds;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
-use crate::run::order::Order;
 use crate::run::phases::Phase;
 use crate::run::phases::closing::Conclusion;
 use crate::run::recorder::Type;
 use crate::systems::daemons::test_commands::{Manner, TestLayout, When};
 
 /// The interval at which a phase of tests checks its condition, in ns.
-const LOOK_NS: u64 = 10_000_000;
-/// The pause before a test runs again after a success, and after anything else, in ns.
-const PAUSES_NS: [u64; 2] = [50_000_000, 200_000_000];
+const POLL_NS: u64 = 10_000_000;
+/// The pause before a test runs again after a success, in ns.
+const PAUSE_AFTER_SUCCESS_NS: u64 = 50_000_000;
+/// The pause before a test runs again after any other outcome, in ns.
+const PAUSE_AFTER_FAILURE_NS: u64 = 200_000_000;
 
 /// Load may take so many times as long as it has taken to pass, and the time to settle.
 const SLOWDOWN: u64 = 3;
@@ -29,7 +37,7 @@ const ENDLESS_NS: u64 = 5_000_000_000;
 /// One copy of a test on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::run) struct Slot {
-    /// Its position in the layout.
+    /// The index of the test in the system's list of tests.
     pub test: usize,
     pub node: usize,
     pub copy: usize,
@@ -38,28 +46,31 @@ pub(in crate::run) struct Slot {
 /// The progress of a run's tests.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Turns {
-    /// Those that have yet to run before the faults, or after them.
+    /// The tests that have yet to run one at a time.
     queue: VecDeque<Slot>,
-    /// When each slot may run again, and the next driver, in ns.
+    /// When each free test may run again, in ns; `u64::MAX` while it is running.
     next_ns: BTreeMap<Slot, u64>,
+    /// When the next driver may begin, in ns.
     driver_ns: u64,
+    /// The number of drivers that have begun.
     drivers: u64,
-    /// The longest time that each has taken to pass, by its name, in ns.
+    /// The longest time that each test has taken to pass, by its name, in ns.
     pub passed: BTreeMap<String, u64>,
-    /// Whether no more begin during the faults.
+    /// Whether no more load may begin.
     pub is_closed: bool,
-    /// Whether one of those has not ended by itself.
+    /// Whether some execution was cancelled or hit by a fault, instead of ending by itself.
     pub was_cut: bool,
     /// The tests that have ended at least once during the faults.
-    repeated: BTreeSet<usize>,
+    ended_once: BTreeSet<usize>,
     /// Whether load has failed since the last cleanup.
-    is_dirty: bool,
+    needs_cleanup: bool,
     /// Since when the first of the queue has been tried in vain, and when it is tried again, in ns.
     retry_ns: Option<(u64, u64)>,
-    /// Whether it has had its limit.
+    /// Whether the retried test has used up its time limit, so that its current attempt is the last.
     pub is_last_attempt: bool,
+    /// Whether a test has failed before any fault, which points to a mistake in the set-up.
     pub has_mistake: bool,
-    /// Whether the SDK has said that the set-up is complete.
+    /// Whether the Antithesis SDK has reported that the set-up is complete.
     pub is_set_up: bool,
     /// When the heal began, in ns.
     pub healed_ns: u64,
@@ -69,26 +80,24 @@ impl OwnTests {
     /// When a test has to be looked at next, in ns.
     pub(in crate::run) fn next_test_ns(&self, now_ns: u64) -> Option<u64> {
         let limits = self.executions.running.values().map(|execution| execution.until_ns);
-        let pauses = self
-            .turns
-            .next_ns
-            .values()
-            .copied()
-            .chain([self.turns.driver_ns])
-            .chain(self.turns.retry_ns.map(|(_, next_ns)| next_ns));
+        let retry_ns = self.turns.retry_ns.map(|(_, next_ns)| next_ns);
+        let pauses = self.turns.next_ns.values().copied().chain([self.turns.driver_ns]).chain(retry_ns);
         limits.chain(pauses).filter(|at_ns| (now_ns + 1..u64::MAX).contains(at_ns)).min()
     }
 
-    /// Whether a test from the main phase is still running. Load that has never ended by itself gets the time to settle.
+    /// Whether a test from the main phase is still running. Once the time to settle is over, cancels the tests that may
+    /// never finish: endless ones, and load that has never passed.
     fn awaits_load(&mut self, cx: &mut Context<'_>) -> bool {
         let is_late = cx.now_ns >= self.executions.healed_ns.unwrap_or(0) + cx.bound_ms * 1_000_000;
         let running = self.executions.running.iter();
-        let endless = running.filter(|(_, of)| {
-            is_late && (of.test.until_end || !of.test.judges && !self.turns.passed.contains_key(&of.test.name))
+        let endless = running.filter(|(_, execution)| {
+            is_late
+                && (execution.test.until_end
+                    || !execution.test.judges && !self.turns.passed.contains_key(&execution.test.name))
         });
-        Vec::from_iter(endless.map(|(id, _)| *id))
-            .into_iter()
-            .for_each(|id| self.cancel(cx, id, Some("the faults were over")));
+        for id in Vec::from_iter(endless.map(|(id, _)| *id)) {
+            self.cancel(cx, id, Some("the faults were over"));
+        }
         !self.executions.running.is_empty()
     }
 }
@@ -100,14 +109,16 @@ impl Conductor<'_> {
             return self.begin_main_phase();
         }
         self.own_tests.turns.queue = self.slots(|test| test.when == When::Before).into();
-        // A command that never succeeds is a mistake, and must not look like the harm of a fault.
+
+        // `Settled` commands run now too: one that never succeeds is a mistake, and must not be blamed on a fault.
         self.own_tests.turns.queue.extend(self.slots(|test| test.when == When::Settled));
-        self.look_at_preparation(self.now_ns);
+        self.poll_preparation(self.now_ns);
     }
 
-    /// Goes on with them. The nodes were ready at this time.
-    pub(in crate::run) fn look_at_preparation(&mut self, since_ns: u64) {
-        self.phases.enter(Phase::Preparing { look_ns: self.now_ns + LOOK_NS, since_ns });
+    /// Advances the tests before the faults, and then begins the main phase. The nodes were ready at `since_ns`.
+    pub(in crate::run) fn poll_preparation(&mut self, since_ns: u64) {
+        self.phases.enter(Phase::Preparing { poll_ns: self.now_ns + POLL_NS, since_ns });
+
         if self.layout.awaits_setup && !self.own_tests.turns.is_set_up {
             if self.now_ns < since_ns + self.task.ready_ns() {
                 return;
@@ -117,6 +128,7 @@ impl Conductor<'_> {
             self.report.notes.push(format!("no process called setup_complete within {within} s; {advice}"));
             self.own_tests.turns.is_set_up = true;
         }
+
         if self.own_tests.turns.has_mistake {
             self.recorder.nemesis(Type::Ok, "drained", &json!({}));
             self.phases.enter(Phase::Over);
@@ -127,9 +139,17 @@ impl Conductor<'_> {
 
     /// Begins the next test of the queue if none of it is running. Returns whether any is left then.
     fn run_next_in_turn(&mut self) -> bool {
-        let is_busy =
-            self.own_tests.executions.running.values().any(|of| !matches!(of.test.when, When::During | When::Script));
-        let Some(&slot) = self.own_tests.turns.queue.front().filter(|_| !is_busy) else { return is_busy };
+        let is_busy = self
+            .own_tests
+            .executions
+            .running
+            .values()
+            .any(|execution| !matches!(execution.test.when, When::During | When::Script));
+        if is_busy {
+            return true;
+        }
+        let Some(&slot) = self.own_tests.turns.queue.front() else { return false };
+
         let (since_ns, next_ns) = self.own_tests.turns.retry_ns.unwrap_or((self.now_ns, 0));
         if next_ns <= self.now_ns && (!self.is_in_main_phase() || self.may_run(slot)) {
             self.own_tests.turns.queue.pop_front();
@@ -140,20 +160,21 @@ impl Conductor<'_> {
         true
     }
 
-    fn slots(&self, is_meant: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
-        self.slots_of(&self.layout.tests, is_meant)
+    fn slots(&self, is_selected: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
+        self.slots_of(&self.layout.tests, is_selected)
     }
 
     /// The copies of these tests on their nodes. After the heal, only nodes that run count.
-    pub(super) fn slots_of(&self, tests: &[TestLayout], is_meant: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
+    pub(super) fn slots_of(&self, tests: &[TestLayout], is_selected: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
         let mut slots = Vec::new();
-        for (test, of) in tests.iter().enumerate().filter(|(_, of)| is_meant(of)) {
-            let nodes = self.layout.roles[of.role].nodes.iter().copied();
+        for (test, layout) in tests.iter().enumerate().filter(|(_, layout)| is_selected(layout)) {
+            let nodes = self.layout.roles[layout.role].nodes.iter().copied();
             let nodes = nodes.filter(|node| {
-                self.cluster().is_member(*node) && (!self.phases.heals() || self.cluster().is_reached(*node))
+                self.cluster().is_member(*node)
+                    && (!self.phases.has_heal_begun() || self.cluster().is_reachable_member(*node))
             });
-            for (_, node) in nodes.enumerate().filter(|(nth, _)| of.which.has(*nth)) {
-                slots.extend((0..of.copies).map(|copy| Slot { test, node, copy }));
+            for (_, node) in nodes.enumerate().filter(|(nth, _)| layout.which.has(*nth)) {
+                slots.extend((0..layout.copies).map(|copy| Slot { test, node, copy }));
             }
         }
         slots
@@ -172,9 +193,8 @@ impl Conductor<'_> {
         if self.clean_up() {
             return;
         }
-        let is_free =
-            |test: &TestLayout| matches!(test.when, When::During | When::Script) && test.manner == Manner::Free;
-        for slot in self.slots(is_free) {
+
+        for slot in self.slots(|test| matches!(test.when, When::During | When::Script) && test.manner == Manner::Free) {
             if self.may_run(slot)
                 && self.own_tests.turns.next_ns.get(&slot).is_none_or(|next_ns| *next_ns <= self.now_ns)
             {
@@ -182,6 +202,7 @@ impl Conductor<'_> {
                 self.execute_in(slot);
             }
         }
+
         while let Some(slot) = self.next_driver() {
             self.own_tests.turns.drivers += 1;
             self.execute_in(slot);
@@ -190,28 +211,32 @@ impl Conductor<'_> {
 
     /// Cleans up after failed load, once all load has ended. Returns whether new load has to wait.
     fn clean_up(&mut self) -> bool {
-        let is_busy = |of: &Execution| of.ends_by_itself(self.now_ns) || of.test.when == When::Cleanup;
-        if self.own_tests.turns.is_dirty && !self.own_tests.executions.running.values().any(is_busy) {
-            (self.own_tests.turns.is_dirty, self.own_tests.turns.queue) =
-                (false, self.slots(|test| test.when == When::Cleanup).into());
+        let mut running = self.own_tests.executions.running.values();
+        if self.own_tests.turns.needs_cleanup
+            && !running.any(|execution| execution.ends_by_itself(self.now_ns) || execution.test.when == When::Cleanup)
+        {
+            self.own_tests.turns.needs_cleanup = false;
+            self.own_tests.turns.queue = self.slots(|test| test.when == When::Cleanup).into();
         }
-        self.own_tests.turns.is_dirty || self.run_next_in_turn()
+        self.own_tests.turns.needs_cleanup || self.run_next_in_turn()
     }
 
     /// Whether the first execution of some load has not yet run for as long as the same test took before the faults.
     pub(in crate::run) fn has_uncovered_load(&self) -> bool {
-        self.own_tests.executions.running.values().any(|of| {
-            let alike = self
-                .layout
-                .tests
-                .iter()
-                .filter(|test| test.name == of.test.name || test.invocation == of.test.invocation);
-            let took_ns = alike.filter_map(|test| self.own_tests.turns.passed.get(&test.name)).max();
-            let is_first = of.slot.is_ok_and(|slot| !self.own_tests.turns.repeated.contains(&slot.test));
-            is_first
-                && of.ends_by_itself(self.now_ns)
-                && took_ns.is_some_and(|took_ns| self.now_ns < of.begun_ns + took_ns)
-        })
+        self.own_tests.executions.running.values().any(|execution| self.is_early_in_first_execution(execution))
+    }
+
+    fn is_early_in_first_execution(&self, execution: &Execution) -> bool {
+        let Origin::Test(slot) = execution.origin else { return false };
+        if self.own_tests.turns.ended_once.contains(&slot.test) || !execution.ends_by_itself(self.now_ns) {
+            return false;
+        }
+
+        // Any test with the same name or the same command shows how long this one takes.
+        let TestLayout { name, invocation, .. } = &execution.test;
+        let alike = self.layout.tests.iter().filter(|test| test.name == *name || test.invocation == *invocation);
+        let took_ns = alike.filter_map(|test| self.own_tests.turns.passed.get(&test.name)).max();
+        took_ns.is_some_and(|took_ns| self.now_ns < execution.begun_ns + took_ns)
     }
 
     /// Whether every test of the load has ended once. Those that run for ever, or by chance, get a few seconds.
@@ -221,12 +246,13 @@ impl Conductor<'_> {
         self.own_tests.turns.is_closed
             || self.overdue_test().is_some()
             || load.all(|(at, test)| {
-                self.own_tests.turns.repeated.contains(&at)
+                self.own_tests.turns.ended_once.contains(&at)
                     || is_late && (test.until_end || test.manner != Manner::Free)
             })
     }
 
-    /// A test that a fault has held up beyond its limit. That limit counts from the heal, so the fault must not wait for the test.
+    /// A test that a fault has held up beyond its limit. That limit counts from the heal, so the fault must not wait
+    /// for the test.
     pub(in crate::run) fn overdue_test(&self) -> Option<&str> {
         let mut running = self.own_tests.executions.running.values();
         let overdue = running.find(|execution| {
@@ -238,7 +264,7 @@ impl Conductor<'_> {
 
     /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.
     pub(in crate::run) fn resume_load(&mut self) {
-        // A crash state replays a run that had no such fault.
+        // A closed-loop plan keeps its pauses, because it replays a run that had no such fault.
         if self.layout.tests.is_empty() || self.task.plan.surroundings.closed_loop {
             return;
         }
@@ -247,6 +273,7 @@ impl Conductor<'_> {
         self.advance_tests();
     }
 
+    /// Whether the node of a slot is ready, and is not paused or shutting down.
     pub(super) fn may_run(&self, Slot { node, .. }: Slot) -> bool {
         let state = &self.nodes[node];
         state.stage == Stage::Ready
@@ -257,20 +284,26 @@ impl Conductor<'_> {
 
     fn execute_in(&mut self, slot: Slot) {
         let mut test = self.layout.tests[slot.test].clone();
-        // Load that hangs on a dead connection would leave the next faults without any.
-        if let Some(took_ns) =
-            self.own_tests.turns.passed.get(&test.name).filter(|_| !test.judges && self.is_in_main_phase())
+
+        // Load gets a tighter limit once its duration is known. If it hung on a dead connection, it would leave the
+        // next faults without any.
+        if !test.judges
+            && self.is_in_main_phase()
+            && let Some(took_ns) = self.own_tests.turns.passed.get(&test.name)
         {
             test.limit_us =
                 test.limit_us.min((SLOWDOWN * took_ns + self.task.bound_ms * 1_000_000) / 1_000_000 * 1_000 + 1_000);
         }
+
+        // The last attempt of a `Settled` command must pass. Nothing must pass on a cluster that has failed to start,
+        // which a script may still look at.
         test.judges |= test.when == When::Settled && self.own_tests.turns.is_last_attempt;
-        // A script may look at a cluster that has failed to start.
         test.judges &= !self.scripts.has_failed_start;
+
         if test.when == When::Script {
             self.announce_cluster();
         }
-        self.execute(test, slot.node, Ok(slot));
+        self.execute(test, slot.node, Origin::Test(slot), Vec::new());
     }
 
     /// The driver whose turn it is, if those that are running leave room for it.
@@ -278,12 +311,16 @@ impl Conductor<'_> {
         let drivers = self.slots(|test| test.when == When::During && test.manner != Manner::Free);
         let drivers = Vec::from_iter(drivers.into_iter().filter(|slot| slot.copy == 0));
         let drawn = mix(self.task.plan.seed, &[self.own_tests.turns.drivers]).checked_rem(drivers.len() as u64)?;
-        let (slot, running) = (drivers[drawn as usize], self.own_tests.executions.running.values());
-        let (test, others) = (&self.layout.tests[slot.test], Vec::from_iter(running.map(|of| of.test.manner)));
-        let count = |manner| others.iter().filter(|other| **other == manner).count();
+        let slot = drivers[drawn as usize];
+        let test = &self.layout.tests[slot.test];
+
+        let running = &self.own_tests.executions.running;
+        let serial = running.values().filter(|execution| execution.test.manner == Manner::Serial).count();
+        let parallel = running.values().filter(|execution| execution.test.manner == Manner::Parallel).count();
         let has_room = match test.manner {
-            Manner::Parallel => count(Manner::Serial) == 0 && count(Manner::Parallel) < test.copies,
-            Manner::Serial => count(Manner::Serial) + count(Manner::Parallel) == 0,
+            Manner::Parallel => serial == 0 && parallel < test.copies,
+            Manner::Serial => serial + parallel == 0,
+            // A singleton runs once, as the only driver.
             _ => self.own_tests.turns.drivers == 0,
         };
         (has_room && self.may_run(slot) && self.own_tests.turns.driver_ns <= self.now_ns).then_some(slot)
@@ -291,28 +328,28 @@ impl Conductor<'_> {
 
     /// Handles the end of an execution in a slot.
     pub(super) fn end_turn(&mut self, slot: Slot, kind: Type, took_ns: u64) {
-        let (test, next_ns) = (&self.layout.tests[slot.test], self.now_ns + PAUSES_NS[usize::from(kind != Type::Ok)]);
+        let test = &self.layout.tests[slot.test];
         if kind == Type::Ok {
             let longest_ns = self.own_tests.turns.passed.entry(test.name.clone()).or_default();
             *longest_ns = took_ns.max(*longest_ns);
         }
         if test.when == When::During {
-            self.own_tests.turns.repeated.insert(slot.test);
-            self.own_tests.turns.is_dirty |=
+            self.own_tests.turns.ended_once.insert(slot.test);
+            self.own_tests.turns.needs_cleanup |=
                 kind != Type::Ok && self.layout.tests.iter().any(|test| test.when == When::Cleanup);
         }
+
+        let next_ns = self.now_ns + if kind == Type::Ok { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
         match (test.when, test.manner) {
             (When::During, Manner::Free) => _ = self.own_tests.turns.next_ns.insert(slot, next_ns),
             (When::During, _) => self.own_tests.turns.driver_ns = next_ns,
             (When::Script, _) => self.end_script(),
             (When::Cleanup | When::Settled, _) if kind != Type::Ok && !self.own_tests.turns.is_last_attempt => {
                 self.own_tests.turns.queue.push_front(slot);
-                self.own_tests.turns.retry_ns = Some((
-                    self.own_tests.turns.retry_ns.map_or(self.now_ns - took_ns, |(since_ns, _)| since_ns),
-                    next_ns,
-                ));
+                let since_ns = self.own_tests.turns.retry_ns.map_or(self.now_ns - took_ns, |(since_ns, _)| since_ns);
+                self.own_tests.turns.retry_ns = Some((since_ns, next_ns));
             }
-            // Tests would only stumble over what is left.
+            // After a failed cleanup the remaining tests are dropped: they would only stumble over what is left.
             (When::Cleanup, _) if kind != Type::Ok => self.own_tests.turns.queue.clear(),
             (When::Cleanup | When::Settled, _) => self.own_tests.turns.retry_ns = None,
             _ => {}
@@ -328,31 +365,34 @@ impl Conductor<'_> {
     }
 
     /// Lets no more tests begin, if they ask for faults. Returns whether the main phase goes on for one that still may.
-    pub(in crate::run) fn close_tests(&mut self) -> bool {
+    pub(in crate::run) fn extend_for_scripted_tests(&mut self) -> bool {
         self.own_tests.turns.is_closed |= self.scripts.has_faults();
         let is_running =
             self.own_tests.executions.running.values().any(|execution| execution.ends_by_itself(self.now_ns));
-        let goes_on = is_running && self.scripts.has_faults() && !self.phases.is_in_a_hurry();
+        let goes_on = is_running && self.scripts.has_faults() && !self.phases.is_plan_abandoned();
         if goes_on {
-            self.phases.enter(Phase::Main(self.now_ns + LOOK_NS));
+            self.phases.enter(Phase::Main(self.now_ns + POLL_NS));
         }
         goes_on
     }
 
     /// Ends, at the heal, the tests that must not go on.
-    pub(in crate::run) fn heal_tests(&mut self) {
+    pub(in crate::run) fn stop_tests_at_heal(&mut self) {
         self.own_tests.turns.healed_ns = self.now_ns;
-        let has = |manner| self.layout.tests.iter().any(|test| test.manner == manner);
-        let ends_all = has(Manner::Eventually) && !has(Manner::Finally) || self.phases.is_in_a_hurry();
-        let ended = self
-            .own_tests
-            .executions
-            .running
-            .iter()
-            .filter(|(_, of)| ends_all || matches!(of.test.when, When::Script | When::Cleanup));
-        Vec::from_iter(ended.map(|(id, _)| *id))
-            .into_iter()
-            .for_each(|id| self.cancel(id, Some("the faults were over")));
+
+        // An `Eventually` test ends all others, unless a `Finally` test needs them to end by themselves.
+        let ends_all = (self.has_test_with(Manner::Eventually) && !self.has_test_with(Manner::Finally))
+            || self.phases.is_plan_abandoned();
+        let running = self.own_tests.executions.running.iter();
+        let ended =
+            running.filter(|(_, execution)| ends_all || matches!(execution.test.when, When::Script | When::Cleanup));
+        for id in Vec::from_iter(ended.map(|(id, _)| *id)) {
+            self.cancel(id, Some("the faults were over"));
+        }
+    }
+
+    fn has_test_with(&self, manner: Manner) -> bool {
+        self.layout.tests.iter().any(|test| test.manner == manner)
     }
 
     pub(in crate::run) fn has_final_tests(&self) -> bool {
@@ -368,31 +408,46 @@ impl Conductor<'_> {
             && !self.own_tests.turns.has_mistake
     }
 
-    /// Waits for the tests that are still running, and then runs those that come after the heal.
-    pub(in crate::run) fn look_at_final_tests(&mut self, conclusion: Conclusion, since_ns: Option<u64>) {
-        let look_ns = self.now_ns + LOOK_NS;
+    /// Waits for the load to end, and then runs the tests after the heal. `since_ns` is when those began, if they have.
+    /// `conclusion`, the result of the final reads, is only passed on.
+    pub(in crate::run) fn poll_final_tests(&mut self, conclusion: Conclusion, since_ns: Option<u64>) {
+        let poll_ns = self.now_ns + POLL_NS;
         if since_ns.is_none() && self.with_own_tests(OwnTests::awaits_load) {
-            self.phases.enter(Phase::Judging { look_ns, since_ns, conclusion });
+            self.phases.enter(Phase::FinalTests { poll_ns, since_ns, conclusion });
             return;
         }
-        let is_dirty = since_ns.is_none()
-            && (!std::mem::take(&mut self.own_tests.turns.queue).is_empty() || self.own_tests.turns.is_dirty);
-        if since_ns.is_none() && !self.phases.is_interrupted() && !self.own_tests.turns.has_mistake {
-            let has_finally = self.layout.tests.iter().any(|test| test.manner == Manner::Finally);
-            let left_out =
-                if has_finally && !self.own_tests.turns.was_cut { Manner::Eventually } else { Manner::Finally };
-            let order = [When::Cleanup, When::Settled, When::After].into_iter().skip(usize::from(!is_dirty));
-            self.own_tests.turns.queue =
-                order.flat_map(|when| self.slots(|test| test.when == when && test.manner != left_out)).collect();
-            self.own_tests.turns.retry_ns = None;
-            self.orders.push(Order::Watch);
+        if since_ns.is_none() {
+            self.queue_final_tests();
         }
+
         let since_ns = since_ns.unwrap_or(self.now_ns);
         if !self.own_tests.turns.has_mistake && self.run_next_in_turn() {
-            self.phases.enter(Phase::Judging { look_ns, since_ns: Some(since_ns), conclusion });
+            self.phases.enter(Phase::FinalTests { poll_ns, since_ns: Some(since_ns), conclusion });
         } else {
-            self.orders.push(Order::Weigh);
-            self.phases.enter(Phase::Judged(since_ns, conclusion));
+            self.await_lag_report(Phase::LagAfterTests(since_ns, conclusion));
         }
+    }
+
+    /// Replaces the queue with the tests after the heal, preceded by a cleanup if one is needed or unfinished.
+    fn queue_final_tests(&mut self) {
+        let needs_cleanup = !self.own_tests.turns.queue.is_empty() || self.own_tests.turns.needs_cleanup;
+        self.own_tests.turns.queue.clear();
+        if self.phases.is_interrupted() || self.own_tests.turns.has_mistake {
+            return;
+        }
+
+        // `Finally` tests take the place of `Eventually` tests if all load has ended by itself.
+        let runs_finally = self.has_test_with(Manner::Finally) && !self.own_tests.turns.was_cut;
+        let left_out = if runs_finally { Manner::Eventually } else { Manner::Finally };
+        for when in [When::Cleanup, When::Settled, When::After] {
+            if when != When::Cleanup || needs_cleanup {
+                let slots = self.slots(|test| test.when == when && test.manner != left_out);
+                self.own_tests.turns.queue.extend(slots);
+            }
+        }
+        self.own_tests.turns.retry_ns = None;
+
+        // A busy host may excuse a test that misses its limit.
+        self.start_measuring_lag();
     }
 }

@@ -1,4 +1,6 @@
-//! What a run is waiting for, in case it is cut short from outside.
+//! Describes what a run is waiting for at the moment that it is interrupted.
+//!
+//! Whoever cut the run short can then tell a node that hangs after its restart from a run that was merely long.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,13 +11,15 @@ use crate::run::nodes::state::Stage;
 /// What a run waited for when it was interrupted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Awaited {
+    /// The words that complete "waited for ...".
     pub what: String,
-    /// Whether it had waited for longer than a healthy system needs.
+    /// Whether the run had waited for longer than a healthy system needs.
     pub is_overdue: bool,
 }
 
 impl Conductor<'_> {
-    /// The longest that a node has been starting without getting ready since, in ns. A fault may have restarted it meanwhile.
+    /// The longest that a node has been starting without getting ready since, in ns. A fault may have restarted it
+    /// meanwhile.
     pub(in crate::run) fn unready_ns(&self, node: usize) -> u64 {
         let state = &self.nodes[node];
         match state.stage {
@@ -25,31 +29,40 @@ impl Conductor<'_> {
         }
     }
 
+    /// Describes the current wait: for the node that has been unready the longest, or else for the end of the phase.
     pub(in crate::run) fn awaited(&self) -> Awaited {
-        if let Some((waited_ns, node)) =
-            (0..self.nodes.len()).map(|node| (self.unready_ns(node), node)).max().filter(|(ns, _)| *ns > 0)
+        let slowest = (0..self.nodes.len()).map(|node| (self.unready_ns(node), node)).max();
+        if let Some((waited_ns, node)) = slowest
+            && waited_ns > 0
         {
-            // Under faults a node may have a reason not to get ready.
-            let usual_ns = (self.task.bound_ms * 1_000_000).max(5 * self.report.main_phase_ns);
-            let is_undisturbed = self.nemesis.is_undisturbed()
-                && (self.nodes.len() == 1
-                    || self.now_ns.saturating_sub(self.due_ns(self.task.plan.length_us)) > usual_ns);
             let what = format!("{} to get ready, for {} s", self.name(node), waited_ns / 1_000_000_000);
-            return Awaited {
-                what,
-                is_overdue: is_undisturbed && self.nodes[node].incarnation > 1 && waited_ns > usual_ns,
-            };
+            return Awaited { what, is_overdue: self.is_restart_overdue(node, waited_ns) };
         }
+
         let what = match self.phases.current {
-            Phase::Starting(_) | Phase::Excusing => "the setup",
-            Phase::Preparing { .. } | Phase::Judging { .. } | Phase::Judged(..) => "a test",
-            Phase::Comparing(..) | Phase::Compared(_) => "the replicas to agree",
+            Phase::Starting(_) | Phase::LagAfterStart => "the setup",
+            Phase::Preparing { .. } | Phase::FinalTests { .. } | Phase::LagAfterTests(..) => "a test",
+            Phase::Comparing(..) | Phase::LagAfterComparison(_) => "the replicas to agree",
             Phase::Main(_) => "the end of its plan",
             Phase::Waiting(_) => "the system, before its next scene",
-            Phase::Healing { .. } | Phase::ExcusingRestart { .. } => "its faults to end",
-            Phase::Draining(_) | Phase::Weighing { .. } => "the system to serve and catch up after the heal",
+            Phase::Healing { .. } | Phase::LagAfterHeal { .. } => "its faults to end",
+            Phase::Draining(_) | Phase::LagAfterDrain { .. } => "the system to serve and catch up after the heal",
             _ => "its final requests",
         };
         Awaited { what: what.to_owned(), is_overdue: false }
+    }
+
+    /// Whether a node was restarted, and has been unready for longer than faults or a slow start can explain.
+    fn is_restart_overdue(&self, node: usize, waited_ns: u64) -> bool {
+        let settle_ns = self.task.bound_ms * 1_000_000;
+        let first_start_ns = self.report.main_phase_ns;
+        let allowed_ns = settle_ns.max(5 * first_start_ns);
+
+        // Under faults a node may have a reason not to get ready. So none may be active, and in a cluster the plan
+        // must also have been over for the allowed time.
+        let is_undisturbed = self.nemesis.is_undisturbed()
+            && (self.nodes.len() == 1
+                || self.now_ns.saturating_sub(self.due_ns(self.task.plan.length_us)) > allowed_ns);
+        is_undisturbed && self.nodes[node].incarnation > 1 && waited_ns > allowed_ns
     }
 }

@@ -1,4 +1,10 @@
-//! The end of a run: which nodes stayed silent, whether the machine was too busy, and the last line of the history.
+//! Ends a run, from its final reads to `drained`, the last line of the history.
+//!
+//! Before this, the *drain* gave the healed system time to meet its *obligations*: the deliveries that it still owed.
+//! Unmet obligations and unanswered requests count against the system, unless *lateness* (waiting for a CPU on a busy
+//! host) or an overloaded node explains them. `drained` is then `info` instead of `ok`.
+//!
+//! The remaining steps are the final writes (the *rewrite*), the user's final tests and a comparison of the replicas.
 
 use serde_json::{Map, Value, json};
 use temblor_workloads::plan::Plan;
@@ -8,7 +14,7 @@ use super::drain::Drain;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 use crate::run::nemesis::Nemesis;
-use crate::run::order::{Lateness, Order};
+use crate::run::order::Lateness;
 use crate::run::recorder::Type;
 use crate::run::requests::TIMEOUT_NS;
 use crate::run::requests::clients::Pending;
@@ -19,78 +25,103 @@ use crate::store::record::facts::Blame;
 pub(in crate::run) struct Conclusion {
     /// Whether nothing is owed.
     met: bool,
-    /// The type and the value of the last line.
+    /// The type of the `drained` line.
     pub(super) kind: Type,
+    /// The value of the `drained` line so far.
     pub(super) value: Value,
 }
 
 impl Conductor<'_> {
-    /// Ends the final reads. `of_reads` is the lateness during them.
-    pub(in crate::run) fn close(&mut self, met: bool, of_reads: Lateness) {
-        let of_restart = self.phases.restart_lateness.filter(|_| self.awaits_restart());
-        let lateness = of_restart.unwrap_or(self.report.lateness);
-        // A node that still works through old requests is overloaded, not silent.
-        let is_behind = |node: &usize| self.nodes[*node].served_late_ns.is_some_and(|ns| self.now_ns - ns < TIMEOUT_NS);
-        let owes_replies =
-            |node: &usize| !self.nodes[*node].ignored.is_empty() || self.requests.clients().is_asked_since(*node, 0);
-        let overloaded = (0..self.nodes.len()).filter(is_behind).find(owes_replies);
-        let is_late = of_restart.is_some()
-            || overloaded.is_some()
-            || lateness.excuses(self.task.bound_ms * 1_000_000)
-            || of_reads.excuses(TIMEOUT_NS);
-
-        // Lateness may explain why a node is silent, but it doesn't show that the node works.
-        let mut maybe_silent = Vec::new();
-        if is_late {
-            let silent = (0..self.nodes.len()).filter(|node| self.missed_requests(*node) > 0 && !is_behind(node));
-            maybe_silent
-                .extend(silent.filter(|node| self.nodes[*node].impaired_by.is_none()).map(|node| self.name(node)));
-        } else {
-            self.report_silence();
-        }
-        self.abandon(None, ("timeout", "no answer by the end of the drain"));
-        if !self.phases.has_request_notes {
-            self.phases.has_request_notes = true;
-            self.note_errors();
-            self.with_nemesis(Nemesis::note_untested_durability);
-        }
-        let unmet = self.obligations.unmet();
-        let (kind, mut value) = match (met && maybe_silent.is_empty(), is_late) {
-            (true, _) => (Type::Ok, json!({})),
-            (false, false) => (Type::Ok, json!({ "unmet": unmet })),
-            (false, true) => {
-                let late_us = lateness.worst_us().max(of_reads.worst_us());
-                let mut value = json!({ "unmet": unmet, "late_us": late_us });
-                match overloaded {
-                    Some(node) => value["overloaded"] = json!(self.name(node)),
-                    None => _ = self.recorder.blame.get_or_insert(Blame::Host),
-                }
-                (Type::Info, value)
-            }
-        };
-        self.record_overdue(&mut value);
-        if !maybe_silent.is_empty() {
-            value["maybe_silent"] = json!(maybe_silent);
-        }
+    /// Ends the final reads and begins the next step. `met` means that no obligation is left.
+    pub(in crate::run) fn close(&mut self, met: bool, read_lateness: Lateness) {
+        let mut conclusion = self.conclude_reads(met, read_lateness);
         if !self.phases.readiness.unready.is_empty() {
-            value["unready"] = json!(self.phases.readiness.unready);
+            conclusion.value["unready"] = json!(self.phases.readiness.unready);
         }
         let publishers = Vec::from_iter(self.publishers().into_iter().map(|node| self.name(node)));
         if !publishers.is_empty() {
-            value["senders_only"] = json!(publishers);
+            conclusion.value["senders_only"] = json!(publishers);
         }
-        let conclusion = Conclusion { met, kind, value };
+
+        // Nodes that the plan left out of the heal may return, depending on how the others have done.
         self.decide_return(&conclusion);
-        if kind == Type::Ok && self.begin_rewrite() {
+        if conclusion.kind == Type::Ok && self.begin_rewrite() {
             self.compare_and_rewrite(conclusion);
         } else {
             self.conclude_run(conclusion);
         }
     }
 
+    /// Times out the open requests, and decides whether the system is to blame for what is missing.
+    fn conclude_reads(&mut self, met: bool, read_lateness: Lateness) -> Conclusion {
+        // Lateness during the heal matters only if a restarted node is still not ready.
+        let restart_lateness = if self.awaits_restart() { self.phases.restart_lateness } else { None };
+        let lateness = restart_lateness.unwrap_or(self.report.lateness);
+        let overloaded = (0..self.nodes.len()).find(|node| self.has_backlog(*node) && self.owes_replies(*node));
+        let is_late = restart_lateness.is_some()
+            || overloaded.is_some()
+            || lateness.excuses(self.task.bound_ms * 1_000_000)
+            || read_lateness.excuses(TIMEOUT_NS);
+
+        // Lateness may explain why a node is silent, but it doesn't show that the node works.
+        let mut maybe_silent = Vec::new();
+        if is_late {
+            maybe_silent = self.possibly_silent_nodes();
+        } else {
+            self.report_silence();
+        }
+        self.abandon(None, ("timeout", "no answer by the end of the drain"));
+
+        // A run may have several rounds of final reads, but gets these notes once.
+        if !self.phases.has_request_notes {
+            self.phases.has_request_notes = true;
+            self.note_errors();
+            self.with_nemesis(Nemesis::note_untested_durability);
+        }
+
+        let unmet = self.obligations.unmet();
+        let (kind, mut value) = if met && maybe_silent.is_empty() {
+            (Type::Ok, json!({}))
+        } else if !is_late {
+            (Type::Ok, json!({ "unmet": unmet }))
+        } else {
+            let late_us = lateness.worst_us().max(read_lateness.worst_us());
+            let mut value = json!({ "unmet": unmet, "late_us": late_us });
+            match overloaded {
+                Some(node) => value["overloaded"] = json!(self.name(node)),
+                None => _ = self.recorder.blame.get_or_insert(Blame::Host),
+            }
+            (Type::Info, value)
+        };
+
+        self.record_overdue(&mut value);
+        if !maybe_silent.is_empty() {
+            value["maybe_silent"] = maybe_silent.into_iter().map(|node| self.name(node)).collect();
+        }
+        Conclusion { met, kind, value }
+    }
+
+    /// Whether a node has recently served a request that had timed out. Such a node is overloaded, not silent.
+    fn has_backlog(&self, node: usize) -> bool {
+        self.nodes[node].served_late_ns.is_some_and(|ns| self.now_ns - ns < TIMEOUT_NS)
+    }
+
+    /// Whether a node has requests that timed out without a reply, or are still open.
+    fn owes_replies(&self, node: usize) -> bool {
+        !self.nodes[node].ignored.is_empty() || self.requests.clients().is_asked_since(node, 0)
+    }
+
+    /// The nodes with missed requests that neither a backlog nor a disk fault explains.
+    fn possibly_silent_nodes(&self) -> Vec<usize> {
+        (0..self.nodes.len())
+            .filter(|node| self.missed_requests(*node) > 0 && !self.has_backlog(*node))
+            .filter(|node| self.nodes[*node].impaired_by.is_none())
+            .collect()
+    }
+
     /// Goes on with the final writes.
     pub(super) fn enter_rewrite(&mut self, conclusion: Conclusion) {
-        self.orders.push(Order::Watch);
+        self.start_measuring_lag();
         self.phases.rewrite.begun_ns = self.now_ns;
         self.phases.current = Phase::Rewriting(self.now_ns, conclusion);
     }
@@ -100,18 +131,18 @@ impl Conductor<'_> {
         if self.layout.tests.is_empty() {
             self.compare_at_end(conclusion)
         } else {
-            self.look_at_final_tests(conclusion, None)
+            self.poll_final_tests(conclusion, None)
         }
     }
 
     /// Ends the run after its last check, unless it needs another drain.
     pub(super) fn end_checks(&mut self, conclusion: Conclusion) {
-        if self.obligations.take_surprise() && !self.obligations.met() {
+        if self.obligations.take_unexpected_delivery() && !self.obligations.met() {
             // A message has reached its first node since the drain, and may be on its way to the others.
-            self.orders.push(Order::Watch);
+            self.start_measuring_lag();
             self.phases.current = Phase::Draining(Drain::begin(self.now_ns, false));
-        } else if self.is_return_due() {
-            self.bring_back(conclusion);
+        } else if self.will_faulty_nodes_return() {
+            self.bring_back_faulty_nodes(conclusion);
         } else {
             self.drained(conclusion);
         }
@@ -121,34 +152,53 @@ impl Conductor<'_> {
     pub(in crate::run) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
         self.end_executions(None, "the run ended");
+
+        // Add notes for the user on what the run did and did not test.
         self.with_nemesis(Nemesis::note_skipped_faults);
         self.note_forced_scenes();
         self.with_nemesis(Nemesis::note_versions);
         self.note_faulty();
         self.note_idle_background();
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
-        // The others may serve without it. If they don't, that is the worse finding, which this must not hide.
-        if let Some(reason) = self.phases.unready_daemon.take().filter(|_| met) {
+
+        // A daemon that never got ready makes the run inconclusive, but only if the others met the obligations without
+        // it. If they did not, that is the worse finding, which this must not hide.
+        if let Some(reason) = self.phases.unready_daemon.take()
+            && met
+        {
             self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         }
-        let error = |node: usize| Some((self.name(node).to_owned(), self.nodes[node].error.clone()?.into()));
-        let errors: Map<String, Value> = self.unready().into_iter().filter_map(error).collect();
+
+        self.add_open_issues(&mut value);
+        self.recorder.nemesis(kind, "drained", &value);
+        self.phases.current = Phase::Over;
+    }
+
+    /// Adds to the value of `drained` what the checker cannot see in the rest of the history.
+    fn add_open_issues(&mut self, value: &mut Value) {
+        let mut errors = Map::new();
+        for node in self.unready() {
+            if let Some(error) = &self.nodes[node].error {
+                errors.insert(self.name(node).to_owned(), error.clone().into());
+            }
+        }
         if !errors.is_empty() {
             value["errors"] = errors.into();
         }
         if let Some(request) = self.unanswered_final() {
             value["unanswered"] = request.into();
         }
+
+        // These are kinds of events that nodes announced they would report, and never did.
         let unkept = self.offers.unkept(self.task.header);
         if !unkept.is_empty() && !self.task.is_real && self.task.plan.settle_us.is_some() {
             value["offered"] = json!(unkept);
         }
-        self.own_tests.add_to_drained(&mut value);
+
+        self.own_tests.add_to_drained(value);
         if let Some(delay_us) = self.phases.samples.delay_us() {
             value["delayed_us"] = delay_us.into();
         }
-        self.recorder.nemesis(kind, "drained", &value);
-        self.phases.current = Phase::Over;
     }
 
     /// Records the running nodes that have left requests unanswered beyond the bound.
@@ -167,20 +217,25 @@ impl Conductor<'_> {
     fn missed_requests(&self, node: usize) -> usize {
         // A node that has not answered its first `init` was judged by that.
         let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
-        if !is_known || self.is_restarting(node) || !self.cluster().is_reached(node) {
+        if !is_known || self.is_restarting(node) || !self.cluster().is_reachable_member(node) {
             return 0;
         }
 
+        // Count the open requests, and those that have timed out since the node last replied (`ignored`).
         let unanswered = self.requests.clients().unanswered(Some(node));
         unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count() + self.nodes[node].ignored.len()
     }
 
-    /// Whether an unanswered request counts against its node. A user's node or an adapter may lose a request during a fault, if it
-    /// answers later ones.
+    /// Whether an unanswered request counts against its node. A node that answers later requests may lose one in a
+    /// Maelstrom test, or under faults if the plan has a time to settle or a real system got the request before the
+    /// heal.
     pub(in crate::run) fn is_missed(&self, pending: &Pending) -> bool {
         let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
-        let is_early = self.task.is_real && (!self.phases.heals || pending.msg_id <= self.phases.recovery.since);
-        let may_lose = *maelstrom || (settle_us.is_some() || is_early) && !faults.is_empty();
+        let is_real_before_heal =
+            self.task.is_real && (!self.phases.has_heal_begun || pending.msg_id <= self.phases.recovery.since);
+        let may_lose = *maelstrom || (settle_us.is_some() || is_real_before_heal) && !faults.is_empty();
+
+        // `answered` is the number of the newest request at the time of the node's last reply.
         !may_lose || pending.msg_id > self.nodes[pending.node].answered
     }
 }

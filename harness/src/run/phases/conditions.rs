@@ -1,4 +1,7 @@
-//! Scenes that wait for conditions of their own, and lift faults.
+//! Evaluates the conditions that a scene waits for, and lifts the faults that a scene ends.
+//!
+//! A *scene* is a section of a plan. The plan's clock stops before it until one of the conditions in its `until` list
+//! holds, so that the plan keeps its order on a system of any speed. Requests are numbered in the order of sending.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,7 @@ use crate::run::schedule::ScheduleEntry;
 #[derive(Debug, Default)]
 pub(in crate::run) struct Progress {
     pub begun: BTreeSet<u32>,
-    /// Those that a scene has lifted, and that must not begin any more.
+    /// The faults that a scene has lifted, and that must not begin any more.
     pub lifted: BTreeSet<u32>,
 }
 
@@ -20,18 +23,16 @@ impl Conductor<'_> {
     /// Whether a condition holds, in a wait that began after the request with this number.
     pub(in crate::run) fn holds(&self, condition: &Condition, since: u64) -> bool {
         match condition {
-            Condition::Served(names) => names
-                .iter()
-                .any(|name| self.phases.recovery.writes.get(&self.addressee(name)).is_some_and(|last| *last > since)),
-            Condition::Answered(names) => names.iter().all(|name| {
-                let is_queued = self.requests.waiting().oldest().any(|(_, node)| self.name(node) == name);
-                !is_queued && !self.is_busy_since(self.addressee(name), self.phases.scenes.first_request)
-            }),
+            Condition::Served(names) => names.iter().any(|name| self.has_served_write_since(name, since)),
+            Condition::Answered(names) => names.iter().all(|name| self.has_answered_scene(name)),
             Condition::Fault(id) => {
                 self.phases.scenes.faults.lifted.contains(id)
                     || self.phases.scenes.faults.begun.contains(id) && self.nemesis.has_struck(*id)
             }
+
+            // The user's tests that serve as load have run.
             Condition::Tested => self.has_run_its_load(),
+            // `Condition::Ready`: no node is starting or being restarted.
             _ => {
                 !self.phases.is_in_first_start()
                     && !self.nemesis.is_rebooting()
@@ -40,21 +41,39 @@ impl Conductor<'_> {
         }
     }
 
-    /// Whether the next scene waits for a fault at a step, which has struck. More requests could repair what it has done.
-    pub(in crate::run) fn is_scene_decided(&self) -> bool {
-        let until = self.task.plan.scenes.get(self.phases.scenes.begun).and_then(|scene| scene.until.as_ref());
-        let is_at_step =
-            |id: &u32| self.planned(*id).is_some_and(|fault| fault.fault.needs_disk() || fault.when.event().is_some());
-        until
-            .into_iter()
-            .flatten()
-            .any(|condition| matches!(condition, Condition::Fault(id) if is_at_step(id)) && self.holds(condition, 0))
+    /// Whether the named node has served a write that was sent after request number `since`.
+    fn has_served_write_since(&self, name: &str, since: u64) -> bool {
+        self.phases.recovery.writes.get(&self.addressee(name)).is_some_and(|last| *last > since)
+    }
+
+    /// Whether the named node has no queued operation, and no open request from the current scene.
+    fn has_answered_scene(&self, name: &str) -> bool {
+        let is_queued = self.requests.waiting().oldest().any(|(_, node)| self.name(node) == name);
+        !is_queued && !self.is_busy_since(self.addressee(name), self.phases.scenes.first_request)
+    }
+
+    /// Whether the next scene waits for a fault that is aimed at a disk call or an event, and that fault has hit. No
+    /// more operations are then sent, because they could repair its damage.
+    pub(in crate::run) fn has_awaited_fault_hit(&self) -> bool {
+        let Some(next_scene) = self.task.plan.scenes.get(self.phases.scenes.begun) else { return false };
+        next_scene.until.iter().flatten().any(|condition| {
+            let Condition::Fault(id) = condition else { return false };
+            let is_aimed =
+                self.planned(*id).is_some_and(|fault| fault.fault.needs_disk() || fault.when.event().is_some());
+            is_aimed && self.holds(condition, 0)
+        })
     }
 
     /// Sends a write to each node that one of these conditions waits for.
     pub(super) fn probe_for(&mut self, until: &[Condition]) {
-        let names = until.iter().flat_map(|of| if let Condition::Served(names) = of { &names[..] } else { &[] });
-        for node in BTreeSet::from_iter(names.map(|name| self.addressee(name))) {
+        let mut nodes = BTreeSet::new();
+        for condition in until {
+            if let Condition::Served(names) = condition {
+                nodes.extend(names.iter().map(|name| self.addressee(name)));
+            }
+        }
+
+        for node in nodes {
             if self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
             }
@@ -65,6 +84,7 @@ impl Conductor<'_> {
     /// Lifts the faults that end with the beginning of this scene.
     pub(super) fn lift_with_scene(&mut self, scene: &Scene) {
         for id in &scene.lifts {
+            // The fault may still be waiting for its trigger.
             self.cancel_wait(*id);
             if self.phases.scenes.faults.lifted.insert(*id) {
                 self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));

@@ -1,15 +1,19 @@
-//! The drain: after the heal, the run waits until the system owes nothing, or until its time to settle is over.
+//! The drain: the phase between the heal of all faults and the final reads, in which the system gets time to settle.
+//!
+//! Without it, a slow delivery would look like a lost one. The system *owes* replies to open requests, and its
+//! *obligations*: the messages or writes that each node has yet to show. The drain ends once nothing has been owed for
+//! a short *calm* period, or at the *bound*, the time that the system may take to settle. The executor then measures
+//! the lag (time spent waiting for a CPU), because a drain on an overloaded host may have to be repeated.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use temblor_workloads::faults::class_of;
-use temblor_workloads::plan::{Ask, Fault};
+use temblor_workloads::plan::Ask;
 
 use super::final_reads::ReadSchedule;
-use super::{LOOK_NS, Phase};
+use super::{POLL_NS, Phase};
 use crate::run::conductor::Conductor;
 use crate::run::nemesis::Nemesis;
 use crate::run::nodes::state::Stage;
-use crate::run::order::Order;
 use crate::run::recorder::Type;
 use crate::run::requests::TIMEOUT_NS;
 use crate::run::schedule::ScheduleEntry;
@@ -20,17 +24,19 @@ const CALM_NS: u64 = 250_000_000;
 /// The state of a drain.
 #[derive(Debug)]
 pub(in crate::run) struct Drain {
+    /// The time from which the bound counts, in ns. Progress of the system can move it forward.
     begun_ns: u64,
-    /// Whether this is one more, because the machine was busy.
+    /// Whether this drain repeats an earlier one, during which the host was busy.
     again: bool,
     /// The time since which nothing is owed, if so.
     met_since: Option<u64>,
     reads: ReadSchedule,
-    /// The least that was owed so far, and until when open polls may go on because of that progress, in ns.
+    /// The lowest number of unmet obligations so far.
     unmet: usize,
+    /// Until when open polls of logs may go on because `unmet` has fallen, in ns.
     polls_ns: u64,
     /// The time of the next check.
-    pub(super) look_ns: u64,
+    pub(super) poll_ns: u64,
 }
 
 impl Drain {
@@ -42,39 +48,31 @@ impl Drain {
             reads: ReadSchedule::begin(now_ns),
             unmet: usize::MAX,
             polls_ns: 0,
-            look_ns: now_ns,
+            poll_ns: now_ns,
         }
     }
 }
 
 impl Conductor<'_> {
-    /// Begins the drain. If an acknowledged message must be delivered for certain, each running node gets one more broadcast, which
-    /// must be delivered everywhere.
-    pub(super) fn drain(&mut self) {
-        self.phases.unready_daemon = self.with_nemesis(Nemesis::give_up_daemons);
-        self.give_up_first_start();
-        self.with_nemesis(Nemesis::give_up_upgrade_command);
-        self.with_nemesis(Nemesis::give_up_probations);
-        let kind = if self.nemesis.is_idle() { Type::Ok } else { Type::Info };
-        self.with_nemesis(Nemesis::give_up_changes);
+    /// Records the heal and begins the drain. If an acknowledged message must be delivered for certain, each running
+    /// node gets one more broadcast, which must be delivered everywhere.
+    pub(super) fn begin_drain(&mut self) {
+        let kind = self.abandon_unfinished_heal();
+
+        // Nodes that only publish owe no deliveries, and readiness checks from before the heal no longer count.
         self.excuse_publishers();
-        self.forget_readiness();
+        self.reset_readiness_checks();
         self.phases.readiness.asked_ns = None;
+
+        // The nodes that the plan leaves faulty owe nothing either. The heal's history entry names them.
         let mut value = self.forget_faulty();
-        let lacking = self.requests.unsupported_types();
-        if self.task.is_real && !lacking.is_empty() {
-            value["unsupported"] = json!(lacking);
-        }
-        if self.needs_an_effect() && !self.recorder.has_effect {
-            value["planned_faults"] = json!(self.task.plan.faults.len());
-        }
-        if self.has_only_tests() {
-            value["unasked"] = true.into();
-        }
+        self.add_heal_caveats(&mut value);
         self.recorder.nemesis(kind, "heal", &value);
         self.own_tests.note_heal_complete(self.now_ns);
-        self.orders.push(Order::Watch);
-        self.obligations.recount();
+
+        // The time to settle begins: only lag, counter reads and served requests from now on count.
+        self.start_measuring_lag();
+        self.obligations.forget_counter_reads();
         self.begin_recovery();
         for node in 0..self.nodes.len() {
             if self.is_probed_at_heal() && self.may_probe(node) {
@@ -84,70 +82,153 @@ impl Conductor<'_> {
         self.phases.current = Phase::Draining(Drain::begin(self.now_ns, false));
     }
 
-    /// Whether the run proves nothing unless some fault has had an effect. Maelstrom's tests pass whatever their partitions met, and
-    /// the nodes of its first exercises send nothing that a fault of the network could meet.
-    fn needs_an_effect(&self) -> bool {
-        let sends_nothing = !self.task.is_real && matches!(self.workload.asks, Ask::Echo | Ask::Generate);
-        let is_futile =
-            |of: &Fault| sends_nothing && matches!(class_of(&of.fault), "partition" | "connection" | "link");
-        !self.task.plan.maelstrom && !self.task.plan.faults.iter().all(is_futile)
+    /// Stops waiting for whatever the heal has not finished in time. Returns the type of the heal's history entry,
+    /// which is `ok` only if no fault remains.
+    fn abandon_unfinished_heal(&mut self) -> Type {
+        // These waits end first, so they don't count as remaining faults. A probation is the wait for a node to show
+        // that it has recovered from a disk error.
+        self.phases.unready_daemon = self.with_nemesis(Nemesis::give_up_daemons);
+        self.give_up_first_start();
+        self.with_nemesis(Nemesis::give_up_upgrade_command);
+        self.with_nemesis(Nemesis::give_up_probations);
+
+        // An unfinished membership change does count, so it is abandoned only afterwards.
+        let kind = if self.nemesis.is_idle() { Type::Ok } else { Type::Info };
+        self.with_nemesis(Nemesis::give_up_changes);
+        kind
     }
 
-    /// Ends the drain once nothing has been owed for a while, or the model's bound has passed.
-    pub(super) fn look_at_drain(&mut self, mut drain: Drain) {
-        let (now_ns, bound_ns) = (self.now_ns, self.task.bound_ms * 1_000_000);
-        // Nobody can see from outside when somebody else's counters, or the queues of a real system, are the same everywhere.
-        let is_unseen = self.workload.settles_unseen && !self.follows_polls();
-        let is_hidden = self.task.is_real && (is_unseen || !self.obligations.is_exact());
-        let calm_ns = match self.task.plan.settle_us {
-            _ if self.phases.is_hasty => 0,
-            _ if self.settles_unseen() => bound_ns,
-            _ if self.has_only_tests() && !self.awaits_settling() => CALM_NS.min(bound_ns),
-            None if !is_hidden && self.task.plan.surroundings.short_drain => CALM_NS.min(bound_ns / 10 + 50_000_000),
-            None if !is_hidden => bound_ns / 10 + 50_000_000,
-            Some(_) if !is_hidden && self.obligations.is_exact() => CALM_NS.min(bound_ns),
-            _ => bound_ns,
-        };
+    /// Adds to the heal's history entry the facts that limit what the run proves.
+    fn add_heal_caveats(&self, value: &mut Value) {
+        let unsupported = self.requests.unsupported_types();
+        if self.task.is_real && !unsupported.is_empty() {
+            value["unsupported"] = json!(unsupported);
+        }
+        if self.needs_an_effect() && !self.recorder.has_effect {
+            value["planned_faults"] = json!(self.task.plan.faults.len());
+        }
+        if self.has_only_tests() {
+            value["unasked"] = true.into();
+        }
+    }
+
+    /// Whether the run proves nothing unless some fault has had an effect.
+    fn needs_an_effect(&self) -> bool {
+        // Maelstrom's tests pass whether or not their partitions hit anything.
+        if self.task.plan.maelstrom {
+            return false;
+        }
+
+        // The nodes of its first exercises send nothing that a network fault could hit.
+        let sends_nothing = !self.task.is_real && matches!(self.workload.asks, Ask::Echo | Ask::Generate);
+        let mut faults = self.task.plan.faults.iter();
+        faults.any(|planned| !sends_nothing || !matches!(class_of(&planned.fault), "partition" | "connection" | "link"))
+    }
+
+    /// Ends the drain if nothing has been owed for a while or the bound has passed, or else schedules the next check.
+    pub(super) fn poll_drain(&mut self, mut drain: Drain) {
+        let now_ns = self.now_ns;
+        let bound_ns = self.task.bound_ms * 1_000_000;
+        let calm_ns = self.required_calm_ns(bound_ns);
+
         let is_answered = self.requests.clients().awaited().next().is_none();
-        self.follow_overdue(is_answered);
+        self.update_overdue(is_answered);
         let is_met = is_answered && self.obligations.met() && self.has_recovered();
-        if self.obligations.take_surprise() {
-            // The other nodes get their whole time for a message that nobody had to expect.
-            self.phases.restart_settling(now_ns);
-        }
-        drain.begun_ns = drain.begun_ns.max(self.phases.recovery.written_ns);
-        if self.task.is_real && self.follows_polls() && self.obligations.unmet() < drain.unmet {
-            // Long logs take their time to read, and the write that follows needs its own. A slow replica gets none.
-            (drain.polls_ns, drain.unmet) = (now_ns + bound_ns, self.obligations.unmet());
-            drain.begun_ns = if drain.unmet == 0 { now_ns } else { drain.begun_ns };
-        }
-        let is_gone =
-            self.task.is_real && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
-        // Nothing shows when a daemon is ready that was started alone, so it gets as much time as a node.
-        let waited_ns = now_ns.saturating_sub(drain.begun_ns.max(self.phases.daemons_ready_ns));
-        let waited_ns =
-            if is_answered { waited_ns } else { waited_ns.saturating_sub(self.longest_timeout_ns() - TIMEOUT_NS) };
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
-        let has_time = waited_ns < bound_ns || !is_answered && now_ns < drain.polls_ns;
-        let is_over = match self.obligations.has_gone_back {
-            // Reading until the replies agree would let a flaky replica pass.
-            true if self.phases.recovery.overdue.is_none() => !self.has_time_to_settle(),
-            _ => drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || !has_time,
+        self.extend_drain(&mut drain, bound_ns);
+
+        let is_cluster_down =
+            self.task.is_real && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+        let waited_ns = self.drain_elapsed_ns(&drain, is_answered);
+        let has_time = waited_ns < bound_ns || (!is_answered && now_ns < drain.polls_ns);
+
+        // If a read has lacked what its node had shown before, the drain takes the whole bound (unless it is already in
+        // extra time): stopping as soon as the replies agree would let a flaky replica pass.
+        let is_over = if self.obligations.has_read_regressed && self.phases.recovery.overdue.is_none() {
+            !self.has_time_to_settle()
+        } else {
+            drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || !has_time
         };
+
+        // No request would show that a node without clients hangs, so its `ready` command runs from half time on.
         if waited_ns >= bound_ns / 2 {
-            self.ask_readiness_again();
+            self.poll_ready_commands();
         }
-        if is_over && !self.watches_restarts() && !self.awaits_readiness() || is_gone {
-            self.orders.push(Order::Weigh);
-            self.phases.current = Phase::Weighing { met: drain.met_since.is_some(), again: drain.again };
+
+        // A daemon that keeps restarting, or a `ready` command that has not passed yet, holds the drain open. With all
+        // nodes down, there is nothing to wait for.
+        if (is_over && !self.watches_restarts() && !self.awaits_readiness()) || is_cluster_down {
+            self.await_lag_report(Phase::LagAfterDrain { met: drain.met_since.is_some(), again: drain.again });
             return;
         }
+
         // Nodes that report nothing are read now and then, to see whether they have what they owe.
-        if self.may_look() && !self.obligations.met() && is_answered && drain.reads.is_due(now_ns) {
+        if self.may_read_in_drain() && !self.obligations.met() && is_answered && drain.reads.is_due(now_ns) {
             self.read_contents();
         }
-        self.ask_again(now_ns - drain.begun_ns);
-        drain.look_ns = now_ns + if self.phases.is_hasty { LOOK_NS / 4 } else { LOOK_NS };
+        self.retry_owed_requests(now_ns - drain.begun_ns);
+
+        drain.poll_ns = now_ns + if self.phases.ends_early { POLL_NS / 4 } else { POLL_NS };
         self.phases.current = Phase::Draining(drain);
+    }
+
+    /// How long nothing may be owed before the drain ends. This is the whole bound if settling cannot be observed.
+    fn required_calm_ns(&self, bound_ns: u64) -> u64 {
+        // Some runs are set to end as soon as nothing is owed.
+        if self.phases.ends_early {
+            return 0;
+        }
+        if self.settles_unseen() {
+            return bound_ns;
+        }
+        if self.has_only_tests() && !self.awaits_settling() {
+            return CALM_NS.min(bound_ns);
+        }
+
+        // Clients cannot see when third-party counters, or the queues of a real system, are the same everywhere.
+        let is_unseen = self.workload.settles_unseen && !self.tracks_log_polls();
+        if self.task.is_real && (is_unseen || !self.obligations.is_exact()) {
+            return bound_ns;
+        }
+
+        // `settle_us` is the time that the plan gives nodes to agree. A counter that does not show exactly the sum of
+        // the acknowledged adds may still change, and gets all of that time.
+        let default_ns = bound_ns / 10 + 50_000_000;
+        match self.task.plan.settle_us {
+            None if self.task.plan.surroundings.short_drain => CALM_NS.min(default_ns),
+            None => default_ns,
+            Some(_) if self.obligations.is_exact() => CALM_NS.min(bound_ns),
+            Some(_) => bound_ns,
+        }
+    }
+
+    /// Gives the system more time after an unexpected message, a write of the recovery check, or progress of the polls.
+    fn extend_drain(&mut self, drain: &mut Drain, bound_ns: u64) {
+        // The other nodes get their whole time for a message that nobody had to expect.
+        if self.obligations.take_unexpected_delivery() {
+            self.phases.restart_settling(self.now_ns);
+        }
+        drain.begun_ns = drain.begun_ns.max(self.phases.recovery.written_ns);
+
+        // Long logs take time to read, and the write that follows needs its own. A slow replica gets no extra time.
+        if self.task.is_real && self.tracks_log_polls() && self.obligations.unmet() < drain.unmet {
+            drain.polls_ns = self.now_ns + bound_ns;
+            drain.unmet = self.obligations.unmet();
+            if drain.unmet == 0 {
+                drain.begun_ns = self.now_ns;
+            }
+        }
+    }
+
+    /// The time that counts against the bound so far. `is_answered` means that no request is open.
+    fn drain_elapsed_ns(&self, drain: &Drain, is_answered: bool) -> u64 {
+        // Nothing shows when a daemon that was started alone is ready, so it gets as much time as a node.
+        let elapsed_ns = self.now_ns.saturating_sub(drain.begun_ns.max(self.phases.daemons_ready_ns));
+        if is_answered {
+            return elapsed_ns;
+        }
+
+        // An open request may have a longer timeout than the default, and gets the difference on top.
+        elapsed_ns.saturating_sub(self.longest_timeout_ns() - TIMEOUT_NS)
     }
 }

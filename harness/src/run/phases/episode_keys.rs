@@ -1,7 +1,11 @@
-//! Between two episodes, the registers of the first are read and written again, as at the end of a run.
+//! Checks between two episodes that the registers of the first can still be read and written.
 //!
-//! A key may refuse writes only until the next restart, which the next episode brings. A write repairs a wrong copy, so each node has
-//! to serve the old value first. A few keys are only read, because a later restart may still lose their values.
+//! A long plan is a series of *episodes*, between which the system must fully recover. Each has one or more *scenes*
+//! (sections). A *disruption* is a moment at which the system may lose data, such as a restart.
+//!
+//! The check cannot wait for the end of the run: a key may refuse writes only until the next restart. A write repairs a
+//! wrong copy, so each node has to serve the old value first. A few keys are only read, because a later restart may
+//! still lose their values.
 
 use std::collections::BTreeSet;
 
@@ -23,11 +27,13 @@ const KEYS_TO_SPARE_ONE: usize = 3;
 /// The state of the check of an episode's keys.
 #[derive(Debug, Default)]
 pub(in crate::run) struct EpisodeKeys {
-    /// The number of the last request before the episode, and before the latest disruption.
+    /// The number of the last request before the episode.
     pub begun_after: u64,
+    /// The number of the last request before the latest disruption.
     disrupted_after: u64,
     /// Each node and key for which a read was served since that disruption.
     served: BTreeSet<(usize, u64)>,
+    /// The keys that are being checked.
     keys: BTreeSet<u64>,
     next_read_ns: u64,
     deadline_ns: u64,
@@ -80,7 +86,7 @@ impl Conductor<'_> {
             return self.advance_reads();
         }
 
-        if self.look_at_early_rewrite() {
+        if self.poll_early_rewrite() {
             CheckState::Passed
         } else if self.now_ns >= self.phases.scenes.keys.deadline_ns {
             CheckState::Failed
@@ -89,6 +95,7 @@ impl Conductor<'_> {
         }
     }
 
+    /// Retries the missing reads until the deadline, and begins the writes once none is missing.
     fn advance_reads(&mut self) -> CheckState {
         let mut missing = self.missing_episode_reads();
         if missing.is_empty() {
@@ -98,18 +105,7 @@ impl Conductor<'_> {
         }
 
         if self.now_ns >= self.phases.scenes.keys.deadline_ns {
-            if missing.iter().any(|(_, key)| !self.phases.scenes.keys.was_read(*key)) {
-                return CheckState::Failed;
-            }
-
-            // One node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing.
-            let node = self.name(missing[0].0);
-            let note = format!("{node} did not serve the keys of an episode, so they were not written again");
-            if !self.report.notes.contains(&note) {
-                self.report.notes.push(note);
-            }
-            self.sightings.expired.push(self.phases.scenes.begun);
-            return CheckState::Passed;
+            return self.give_up_episode_reads(&missing);
         }
 
         if self.now_ns >= self.phases.scenes.keys.next_read_ns {
@@ -120,6 +116,23 @@ impl Conductor<'_> {
             }
         }
         CheckState::Pending
+    }
+
+    /// Ends the check with these `(node, key)` reads missing. It fails only if no node at all has served some key.
+    fn give_up_episode_reads(&mut self, missing: &[(usize, u64)]) -> CheckState {
+        if missing.iter().any(|(_, key)| !self.phases.scenes.keys.was_read(*key)) {
+            return CheckState::Failed;
+        }
+
+        // One node that serves no reads breaks no promise. The plan goes on, but this episode has proved nothing, so
+        // its wait is recorded as expired.
+        let node = self.name(missing[0].0);
+        let note = format!("{node} did not serve the keys of an episode, so they were not written again");
+        if !self.report.notes.contains(&note) {
+            self.report.notes.push(note);
+        }
+        self.sightings.expired.push(self.phases.scenes.begun);
+        CheckState::Passed
     }
 
     /// The keys of the check, except for an old one and a deleted one.
@@ -140,6 +153,8 @@ impl Conductor<'_> {
     fn missing_episode_reads(&self) -> Vec<(usize, u64)> {
         let episode = &self.phases.scenes.keys;
         let needs_every_node = self.is_every_node_read();
+
+        // The workload may itself require reads of a key before it is overwritten, to expose a lost write.
         let unread = self.missing_evidence_reads();
 
         let mut missing = Vec::new();

@@ -1,8 +1,11 @@
-//! The end of a run for the nodes that the heal does not reach.
+//! Handles the plan's *faulty* nodes, which are left out when all faults are healed at the end of the plan.
 //!
-//! The plan's faulty nodes are not restarted, and those that are running are cut off from all others. The run does not wait for
-//! their messages or replies. If the plan has `faulty_return`, they come back once the others have been read and compared, and the
-//! run is healed, drained and read a second time. The final writes wait until then, because they would repair a damaged copy.
+//! This tests that the others recover without them. Faulty nodes are not restarted, and those that are running are cut
+//! off. The run does not wait for their deliveries (*obligations*) or replies.
+//!
+//! If the plan has `faulty_return`, they come back once the others have been read and compared. The system is then
+//! healed, given time to settle, and read a second time. The final writes wait until then, because they would repair a
+//! damaged copy.
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
@@ -13,7 +16,6 @@ use super::final_reads::FinalReads;
 use crate::run::conductor::Conductor;
 use crate::run::nemesis::Nemesis;
 use crate::run::nodes::state::Stage;
-use crate::run::order::Order;
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
 
@@ -29,23 +31,23 @@ enum Absence {
     #[default]
     Undecided,
     /// The faulty nodes stay out, for this reason.
-    Final(&'static str),
+    Permanent(&'static str),
     /// The faulty nodes return, unless the remaining checks of the others fail.
-    Ending,
+    ReturnDue,
     /// The faulty nodes have returned.
-    Over,
+    Returned,
 }
 
 impl FaultyNodes {
     pub fn have_returned(&self) -> bool {
-        self.absence == Absence::Over
+        self.absence == Absence::Returned
     }
 }
 
 impl Conductor<'_> {
     /// Ends the main phase: from now on, nothing reaches the plan's faulty nodes.
-    pub(super) fn leave_faulty(&mut self) {
-        self.phases.heals = true;
+    pub(super) fn leave_faulty_nodes_out(&mut self) {
+        self.phases.has_heal_begun = true;
         if self.absent_nodes().iter().any(|node| self.nodes[*node].is_up()) {
             self.with_nemesis(Nemesis::cut_off_faulty);
         }
@@ -68,10 +70,12 @@ impl Conductor<'_> {
     /// Decides whether the faulty nodes return, now that the others have been read.
     pub(super) fn decide_return(&mut self, conclusion: &Conclusion) {
         if !self.absent_nodes().is_empty() {
-            self.phases.faulty.absence = self.obstacle_to_return(conclusion).map_or(Absence::Ending, Absence::Final);
+            self.phases.faulty.absence =
+                self.obstacle_to_return(conclusion).map_or(Absence::ReturnDue, Absence::Permanent);
         }
     }
 
+    /// Why the faulty nodes must stay out, if they must. `conclusion` is the result of the others' final reads.
     fn obstacle_to_return(&self, conclusion: &Conclusion) -> Option<&'static str> {
         if !self.task.plan.surroundings.faulty_return {
             return Some("the plan has `faulty` without `faulty_return`");
@@ -114,39 +118,42 @@ impl Conductor<'_> {
         None
     }
 
-    /// Whether logs have to show a leader, and show none among the other nodes. The judge trusts buffered logs only at the very
-    /// end, so an election after the return would hide that.
+    /// Whether logs have to show a leader, and show none among the other nodes. The judge trusts buffered logs only at
+    /// the very end, so an election after the return would hide that.
     fn lacks_logged_leader(&self) -> bool {
         if !judges(self.task.header, "eventual-leadership") || !self.guarantees.logs.contains_key("leader") {
             return false;
         }
-        self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.cluster().is_reached(*leader))
+        self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.cluster().is_reachable_member(*leader))
     }
 
     /// Whether the faulty nodes are going to return.
-    pub(in crate::run) fn is_return_due(&self) -> bool {
+    pub(in crate::run) fn will_faulty_nodes_return(&self) -> bool {
+        // While a return is due, the comparison of the replicas is closed only if they did not agree.
         let has_failed = self.phases.replicas.is_closed || self.phases.rewrite.has_given_up;
-        self.phases.faulty.absence == Absence::Ending && !has_failed
+        self.phases.faulty.absence == Absence::ReturnDue && !has_failed
     }
 
     /// Reconnects and restarts the faulty nodes, and begins the second heal.
-    pub(super) fn bring_back(&mut self, conclusion: Conclusion) {
-        assert!(self.is_return_due(), "nodes return once");
+    pub(super) fn bring_back_faulty_nodes(&mut self, conclusion: Conclusion) {
+        assert!(self.will_faulty_nodes_return(), "nodes return once");
         let mut value = conclusion.value;
         value["nodes"] = json!(self.task.plan.faulty);
         self.recorder.nemesis(Type::Info, "return", &value);
 
         for node in self.absent_nodes() {
             self.obligations.resume(node);
-            // It owed no replies while it was away.
+            // The node owed no replies while it was away, so its timed-out requests are forgiven.
             self.nodes[node].ignored.clear();
         }
-        self.phases.faulty.absence = Absence::Over;
+        self.phases.faulty.absence = Absence::Returned;
+
+        // The second pass makes its own final reads, and its test writes use new values.
         self.phases.finals = FinalReads::default();
         self.phases.probe_rounds += 1;
 
         self.with_nemesis(Nemesis::bring_back_faulty);
-        self.orders.push(Order::Watch);
+        self.start_measuring_lag();
         self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: false };
     }
 
@@ -160,17 +167,18 @@ impl Conductor<'_> {
         if !self.task.is_real {
             return;
         }
-        let fate = match self.phases.faulty.absence {
+        let outcome = match self.phases.faulty.absence {
             Absence::Undecided => return,
-            Absence::Final(why) => format!("was not checked in the end: {why}"),
-            Absence::Ending => "was not checked in the end: the other nodes did not pass their checks".to_owned(),
-            Absence::Over => "returned after the other nodes had been checked without it".to_owned(),
+            Absence::Permanent(why) => format!("was not checked in the end: {why}"),
+            Absence::ReturnDue => "was not checked in the end: the other nodes did not pass their checks".to_owned(),
+            Absence::Returned => "returned after the other nodes had been checked without it".to_owned(),
         };
         for name in &self.task.plan.faulty {
-            self.report.notes.push(format!("{name} was left out of the heal, and {fate}"));
+            self.report.notes.push(format!("{name} was left out of the heal, and {outcome}"));
         }
     }
 
+    /// The faulty nodes that are currently left out.
     fn absent_nodes(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.cluster().stays_faulty(*node)).collect()
     }

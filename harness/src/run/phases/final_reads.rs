@@ -1,4 +1,12 @@
-//! Reads after the heal: with growing pauses during the drain if nodes report nothing, and once more in the end.
+//! Reads the system's data after all faults are healed, so that the checker can see what has survived.
+//!
+//! During the *drain*, the system's time to settle, nodes that report nothing by themselves are read with growing
+//! pauses. The *final reads* follow the drain. The workload's `Finals` chooses their form:
+//!
+//! - `Content`: one request returns all that a node has.
+//! - `Keys`: each key is read.
+//! - `Series`: each key is a log, which a series of polls reads from beginning to end.
+//! - `Once`: a fixed list of requests. One may read a *part* of the data, which no other request makes up for.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,7 +22,7 @@ use crate::run::schedule::ScheduleEntry;
 
 /// The number of keys to read on every node at the end; others are read on one.
 const READ_EVERYWHERE: usize = 16;
-/// The first time, in ns since the drain began.
+/// The time of the first read during the drain, in ns since the drain began.
 const FIRST_NS: u64 = 100_000_000;
 
 /// A series of final reads may take so many times the time to settle, in case a log has no end.
@@ -25,28 +33,29 @@ const FINALS_AT_ONCE: usize = 32;
 
 /// The pause before a refused final read is repeated, in ns.
 const REPEAT_NS: u64 = 100_000_000;
-/// How often such a read is repeated even if the drain has used up the time to settle, as that of a counter may.
+/// How often a refused read is repeated even if the drain has used up the time to settle, as that of a counter may.
 const REPEATS_MIN: u32 = 3;
 
-/// The final requests that name a part of the system, which no other request makes up for.
+/// The progress of the final reads.
 #[derive(Debug, Default)]
 pub(in crate::run) struct FinalReads {
     /// When the final reads began, in ns.
     begun_ns: u64,
-    /// Those that each node has yet to get.
+    /// The requests that have yet to be sent to each node, in batches.
     waiting: BTreeMap<usize, VecDeque<Asked>>,
     /// One request for each part.
     asked: BTreeMap<u64, Asked>,
     /// The parts for which some node has answered.
     pub answered: BTreeSet<u64>,
-    /// The nodes that have answered since they last got some.
+    /// The nodes that have answered since their last batch.
     answering: BTreeSet<usize>,
     /// The nodes whose adapters are reading their logs again.
     pub rereading: BTreeSet<usize>,
     /// The nodes that have refused their latest final read of all that they have.
     refusing: BTreeSet<usize>,
-    /// When those nodes are read again, in ns, and how often they have been.
+    /// When the refusing nodes are read again, in ns.
     pub repeat_ns: Option<u64>,
+    /// How often refused reads have been repeated.
     repeats: u32,
 }
 
@@ -55,14 +64,14 @@ impl FinalReads {
         self.begun_ns > 0
     }
 
-    /// Takes a node's answer to any request.
+    /// Records a node's answer to any request.
     pub fn answer(&mut self, node: usize, asked: Asked) {
         self.answered.extend(asked.part_read());
         self.answering.insert(node);
     }
 }
 
-/// The schedule of these reads.
+/// The times of the reads during the drain, with exponential backoff.
 #[derive(Debug)]
 pub struct ReadSchedule {
     next_ns: u64,
@@ -70,7 +79,7 @@ pub struct ReadSchedule {
 }
 
 impl ReadSchedule {
-    /// The drain begins.
+    /// Creates the schedule for a drain that begins now.
     pub fn begin(now_ns: u64) -> Self {
         Self { next_ns: now_ns + FIRST_NS, gap_ns: FIRST_NS }
     }
@@ -95,22 +104,25 @@ impl Conductor<'_> {
     }
 
     /// Sends the workload's final requests.
-    pub(super) fn read_in_the_end(&mut self) {
+    pub(super) fn send_final_reads(&mut self) {
         self.phases.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         self.reread_logs();
+
+        // Keys that were held back from writes, so that a lost write stays visible, may still need their read.
         self.read_remaining_evidence();
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
-            // It has just read them all.
-            Finals::Keys(_) if self.phases.is_hasty && self.has_recovered() => {}
+            // A run that ends as early as it can relies on the drain, which has just read every key.
+            Finals::Keys(_) if self.phases.ends_early && self.has_recovered() => {}
             Finals::Keys(read) => self.read_keys(read),
             _ => self.read_contents(),
         }
     }
 
-    /// An entry that was replaced after its report only shows if the log is read again.
+    /// Makes each node's adapter (client program) read the replicated log again, which alone reveals an entry that was
+    /// replaced after it was reported.
     fn reread_logs(&mut self) {
-        // Only then does the judge take a repeated position for no duplicate.
+        // Only in the crash-recovery model does the checker accept a repeated position as no duplicate.
         if !self.task.is_real || !self.obligations.has_positions() || self.task.header.crashes != Crashes::Recover {
             return;
         }
@@ -122,36 +134,58 @@ impl Conductor<'_> {
         }
     }
 
+    /// Sends a fixed list of `(node, request)`. Reads of parts beyond a node's first batch are queued.
     fn read_each(&mut self, all: Vec<(usize, Asked)>) {
-        let mut sent = vec![0; self.nodes.len()];
-        for (node, asked) in
-            Vec::from_iter(all.into_iter().filter(|(node, asked)| self.of_its_role(*node, *asked) == *node))
-        {
-            self.phases.finals.asked.extend(asked.part_read().map(|part| (part, asked)));
-            sent[node] += 1;
-            match asked.part_read().is_some() && sent[node] > FINALS_AT_ONCE {
-                true => self.phases.finals.waiting.entry(node).or_default().push_back(asked),
-                false => self.read_soon(node, asked),
+        // A request that is meant for another role (group of like nodes) is left out.
+        let requests =
+            Vec::from_iter(all.into_iter().filter(|(node, asked)| self.node_for_request(*node, *asked) == *node));
+
+        let mut counts = vec![0; self.nodes.len()];
+        for (node, asked) in requests {
+            counts[node] += 1;
+            if let Some(part) = asked.part_read() {
+                self.phases.finals.asked.insert(part, asked);
+                if counts[node] > FINALS_AT_ONCE {
+                    self.phases.finals.waiting.entry(node).or_default().push_back(asked);
+                    continue;
+                }
             }
+            self.read_soon(node, asked);
         }
-        for template in self.task.plan.requests.iter().filter(|of| of.is_final && of.combinations() > FINALS_MAX) {
-            let (name, count) = (&template.name, template.combinations());
+        self.note_sampled_finals();
+    }
+
+    /// Adds a note for each template of final requests that has too many combinations to send them all.
+    fn note_sampled_finals(&mut self) {
+        for template in self.task.plan.requests.iter().filter(|template| template.is_final) {
+            let count = template.combinations();
+            if count <= FINALS_MAX {
+                continue;
+            }
+
+            let name = &template.name;
             let note = format!(
                 "the final {name} expands to {count} requests; each node got an evenly spaced sample of {FINALS_MAX}"
             );
-            self.report.notes.extend((!self.report.notes.contains(&note)).then_some(note));
+            if !self.report.notes.contains(&note) {
+                self.report.notes.push(note);
+            }
         }
     }
 
-    /// Sends the next final requests to the nodes that have answered some of the last ones. Returns whether there were any.
+    /// Sends the next final requests to the nodes that have answered some of the last ones. Returns whether there were
+    /// any.
     pub(super) fn read_next_finals(&mut self) -> bool {
         let answering = std::mem::take(&mut self.phases.finals.answering);
         self.phases.finals.waiting.retain(|node, waiting| answering.contains(node) && !waiting.is_empty());
+
         let mut next = Vec::new();
         for (node, waiting) in &mut self.phases.finals.waiting {
             next.extend(waiting.drain(..FINALS_AT_ONCE.min(waiting.len())).map(|asked| (*node, asked)));
         }
-        next.iter().for_each(|(node, asked)| self.read_soon(*node, *asked));
+        for &(node, asked) in &next {
+            self.read_soon(node, asked);
+        }
         !next.is_empty()
     }
 
@@ -175,7 +209,7 @@ impl Conductor<'_> {
         }
 
         let has_time = self.has_time_to_settle() || self.phases.finals.repeats < REPEATS_MIN;
-        if self.phases.finals.refusing.is_empty() || !has_time || self.phases.is_hasty {
+        if self.phases.finals.refusing.is_empty() || !has_time || self.phases.ends_early {
             return false;
         }
         self.phases.finals.repeats += 1;
@@ -194,7 +228,9 @@ impl Conductor<'_> {
     pub(super) fn read_contents(&mut self) {
         match self.workload.finals {
             Finals::Content(asked) if self.judges_contents() => {
-                (0..self.nodes.len()).for_each(|node| self.read_soon(node, asked));
+                for node in 0..self.nodes.len() {
+                    self.read_soon(node, asked);
+                }
             }
             Finals::Series(first) => self.read_series(first),
             _ => {}
@@ -211,9 +247,14 @@ impl Conductor<'_> {
         let serving = self.serving();
         let planned = Vec::from_iter(self.planned_keys().into_iter().chain(probed).rev());
         let substitutes = Vec::from_iter(self.substitute_keys());
-        for (nth, key) in planned.into_iter().enumerate().chain(substitutes.into_iter().rev().enumerate()) {
-            let is_asked = |(at, _): &(usize, &usize)| nth < READ_EVERYWHERE || *at == nth % serving.len();
-            serving.iter().enumerate().filter(is_asked).for_each(|(_, node)| self.read_soon(*node, read(key)));
+
+        // Both lists count from their newest key. Older keys are spread over the nodes in rotation.
+        for (age, key) in planned.into_iter().enumerate().chain(substitutes.into_iter().rev().enumerate()) {
+            for (at, &node) in serving.iter().enumerate() {
+                if age < READ_EVERYWHERE || at == age % serving.len() {
+                    self.read_soon(node, read(key));
+                }
+            }
         }
     }
 
@@ -236,24 +277,26 @@ impl Conductor<'_> {
         }
     }
 
-    /// The keys that clients used before the heal.
+    /// The keys that clients used before the heal, including the substitutes for keys that were held back from writes.
     pub(in crate::run) fn keys(&self) -> BTreeSet<u64> {
         self.planned_keys().into_iter().chain(self.substitute_keys()).collect()
     }
 
-    /// The same without substitutes.
+    /// The keys of the plan, and that of the probes (test writes) between its scenes (sections).
     fn planned_keys(&self) -> BTreeSet<u64> {
-        let of_scenes = (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
-        self.phases.extent.keys.iter().copied().chain(of_scenes).collect()
+        let scene_probe_key =
+            (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
+        self.phases.extent.keys.iter().copied().chain(scene_probe_key).collect()
     }
 
-    /// Whether a promise is about all that a node has.
+    /// Whether a checked property needs a read of all that each node has.
     pub(in crate::run) fn judges_contents(&self) -> bool {
         let header = self.task.header;
-        let is_of_contents =
-            |name: &String| name.starts_with("reads-") || ["counter-sums", "acknowledged-survives"].contains(&&**name);
-        let required = header.require.iter().flatten().filter(|_| self.awaits_recovery());
-        matches!(self.workload.finals, Finals::Content(_)) && header.promises.keys().chain(required).any(is_of_contents)
+        let mut promised = header.promises.keys();
+        let mut required = header.require.iter().flatten();
+        matches!(self.workload.finals, Finals::Content(_))
+            && (promised.any(|name| is_about_contents(name))
+                || (self.must_recover() && required.any(|name| is_about_contents(name))))
     }
 
     /// Whether this is a final read of all that a node has, at a time when the node may still change its answer.
@@ -265,29 +308,37 @@ impl Conductor<'_> {
     /// Whether the system still has some of its time after the heal.
     pub(super) fn has_time_to_settle(&self) -> bool {
         let drain_ns = self.phases.readiness.drain_ns;
-        self.awaits_recovery() && self.now_ns < drain_ns + self.task.bound_ms * 1_000_000
+        self.must_recover() && self.now_ns < drain_ns + self.task.bound_ms * 1_000_000
     }
 
     /// Whether the polls of logs show what is owed, so that the drain can end before its bound.
-    pub(in crate::run) fn follows_polls(&self) -> bool {
+    pub(in crate::run) fn tracks_log_polls(&self) -> bool {
         self.workload.asks == Ask::Send && (self.task.is_real || self.task.plan.settle_us.is_some())
     }
 
     /// Gives the final reads of a real system their time again, because a series of them has got further.
     pub(in crate::run) fn prolong_reading(&mut self) {
         let most_ns = self.phases.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
-        if let (Phase::Reading(until_ns, _), true) = (&mut self.phases.current, self.task.is_real) {
+        if self.task.is_real
+            && let Phase::Reading(until_ns, _) = &mut self.phases.current
+        {
             *until_ns = (self.now_ns + READ_TIMEOUT_NS).min(most_ns).max(*until_ns);
         }
     }
 
-    /// Whether nodes may be asked during the drain. Maelstrom reads counters once; further requests could help a node to catch up.
-    pub(super) fn may_look(&self) -> bool {
+    /// Whether nodes may be asked during the drain. Maelstrom reads counters once; further requests could help a node
+    /// to catch up.
+    pub(super) fn may_read_in_drain(&self) -> bool {
         match self.task.plan.settle_us {
-            None => !matches!(self.workload.finals, Finals::Series(_)) || self.follows_polls(),
+            None => !matches!(self.workload.finals, Finals::Series(_)) || self.tracks_log_polls(),
             // In extra time, only a read can tell a node that is behind from one that was not asked.
             Some(_) if self.phases.recovery.overdue.is_some() => true,
             Some(_) => self.task.is_real || !matches!(self.workload.asks, Ask::Increment | Ask::Change),
         }
     }
+}
+
+/// Whether a property is checked on reads of a node's whole content.
+fn is_about_contents(property: &str) -> bool {
+    property.starts_with("reads-") || ["counter-sums", "acknowledged-survives"].contains(&property)
 }

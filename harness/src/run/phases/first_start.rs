@@ -1,7 +1,8 @@
-//! Faults during the first start. The main phase begins at once, and the start goes on within it.
+//! Supports plans that inject faults during a cluster's very first start.
 //!
-//! The history says when the start is complete: all nodes are ready and set up, and a write has succeeded. A failure before that has a
-//! shape of its own.
+//! Usually the *main phase*, which plays the plan, waits for the cluster. Here it begins at once, and the start goes on
+//! within it. The history says when the start is complete: all nodes are ready and set up, and a write has succeeded. A
+//! failure before that point is classified separately.
 
 use serde_json::json;
 
@@ -9,14 +10,14 @@ use crate::run::conductor::Conductor;
 use crate::run::order::Order;
 use crate::run::recorder::Type;
 
-/// How far such a start has got.
+/// The progress of a first start under faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::run) enum FirstStart {
     /// Some node is not ready, or some step has not succeeded.
     Open,
-    /// No write has succeeded since the request with this number.
+    /// The cluster is set up, but no write has succeeded since the request with this number.
     Unproven(u64),
-    /// It is complete, or no fault can come during it.
+    /// The start is complete, or the plan has no faults during it.
     #[default]
     Over,
 }
@@ -27,30 +28,38 @@ impl Conductor<'_> {
         self.recorder.nemesis(Type::Info, "first-start", &json!({ "complete": false }));
         self.phases.first_start = FirstStart::Open;
         self.begin_main_phase();
-        // Some entries wait for the start of their node.
+
+        // Entries at time zero are handled before any node starts, because some are triggered by that start.
         while self.handle_due(self.now_ns) {}
         self.advance_start();
     }
 
     /// Records the progress of the start.
-    pub(super) fn follow_first_start(&mut self) {
+    pub(super) fn record_first_start_progress(&mut self) {
         if self.phases.is_in_first_start() && self.has_started() {
             self.phases.first_start = FirstStart::Unproven(self.requests.clients().latest());
-            self.write_back();
+            self.flush_disks();
         }
-        let is_proven = |since| self.phases.recovery.last_write > since || self.task.plan.operations.is_empty();
-        if matches!(self.phases.first_start, FirstStart::Unproven(since) if is_proven(since)) {
+
+        // A plan without operations has no write to wait for.
+        if let FirstStart::Unproven(since) = self.phases.first_start
+            && (self.phases.recovery.last_write > since || self.task.plan.operations.is_empty())
+        {
             self.phases.first_start = FirstStart::Over;
             self.recorder.nemesis(Type::Info, "first-start", &json!({ "complete": true }));
         }
     }
 
-    /// Otherwise the first power failure would take the set-up of the cluster, which is long past in production.
-    pub(super) fn write_back(&mut self) {
-        self.orders.extend(self.task.header.disk.is_some().then_some(Order::WriteBack));
+    /// Makes all data on simulated disks durable. Otherwise the first power failure would lose the set-up of the
+    /// cluster, which is long past in production.
+    pub(super) fn flush_disks(&mut self) {
+        if self.task.header.disk.is_some() {
+            self.orders.push(Order::WriteBack);
+        }
     }
 
-    /// Records that the start is still open after the heal. Unless a restarted node is to blame, the run proves nothing.
+    /// Records that the start is still open after the heal. Unless a restarted node is to blame, the run proves
+    /// nothing.
     pub(super) fn give_up_first_start(&mut self) {
         if self.phases.is_in_first_start() {
             let step = self.failed_step(1).map(|(node, what)| format!(": {} {what}", self.name(node)));

@@ -1,23 +1,29 @@
-//! Records when the machine was too busy for harness or nodes, so that the judge does not blame a system for that time.
+//! Measures *lateness*, or lag: how long the harness or the nodes waited for a CPU on a busy host.
+//!
+//! The executor, which runs the nodes, begins a measurement on `Order::Watch` and reports it on `Order::Weigh`. If time
+//! limits apply during the faults, the lag is *sampled* periodically until they are healed. Enough lag becomes a `late`
+//! line in the history, so that the checker does not blame the system for that time.
 
 use serde_json::json;
 
+use super::Phase;
 use crate::run::conductor::Conductor;
 use crate::run::order::{Lateness, Order};
 use crate::run::recorder::Type;
 
 /// How long a sample is in a run with tests, which have limits, in ns.
-const OF_TESTS_NS: u64 = 5_000_000_000;
+const TEST_SAMPLE_NS: u64 = 5_000_000_000;
 
-/// The samples of such a run, or of one whose system promises to serve within a bound. Then each covers a quarter of it.
+/// The state of the periodic sampling.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Samples {
-    /// When the next one is due, in ns.
+    /// When the next sample is due, in ns.
     pub next_ns: Option<u64>,
     /// When the executor reported last, in ns.
     reported_ns: u64,
+    /// Whether the executor's next report is a sample.
     is_awaited: bool,
-    /// The time that the awaited one is measured against, if it is for a test that hung, in ns.
+    /// The time limit of a test that hung, if the awaited sample was taken for that test, in ns.
     limit_ns: Option<u64>,
     /// The longest delay of the whole run, in ns. It excuses nothing, but explains why a plan's timing was missed.
     delay_ns: Option<u64>,
@@ -34,42 +40,62 @@ impl Samples {
 }
 
 impl Conductor<'_> {
-    /// Begins to take them.
+    /// Begins the periodic sampling, if the run needs it.
     pub(super) fn begin_samples(&mut self) {
         self.phases.samples.reported_ns = self.now_ns;
         self.phases.samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
-        self.orders.extend(self.phases.samples.next_ns.map(|_| Order::Watch));
+        if self.phases.samples.next_ns.is_some() {
+            self.orders.push(Order::Watch);
+        }
     }
 
-    /// Takes one if it is due, and the last one at the heal.
+    /// Requests a sample if one is due, and the last one at the heal.
     pub(in crate::run) fn sample_lateness(&mut self) {
-        if self.phases.samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.phases.heals) {
+        if self.phases.samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.phases.has_heal_begun) {
             self.phases.samples.next_ns =
-                self.sample_ns().filter(|_| !self.phases.heals).map(|span_ns| self.now_ns + span_ns);
+                if self.phases.has_heal_begun { None } else { self.sample_ns().map(|span_ns| self.now_ns + span_ns) };
             self.phases.samples.is_awaited = true;
             self.orders.extend([Order::Weigh, Order::Watch]);
         }
     }
 
-    /// Takes one more, for a test that has had this limit after the heal.
+    /// Requests an extra sample for a test that has exceeded this time limit after the heal.
     pub(in crate::run) fn sample_since_heal(&mut self, limit_ns: u64) {
-        if !std::mem::replace(&mut self.phases.samples.is_awaited, true) {
+        if !self.phases.samples.is_awaited {
+            self.phases.samples.is_awaited = true;
             self.phases.samples.limit_ns = Some(limit_ns);
             self.orders.push(Order::Weigh);
         }
     }
 
-    /// Takes any report of the executor. Returns whether it was only a sample.
-    pub(super) fn take_sample(&mut self, lateness: Lateness) -> bool {
-        let Some(span_ns) = self.sample_ns().filter(|_| self.phases.samples.is_awaited) else { return false };
+    /// Begins a new measurement of the lag, for a phase with a time limit.
+    pub(in crate::run) fn start_measuring_lag(&mut self) {
+        self.orders.push(Order::Watch);
+    }
+
+    /// Requests the result of the measurement, and enters the phase that waits for it.
+    pub(in crate::run) fn await_lag_report(&mut self, phase: Phase) {
+        self.orders.push(Order::Weigh);
+        self.phases.current = phase;
+    }
+
+    /// Records a lag report as a sample, if one is awaited. Returns false if the report is for the current phase.
+    pub(super) fn record_sample(&mut self, lateness: Lateness) -> bool {
+        if !self.phases.samples.is_awaited {
+            return false;
+        }
+        let Some(span_ns) = self.sample_ns() else { return false };
+
         let span_ns = self.phases.samples.limit_ns.take().unwrap_or(span_ns);
         self.record_lateness(lateness, self.phases.samples.reported_ns, span_ns);
-        (self.phases.samples.reported_ns, self.phases.samples.is_awaited) = (self.now_ns, false);
+        self.phases.samples.reported_ns = self.now_ns;
+        self.phases.samples.is_awaited = false;
         true
     }
 
     /// Records the lateness since a time, if it excuses a system that was silent for `span_ns`.
     pub(in crate::run) fn record_lateness(&mut self, lateness: Lateness, since_ns: u64, span_ns: u64) {
+        // The lag of the host's other processes does not count.
         let lateness = lateness.of_settled_nodes();
         if lateness.excuses(span_ns) {
             let value = json!({ "late_us": lateness.worst_us(), "during_us": (self.now_ns - since_ns) / 1_000 });
@@ -77,8 +103,12 @@ impl Conductor<'_> {
         }
     }
 
+    /// The sampling interval, if the run needs samples: a quarter of the time within which the system promises to
+    /// serve, or else a fixed one for the user's tests.
     fn sample_ns(&self) -> Option<u64> {
-        let of_tests = self.layout.tests.first().filter(|_| !self.is_scripted()).map(|_| OF_TESTS_NS);
-        self.guarantees.serves_within_us.map(|us| us.saturating_mul(250)).or(of_tests)
+        if let Some(within_us) = self.guarantees.serves_within_us {
+            return Some(within_us.saturating_mul(250));
+        }
+        (!self.layout.tests.is_empty() && !self.is_scripted()).then_some(TEST_SAMPLE_NS)
     }
 }

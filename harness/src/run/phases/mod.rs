@@ -1,5 +1,14 @@
-//! The phases of a run: the nodes start; the plan's entries are due (the main phase); all faults are lifted; the run waits until
-//! nothing is owed (the drain); the nodes' content is read, and written again. Each phase ends by a condition, and has a time limit.
+//! The phases of a run, and the transitions between them. Each phase ends on a condition, and has a time limit.
+//!
+//! 1. *Start*: the nodes get ready.
+//! 2. *Main phase*: the plan's operations and faults happen, in sections called *scenes*.
+//! 3. *Heal*: all faults are lifted, and nodes are restarted.
+//! 4. *Drain*: the system gets time to settle, until it *owes* no more replies or deliveries.
+//! 5. Final reads, final writes (the *rewrite*), the user's final tests, and a comparison of the replicas.
+//!
+//! A missed time limit proves nothing if the host was too busy. So a timed phase asks the executor, which runs the
+//! nodes, to start measuring *lag*, the time spent waiting for a CPU (`Order::Watch`). At its end it requests the
+//! result (`Order::Weigh`), and waits for it in a `LagAfter*` phase. Enough lag earns the nodes more time.
 
 pub(crate) mod awaited;
 mod catch_up;
@@ -41,26 +50,26 @@ use super::schedule::Schedule;
 const HEAL_TIMEOUT_NS: u64 = 5_000_000_000;
 /// The longest time for reading a node, in ns: that of any request.
 pub(super) const READ_TIMEOUT_NS: u64 = TIMEOUT_NS;
-/// How often nodes get more time because the machine was too busy for them.
-pub(super) const PATIENCE: u32 = 4;
-/// The interval at which the drain checks its condition, in ns.
-const LOOK_NS: u64 = 10_000_000;
+/// How many times a run may restart a time limit because the host was too busy.
+pub(super) const EXTENSIONS_MAX: u32 = 4;
+/// The interval at which a phase polls its condition, in ns.
+const POLL_NS: u64 = 10_000_000;
 
 /// The state of a run.
 #[derive(Debug)]
 pub(super) enum Phase {
     /// The nodes are starting, with this deadline, in ns.
     Starting(u64),
-    /// Some are late. The executor was asked whether they had enough processor time.
-    Excusing,
+    /// The start has timed out. Awaits the lag report.
+    LagAfterStart,
     /// The tests before the faults are running.
     Preparing {
         /// The time of the next check, in ns.
-        look_ns: u64,
+        poll_ns: u64,
         /// When the nodes were ready, in ns.
         since_ns: u64,
     },
-    /// The main phase. It, or its current scene, ends then, in ns.
+    /// The main phase. Holds the time at which it or its current scene ends, in ns.
     Main(u64),
     /// The main phase waits for the system before a scene.
     Waiting(Wait),
@@ -68,60 +77,63 @@ pub(super) enum Phase {
     Healing {
         /// The deadline, in ns.
         until_ns: u64,
-        /// Whether nodes have their time once more, because the machine was busy.
+        /// Whether nodes have their time once more, because the host was busy.
         again: bool,
     },
-    /// A restarted node is late. The executor was asked whether it had enough processor time.
-    ExcusingRestart {
-        /// As above.
+    /// A restarted node did not get ready during the heal. Awaits the lag report.
+    LagAfterHeal {
+        /// Whether the heal had already been extended because the host was busy.
         again: bool,
     },
     /// The drain.
     Draining(Drain),
-    /// The drain is over. The executor was asked whether harness or nodes were late.
-    Weighing {
+    /// The drain is over. Awaits the lag report.
+    LagAfterDrain {
         /// Whether nothing is owed.
         met: bool,
-        /// Whether the drain was one more, after a first one on a busy machine.
+        /// Whether the drain repeated an earlier one, during which the host was busy.
         again: bool,
     },
-    /// The nodes are being read, with this deadline, in ns. Also holds the result of the drain: whether nothing is owed.
+    /// The nodes are being read, with this deadline, in ns. Also holds the result of the drain: whether nothing is
+    /// owed.
     Reading(u64, bool),
-    /// All have been read, or had their time. The executor was asked whether harness or nodes were late.
-    Closing(bool),
+    /// The final reads are over. Awaits the lag report, and holds whether the drain ended with nothing owed.
+    LagAfterReads(bool),
     /// Keys are being written again. Holds the time of the next check, in ns.
     Rewriting(u64, Conclusion),
-    /// That is over. The executor was asked whether harness or nodes were late.
-    Rewritten(Conclusion),
+    /// The final writes are over. Awaits the lag report.
+    LagAfterRewrite(Conclusion),
     /// The tests of the main phase are ending, or those after the heal are running.
-    Judging {
+    FinalTests {
         /// The time of the next check, in ns.
-        look_ns: u64,
-        /// When the latter began, in ns.
+        poll_ns: u64,
+        /// When the tests after the heal began, in ns.
         since_ns: Option<u64>,
         /// What the drain has shown.
         conclusion: Conclusion,
     },
-    /// They are over. The executor was asked whether harness or nodes were late since they began.
-    Judged(u64, Conclusion),
-    /// The replicas are being compared. Holds the time of the next check, in ns, and at the end of the run what the drain has shown.
+    /// The final tests, which began at this time in ns, are over. Awaits the lag report.
+    LagAfterTests(u64, Conclusion),
+    /// The replicas are being compared. Holds the time of the next check, in ns, and at the end of the run what the
+    /// drain has shown.
     Comparing(u64, Option<Conclusion>),
-    /// They have not agreed. The executor was asked whether harness or nodes were late.
-    Compared(Option<Conclusion>),
+    /// The replicas have not agreed in time. Awaits the lag report.
+    LagAfterComparison(Option<Conclusion>),
     /// The run is over.
     Over,
 }
 
 impl Phase {
-    /// Whether the workload has ended. A later request would be abandoned, or change the copies that are being compared.
+    /// Whether the workload has ended. A later request would be abandoned, or change the copies that are being
+    /// compared.
     pub(super) fn is_after_workload(&self) -> bool {
         matches!(
             self,
-            Self::Rewritten(_)
-                | Self::Judging { .. }
-                | Self::Judged(..)
+            Self::LagAfterRewrite(_)
+                | Self::FinalTests { .. }
+                | Self::LagAfterTests(..)
                 | Self::Comparing(_, Some(_))
-                | Self::Compared(Some(_))
+                | Self::LagAfterComparison(Some(_))
         )
     }
 }
@@ -137,13 +149,13 @@ impl Conductor<'_> {
     /// Begins the run by starting the first nodes.
     pub(super) fn begin_run(&mut self, now_ns: u64) {
         self.set_time(now_ns);
-        self.set_aside();
+        self.exempt_non_serving_nodes();
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
             self.begin_with_faults()
         } else {
             self.prolong_start()
         }
-        self.orders.push(Order::Watch);
+        self.start_measuring_lag();
     }
 
     /// Whether the run is over.
@@ -151,17 +163,17 @@ impl Conductor<'_> {
         matches!(self.phases.current, Phase::Over)
     }
 
-    /// The earliest end of the phase, in ns. Entries and events until then come first.
+    /// When the current phase must next be polled, in ns. Entries and events until then come first.
     pub fn look_ns(&self) -> u64 {
         let (done, until_ns) = match &self.phases.current {
             Phase::Main(until_ns) => return *until_ns,
-            Phase::Waiting(wait) => return wait.look_ns,
-            Phase::Draining(drain) => return drain.look_ns,
-            Phase::Rewriting(look_ns, _)
-            | Phase::Comparing(look_ns, _)
-            | Phase::Preparing { look_ns, .. }
-            | Phase::Judging { look_ns, .. } => {
-                return *look_ns;
+            Phase::Waiting(wait) => return wait.poll_ns,
+            Phase::Draining(drain) => return drain.poll_ns,
+            Phase::Rewriting(poll_ns, _)
+            | Phase::Comparing(poll_ns, _)
+            | Phase::Preparing { poll_ns, .. }
+            | Phase::FinalTests { poll_ns, .. } => {
+                return *poll_ns;
             }
             Phase::Starting(until_ns) => {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
@@ -169,22 +181,26 @@ impl Conductor<'_> {
             Phase::Healing { until_ns, .. } => {
                 (self.nemesis.is_idle() && !self.awaits_first_start() && !self.awaits_returned_node(), *until_ns)
             }
+
+            // Logs that are being read again, and the pause before a refused read is retried, hold the phase open.
             Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
             Phase::Reading(until_ns, _) if self.phases.finals.repeat_ns.is_some() => return *until_ns,
             // The last attempt to be served gets its time too.
-            Phase::Reading(until_ns, _) if self.awaits_recovery() => {
+            Phase::Reading(until_ns, _) if self.must_recover() => {
                 (self.requests.clients().unanswered(None).is_empty(), *until_ns)
             }
             Phase::Reading(until_ns, _) => (!self.requests.clients().are_reading(), *until_ns),
-            Phase::Excusing
-            | Phase::ExcusingRestart { .. }
-            | Phase::Weighing { .. }
-            | Phase::Closing(_)
-            | Phase::Rewritten(_)
-            | Phase::Judged(..)
-            | Phase::Compared(_)
+            Phase::LagAfterStart
+            | Phase::LagAfterHeal { .. }
+            | Phase::LagAfterDrain { .. }
+            | Phase::LagAfterReads(_)
+            | Phase::LagAfterRewrite(_)
+            | Phase::LagAfterTests(..)
+            | Phase::LagAfterComparison(_)
             | Phase::Over => return u64::MAX,
         };
+
+        // A phase whose condition holds ends early, but only after the entries that are already due.
         let is_idle = self.schedule.next_ns().is_none_or(|next_ns| next_ns > self.now_ns);
         if done && is_idle { self.now_ns.min(until_ns) } else { until_ns }
     }
@@ -195,100 +211,123 @@ impl Conductor<'_> {
             return false;
         }
         self.set_time(now_ns);
+
+        // `Over` is only a placeholder here: every arm sets the next phase.
         match std::mem::replace(&mut self.phases.current, Phase::Over) {
             Phase::Starting(_) => self.end_start(),
-            Phase::Preparing { since_ns, .. } => self.look_at_preparation(since_ns),
-            Phase::Judging { since_ns, conclusion, .. } => self.look_at_final_tests(conclusion, since_ns),
-            Phase::Comparing(_, conclusion) => self.look_at_replicas(conclusion),
+            Phase::Preparing { since_ns, .. } => self.poll_preparation(since_ns),
+            Phase::FinalTests { since_ns, conclusion, .. } => self.poll_final_tests(conclusion, since_ns),
+            Phase::Comparing(_, conclusion) => self.poll_replicas(conclusion),
             Phase::Main(_) if self.is_comparing_before_heal() => self.compare_and_heal(),
             Phase::Main(_) => match self.next_scene() {
-                Some(wait) => self.look_at_scene(wait),
+                Some(wait) => self.poll_scene(wait),
                 None => self.end_main_phase(),
             },
-            Phase::Waiting(wait) => self.look_at_scene(wait),
+            Phase::Waiting(wait) => self.poll_scene(wait),
             Phase::Healing { again, .. } if self.awaits_restart() => {
-                self.orders.push(Order::Weigh);
-                self.phases.current = Phase::ExcusingRestart { again };
+                self.await_lag_report(Phase::LagAfterHeal { again });
             }
+
+            // Upgrades that the main phase had no time for are completed before the drain.
             Phase::Healing { .. } if self.nemesis.is_idle() && self.nemesis.has_late_version_changes() => {
                 self.change_version_late()
             }
-            Phase::Healing { .. } => self.drain(),
-            Phase::Draining(drain) => self.look_at_drain(drain),
+            Phase::Healing { .. } => self.begin_drain(),
+            Phase::Draining(drain) => self.poll_drain(drain),
             Phase::Reading(_, met) if self.read_next_finals() || self.repeat_refused_reads() => {
                 let until_ns = self.phases.finals.repeat_ns.unwrap_or(self.now_ns + self.longest_timeout_ns());
                 self.phases.current = Phase::Reading(until_ns, met);
             }
             Phase::Reading(_, met) => {
-                self.orders.push(Order::Weigh);
-                self.phases.current = Phase::Closing(met);
+                self.await_lag_report(Phase::LagAfterReads(met));
             }
-            Phase::Rewriting(_, conclusion) if self.is_return_due() && self.is_rewrite_idle() => {
-                self.bring_back(conclusion)
+
+            // Nodes that were left out of the heal return before the writes, which could repair their copies.
+            Phase::Rewriting(_, conclusion) if self.will_faulty_nodes_return() && self.is_rewrite_idle() => {
+                self.bring_back_faulty_nodes(conclusion)
             }
-            Phase::Rewriting(_, conclusion) if self.look_at_rewrite() => {
-                self.orders.push(Order::Weigh);
-                self.phases.current = Phase::Rewritten(conclusion);
+            Phase::Rewriting(_, conclusion) if self.poll_rewrite() => {
+                self.await_lag_report(Phase::LagAfterRewrite(conclusion));
             }
             Phase::Rewriting(_, conclusion) => {
-                self.phases.current = Phase::Rewriting(self.now_ns + LOOK_NS, conclusion)
+                self.phases.current = Phase::Rewriting(self.now_ns + POLL_NS, conclusion)
             }
-            phase @ (Phase::Excusing
-            | Phase::ExcusingRestart { .. }
-            | Phase::Weighing { .. }
-            | Phase::Closing(_)
-            | Phase::Rewritten(_)
-            | Phase::Judged(..)
-            | Phase::Compared(_)
+            phase @ (Phase::LagAfterStart
+            | Phase::LagAfterHeal { .. }
+            | Phase::LagAfterDrain { .. }
+            | Phase::LagAfterReads(_)
+            | Phase::LagAfterRewrite(_)
+            | Phase::LagAfterTests(..)
+            | Phase::LagAfterComparison(_)
             | Phase::Over) => self.phases.current = phase,
         }
         true
     }
 
+    /// Handles the end of the plan: extends the main phase if tests or faults need more time, or else begins the heal.
     fn end_main_phase(&mut self) {
-        if self.close_tests() {
+        if self.extend_for_scripted_tests() {
             return;
         }
+
+        // Each extension leads back here, but the plan is dropped only before the first one.
         if !self.phases.overtime.has_begun() {
-            self.drop_waits();
-            self.with_nemesis(Nemesis::keep_version_changes);
-            let dropped = Vec::from_iter(self.schedule.drop_plan().into_iter().chain(self.drop_waiting()));
-            self.report.notes.extend(dropped.into_iter().filter(|_| !self.phases.scenes.is_cut_short));
+            self.drop_rest_of_plan();
         }
-        if !self.cover_load() && !self.work_overtime() {
+        if !self.cover_long_test() && !self.repeat_ineffective_faults() {
             self.compare_and_heal();
         }
     }
 
-    /// Whether the first start may still be completed after the heal. A scene has given it its time.
+    /// Drops the entries of the plan that have not begun, except for version changes, and notes how many there were.
+    fn drop_rest_of_plan(&mut self) {
+        // Entries that wait for a trigger go back to the schedule first, so that they are counted.
+        self.cancel_trigger_waits();
+        self.with_nemesis(Nemesis::keep_version_changes);
+        let mut notes = self.schedule.drop_plan();
+        notes.extend(self.drop_queued_operations());
+
+        // A plan that was cut short already has a note that says so.
+        if !self.phases.scenes.is_cut_short {
+            self.report.notes.extend(notes);
+        }
+    }
+
+    /// Whether the heal must wait for a first start that faults have delayed. It need not if a scene has already waited
+    /// in vain, or if a node of a closed-loop plan is down.
     fn awaits_first_start(&self) -> bool {
         let has_ended =
             self.task.plan.surroundings.closed_loop && self.nodes.iter().any(|node| node.stage == Stage::Down);
         self.phases.is_in_first_start() && !self.phases.scenes.is_cut_short && !has_ended
     }
 
-    /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
+    /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at
+    /// once.
     pub(super) fn handle_interrupt(&mut self, now_ns: u64, reason: &str) {
         self.set_time(now_ns);
-        (self.phases.is_interrupted, self.sightings.awaited) = (true, Some(self.awaited()));
-        self.drop_waits();
+        self.phases.is_interrupted = true;
+        self.sightings.awaited = Some(self.awaited());
+
+        // Nothing more of the plan may begin.
+        self.cancel_trigger_waits();
         self.schedule.drop_plan();
         self.requests.clear_queue();
+
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         self.report.notes.push(format!("interrupted by {reason}; checking the history so far"));
         match self.phases.current {
-            // Nothing has been asked of it, so there is nothing to wait for.
+            // The workload has not begun, so there is nothing to wait for.
             Phase::Starting(_)
-            | Phase::Excusing
+            | Phase::LagAfterStart
             | Phase::Preparing { .. }
             | Phase::Comparing(_, None)
-            | Phase::Compared(None)
+            | Phase::LagAfterComparison(None)
                 if self.task.is_real =>
             {
                 self.recorder.nemesis(Type::Ok, "drained", &json!({}));
                 self.phases.current = Phase::Over;
             }
-            Phase::Starting(_) | Phase::Excusing | Phase::Main(_) | Phase::Waiting(_) => self.heal(),
+            Phase::Starting(_) | Phase::LagAfterStart | Phase::Main(_) | Phase::Waiting(_) => self.heal(),
             _ => self.end_at_once(),
         }
     }
@@ -301,121 +340,143 @@ impl Conductor<'_> {
 
     /// Ends the run at once.
     pub(super) fn end_at_once(&mut self) {
-        (self.phases.current, self.report.aborted) = (Phase::Over, true);
+        self.phases.current = Phase::Over;
+        self.report.aborted = true;
     }
 
-    /// Handles the executor's report of its lateness.
-    pub(super) fn weighed(&mut self, lateness: Lateness) {
-        if self.take_sample(lateness) {
+    /// Handles the executor's lag report, which is either a periodic sample or ends a `LagAfter*` phase.
+    pub(super) fn handle_lag_report(&mut self, lateness: Lateness) {
+        if self.record_sample(lateness) {
             return;
         }
+
         match self.phases.current {
-            Phase::Excusing => self.excuse_start(lateness),
-            Phase::ExcusingRestart { again } => {
-                let lateness = if again { lateness.of_settled_nodes() } else { lateness };
-                let is_excused = lateness.excuses(self.task.ready_ns());
-                if is_excused && !again {
-                    self.orders.push(Order::Watch);
-                    self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: true };
-                    return;
-                }
-                self.phases.restart_lateness = is_excused.then_some(lateness);
-                self.drain();
-            }
-            Phase::Weighing { met, again } => {
-                self.excuse_exits(lateness);
-                let lateness = if again { lateness.of_settled_nodes() } else { lateness };
-                if !met && lateness.excuses(self.task.bound_ms * 1_000_000) && self.grant_more_time() {
-                    self.begin_extra_time();
+            Phase::LagAfterStart => self.extend_or_fail_start(lateness),
+            Phase::LagAfterHeal { again } => self.extend_or_end_heal(lateness, again),
+            Phase::LagAfterDrain { met, again } => self.repeat_or_end_drain(lateness, met, again),
+            Phase::LagAfterReads(met) => {
+                // New obligations during the final reads need another drain: a node that had no CPU for seconds takes
+                // up its requests only now.
+                let is_still_met = met && self.obligations.met();
+                if met && !is_still_met && self.grant_more_time() {
                     self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
                     return;
                 }
-                self.report.lateness = lateness;
-                self.orders.push(Order::Watch);
-                self.read_in_the_end();
-                self.phases.current = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met);
+                self.close(is_still_met, lateness.of_settled_nodes());
             }
-            Phase::Closing(met) => {
-                let is_met = met && self.obligations.met();
-                // A node that had no processor for seconds takes up its requests only now.
-                if met && !is_met && self.grant_more_time() {
-                    self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
-                    return;
-                }
-                self.close(is_met, lateness.of_settled_nodes());
-            }
-            Phase::Rewritten(_) => {
+            _ => self.end_final_check(lateness),
+        }
+    }
+
+    /// Gives a restarted node more time, once, if lag explains why it is not ready. Otherwise begins the drain.
+    fn extend_or_end_heal(&mut self, lateness: Lateness, was_extended: bool) {
+        // The second time, only the lag of the harness and the nodes counts, not that of the host's other processes.
+        let lateness = if was_extended { lateness.of_settled_nodes() } else { lateness };
+        let is_excused = lateness.excuses(self.task.ready_ns());
+        if is_excused && !was_extended {
+            self.start_measuring_lag();
+            self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: true };
+            return;
+        }
+
+        self.phases.restart_lateness = is_excused.then_some(lateness);
+        self.begin_drain();
+    }
+
+    /// Repeats the drain if lag explains why obligations are not `met`. Otherwise begins the final reads.
+    fn repeat_or_end_drain(&mut self, lateness: Lateness, met: bool, was_repeated: bool) {
+        self.record_lag_behind_exits(lateness);
+
+        let lateness = if was_repeated { lateness.of_settled_nodes() } else { lateness };
+        if !met && lateness.excuses(self.task.bound_ms * 1_000_000) && self.grant_more_time() {
+            self.begin_extra_time();
+            self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
+            return;
+        }
+
+        self.report.lateness = lateness;
+        self.start_measuring_lag();
+        self.send_final_reads();
+        self.phases.current = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met);
+    }
+
+    /// Moves on from the final writes, the final tests or a comparison. Lag matters only if they ran out of time.
+    fn end_final_check(&mut self, lateness: Lateness) {
+        match std::mem::replace(&mut self.phases.current, Phase::Over) {
+            Phase::LagAfterRewrite(conclusion) => {
                 if self.phases.rewrite.has_given_up {
                     self.record_lateness(lateness, self.phases.rewrite.begun_ns, self.task.bound_ms * 1_000_000);
                 }
-                if let Phase::Rewritten(conclusion) = std::mem::replace(&mut self.phases.current, Phase::Over) {
-                    self.conclude_run(conclusion);
-                }
+                self.conclude_run(conclusion);
             }
-            Phase::Judged(since_ns, _) => {
+            Phase::LagAfterTests(since_ns, conclusion) => {
                 if let Some(limit_us) = self.own_tests.missed_limit_us() {
                     self.record_lateness(lateness, since_ns, limit_us * 1_000);
                 }
-                if let Phase::Judged(_, conclusion) = std::mem::replace(&mut self.phases.current, Phase::Over) {
-                    self.compare_at_end(conclusion);
-                }
+                self.compare_at_end(conclusion);
             }
-            Phase::Compared(_) => {
-                if let Phase::Compared(conclusion) = std::mem::replace(&mut self.phases.current, Phase::Over) {
-                    self.weigh_comparison(conclusion, lateness);
-                }
-            }
-            _ => {}
+            Phase::LagAfterComparison(conclusion) => self.extend_or_end_comparison(conclusion, lateness),
+            other => self.phases.current = other,
         }
     }
 
-    /// Gives nodes that were late on a busy machine their time once more, if that is still allowed. Returns whether it did.
+    /// Uses up one of the run's extensions for a busy host, and measures lag anew. Returns false if none is left.
     pub(super) fn grant_more_time(&mut self) -> bool {
-        let is_left = self.phases.patience > 0;
+        let is_left = self.phases.extensions_left > 0;
         if is_left {
-            self.phases.patience -= 1;
-            self.orders.push(Order::Watch);
+            self.phases.extensions_left -= 1;
+            self.start_measuring_lag();
         }
         is_left
     }
 
+    /// Schedules the plan, and starts its clock and the background load.
     pub(super) fn begin_main_phase(&mut self) {
         self.report.main_phase_ns = self.now_ns;
         self.schedule = Schedule::new(self.task.plan, self.now_ns);
-        self.write_back();
+        self.flush_disks();
+
+        // The executor must report the network messages that entries of the plan wait for.
         let anchors: Vec<_> = self.schedule.frame_anchors().cloned().collect();
         if !anchors.is_empty() {
             self.orders.push(Order::LookOut(anchors));
         }
+
         self.begin_samples();
         self.play_from(0);
         self.advance_background();
     }
 
-    /// Lifts all faults, so that all nodes run again.
+    /// Begins the heal: cuts off the nodes that the plan leaves faulty, stops the load, and lifts all other faults.
     pub(super) fn heal(&mut self) {
-        self.leave_faulty();
-        self.heal_tests();
+        self.leave_faulty_nodes_out();
+        self.stop_tests_at_heal();
         self.stop_background();
         self.sample_lateness();
         self.with_nemesis(Nemesis::lift_all);
+
+        // Nodes that have to start get their start-up time, which a busy host may extend.
         let mut span_ns = HEAL_TIMEOUT_NS;
-        let may_restart =
-            |Fault { fault, .. }: &Fault| fault.ends_lives() || fault.needs_disk() || fault.changes_version();
-        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
-        if self.awaits_recovery() && faults.any(may_restart) || self.phases.is_in_first_start() {
-            self.orders.push(Order::Watch);
+        if (self.must_recover() && self.has_restarting_faults()) || self.phases.is_in_first_start() {
+            self.start_measuring_lag();
             span_ns = self.task.ready_ns();
         }
-        if self.nemesis.has_change() {
-            // The cluster has to recover before it can remove a node, and again before it can add one, which then has to start.
+        if self.nemesis.has_membership_change() {
+            // The cluster has to recover before it can remove a node, and again before it can add one, which then has
+            // to start.
             span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
         }
         self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, again: false };
     }
 
+    /// Whether a fault of the plan or of a script may lead to the restart of a node.
+    fn has_restarting_faults(&self) -> bool {
+        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
+        faults.any(|Fault { fault, .. }| fault.ends_lives() || fault.needs_disk() || fault.changes_version())
+    }
+
     /// Whether this is the time in which faults come and go.
     pub(super) fn is_in_main_phase(&self) -> bool {
-        matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_)) && !self.phases.heals
+        matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_)) && !self.phases.has_heal_begun
     }
 }

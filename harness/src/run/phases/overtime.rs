@@ -1,5 +1,11 @@
-//! Overtime: if a requested fault has had no effect, the main phase goes on and repeats it, under writes and for longer each time.
-//! It also repeats the plan's faults for a suite that takes longer than the plan.
+//! Overtime: extends the main phase of a run, in which faults are injected, beyond the end of its plan.
+//!
+//! The plan's faults are repeated for two reasons, in this order:
+//! 1. One of the user's tests, which serves as load, outlasts the plan. More faults *cover* the rest of that test.
+//! 2. A fault that the user requested by name has had no effect, so the run would prove nothing about it. The fault is
+//!    repeated under writes, for twice as long each time.
+//!
+//! Each call extends the phase by a few milliseconds, after which the conductor (the run's state machine) asks again.
 
 use std::collections::BTreeMap;
 
@@ -14,29 +20,34 @@ use crate::run::nodes::state::Stage;
 
 /// The interval between two writes at each node, in ns.
 const WRITE_NS: u64 = 10_000_000;
-/// The most repetitions for one name.
-const REPETITIONS: u32 = 4;
-/// The first one lasts for this part of the bound.
-const FIRST_PART: u64 = 15;
-/// The most faults for a long suite, and the longest calm before each, in ns.
+/// The maximum number of repetitions for one requested fault name.
+const REPETITIONS_MAX: u32 = 4;
+/// The first repetition lasts for the overtime limit divided by this.
+const FIRST_DURATION_DIVISOR: u64 = 15;
+/// The maximum number of faults that cover a long test.
 const COVERING_MAX: usize = 200;
+/// The minimum duration of a repeated fault, in us.
+const DURATION_MIN_US: u64 = 4;
+/// The longest pause before each fault that covers a long test, in ns.
 const CALM_MAX_NS: u64 = 1_000_000_000;
 
 /// The repetitions so far.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Overtime {
-    /// The latest end, in ns, once it has begun.
+    /// The deadline for repeating ineffective faults, in ns, once that has begun.
     pub until_ns: Option<u64>,
     /// The position in the plan of each repeated fault, by the id of its repetition.
     pub repeated: BTreeMap<u32, usize>,
     /// How often each requested name was repeated.
     tries: BTreeMap<String, u32>,
-    /// When the next fault for a long suite is due, in ns, and how many there were.
+    /// When the next fault that covers a long test is due, in ns.
     cover_ns: Option<u64>,
+    /// The number of faults that have covered a long test.
     covering: usize,
 }
 
 impl Overtime {
+    /// Whether the main phase has been extended, for either reason.
     pub fn has_begun(&self) -> bool {
         self.until_ns.is_some() || self.cover_ns.is_some()
     }
@@ -48,92 +59,126 @@ impl<'a> Conductor<'a> {
         fault_ids::find(id, self.task.plan, &self.phases, &self.scripts)
     }
 
-    /// Goes on for a moment while the first execution of some load has not yet run for as long as it took before the faults. The run
-    /// would wait for it anyway. Returns whether it does.
-    pub(super) fn cover_load(&mut self) -> bool {
-        let (plan, count) = (self.task.plan, self.phases.overtime.covering);
-        let is_allowed = self.follows_contact()
-            && self.has_only_tests()
-            && !plan.scenes.is_empty()
-            && self.phases.overtime.until_ns.is_none();
-        if !is_allowed || self.phases.is_in_a_hurry() || self.nemesis.has_change() || self.scripts.has_faults() {
+    /// Extends the main phase while the first execution of a load test has run for less time than it took before the
+    /// faults. The run would wait for that test anyway. Returns whether the phase was extended.
+    pub(super) fn cover_long_test(&mut self) -> bool {
+        let plan = self.task.plan;
+        if !self.may_cover_long_test() {
             return false;
         }
-        let repeatable = Vec::from_iter((0..plan.faults.len()).filter(|at| plan.faults[*at].repeated(0, 4).is_some()));
+
+        // Covering ends when the test or the supply of faults does. Pending readiness checks are then cancelled.
+        let count = self.phases.overtime.covering;
+        let repeatable = Vec::from_iter((0..plan.faults.len()).filter(|at| is_repeatable(&plan.faults[*at])));
         if repeatable.is_empty() || count == COVERING_MAX || !self.has_uncovered_load() {
-            self.forget_readiness();
-            let note = || {
-                format!(
-                    "the run was extended by {}, because a test outlasted the plan",
-                    counted(count, "more fault", "more faults")
-                )
-            };
-            self.report.notes.extend((count > 0).then(note));
+            self.reset_readiness_checks();
+            if count > 0 {
+                let faults = counted(count, "more fault", "more faults");
+                self.report.notes.push(format!("the run was extended by {faults}, because a test outlasted the plan"));
+            }
             return false;
         }
+
+        // The first call ends the faults that the plan has left active.
         if self.phases.overtime.cover_ns.is_none() {
             self.with_nemesis(Nemesis::lift_all);
         }
-        let is_ready = self.nemesis.is_idle()
-            && self.nodes.iter().all(|node| node.stage != Stage::Starting)
-            && self.are_all_ready();
-        match self.phases.overtime.cover_ns.filter(|_| is_ready) {
-            None => self.phases.overtime.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % CALM_MAX_NS),
-            Some(due_ns) if self.now_ns < due_ns => {}
-            Some(_) => {
-                self.forget_readiness();
-                (self.phases.overtime.covering, self.phases.overtime.cover_ns) =
-                    (count + 1, Some(self.now_ns + CALM_MAX_NS));
-                let at = repeatable[count % repeatable.len()];
-                self.repeat(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(4));
-            }
-        }
+        self.repeat_after_pause(repeatable[count % repeatable.len()]);
         self.phases.current = Phase::Main(self.now_ns + WRITE_NS);
         true
     }
 
+    /// Whether this run may repeat faults to cover a long test.
+    fn may_cover_long_test(&self) -> bool {
+        // Covering applies to plans with scenes (sections that wait for the system), whose only load is the user's
+        // tests that run during the faults.
+        let has_load_tests = self.follows_contact();
+        let applies = has_load_tests && self.has_only_tests() && !self.task.plan.scenes.is_empty();
+        let is_repeating_ineffective_faults = self.phases.overtime.until_ns.is_some();
+
+        // It yields to a membership change that is under way, and to scripts that request their own faults.
+        applies
+            && !is_repeating_ineffective_faults
+            && !self.phases.is_plan_abandoned()
+            && !self.nemesis.has_membership_change()
+            && !self.scripts.has_faults()
+    }
+
+    /// Covers a long test with the plan's fault at index `at`, once the system has been ready for a random pause.
+    fn repeat_after_pause(&mut self, at: usize) {
+        let plan = self.task.plan;
+        let count = self.phases.overtime.covering;
+        let is_ready = self.is_between_faults() && self.are_all_ready();
+
+        match self.phases.overtime.cover_ns {
+            Some(due_ns) if is_ready && self.now_ns < due_ns => {}
+            Some(_) if is_ready => {
+                self.reset_readiness_checks();
+                self.phases.overtime.covering += 1;
+                self.phases.overtime.cover_ns = Some(self.now_ns + CALM_MAX_NS);
+                self.repeat(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(DURATION_MIN_US));
+            }
+            // The pause starts over for as long as the system is not ready.
+            _ => self.phases.overtime.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % CALM_MAX_NS),
+        }
+    }
+
+    /// Whether no fault is active and no node is starting.
+    fn is_between_faults(&self) -> bool {
+        self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage != Stage::Starting)
+    }
+
     /// Injects the fault at this position of the plan once more.
     fn repeat(&mut self, at: usize, for_us: u64) {
-        // The id after the plan's is that of the cut for good.
+        // The first id after the plan's is reserved for the permanent partition.
         let id = fault_ids::unused(self.task.plan, 1 + self.phases.overtime.repeated.len());
         self.phases.overtime.repeated.insert(id, at);
         let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
         self.inject(&fault);
     }
 
-    /// Goes on for a moment, if that is needed and allowed. Returns whether it does.
-    pub(super) fn work_overtime(&mut self) -> bool {
-        let Some(bound_us) = self.task.plan.surroundings.overtime_us.filter(|_| self.task.is_real) else {
+    /// Extends the main phase of a real system to repeat requested faults that have had no effect, if the plan allows
+    /// overtime. Returns whether the phase was extended.
+    pub(super) fn repeat_ineffective_faults(&mut self) -> bool {
+        let Some(bound_us) = self.task.plan.surroundings.overtime_us else { return false };
+        if !self.task.is_real {
             return false;
-        };
+        }
+
+        // An active repetition may finish even if no other is needed.
         let is_busy = self.phases.overtime.until_ns.is_some() && !self.nemesis.is_idle();
         let missing = self.missing_effect();
-        if !is_busy && missing.is_none()
+        let is_done = !is_busy && missing.is_none();
+        if is_done
             || self.phases.scenes.is_cut_short
-            || self.nemesis.has_change()
+            || self.nemesis.has_membership_change()
             || self.phases.overtime.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
         {
             let count = self.phases.overtime.repeated.len() - self.phases.overtime.covering;
-            let note = || {
-                format!(
-                    "the run was extended by {}, because requested faults had no effect",
-                    counted(count, "more fault", "more faults")
-                )
-            };
-            self.report.notes.extend((count > 0).then(note));
+            if count > 0 {
+                let faults = counted(count, "more fault", "more faults");
+                self.report
+                    .notes
+                    .push(format!("the run was extended by {faults}, because requested faults had no effect"));
+            }
             return false;
         }
+
         if self.phases.overtime.until_ns.is_none() {
             self.phases.overtime.until_ns = Some(self.now_ns + bound_us * 1_000);
             self.with_nemesis(Nemesis::lift_all);
         }
-        let is_calm = self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage != Stage::Starting);
-        if let Some((name, at)) = missing.filter(|_| is_calm) {
+
+        if self.is_between_faults()
+            && let Some((name, at)) = missing
+        {
             let tries = self.phases.overtime.tries.entry(name.clone()).or_default();
-            let for_us = ((bound_us / FIRST_PART) << *tries).max(4);
+            let for_us = ((bound_us / FIRST_DURATION_DIVISOR) << *tries).max(DURATION_MIN_US);
             *tries += 1;
             self.repeat(at, for_us);
         }
+
+        // Keep writes going at every node, so that the fault has something to hit.
         for node in 0..self.nodes.len() {
             if !self.is_busy_since(node, 0) && self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
@@ -144,17 +189,28 @@ impl<'a> Conductor<'a> {
         true
     }
 
-    /// A requested name without an effect, and the position of a fault to repeat for it. A fault in force may still have one.
+    /// Finds a requested fault name that has had no effect, and the index of a planned fault to repeat for it.
     fn missing_effect(&self) -> Option<(&'a String, usize)> {
         let plan = self.task.plan;
-        let hopeful = self.recorder.effective.iter().flatten().copied().chain(self.nemesis.running_ids());
-        let hopeful = Vec::from_iter(hopeful.filter_map(|id| self.planned(id)));
-        let is_missing = |name: &&String| {
-            self.phases.overtime.tries.get(*name).is_none_or(|tries| *tries < REPETITIONS)
-                && !hopeful.iter().any(|fault| fault.is_meant_by(name))
-        };
-        let repeatable =
-            |name: &str| plan.faults.iter().position(|fault| fault.is_meant_by(name) && fault.repeated(0, 4).is_some());
-        plan.requested.iter().filter(is_missing).find_map(|name| Some((name, repeatable(name)?)))
+
+        // An active fault may still have an effect.
+        let ids = self.recorder.effective.iter().flatten().copied().chain(self.nemesis.running_ids());
+        let effective_or_active = Vec::from_iter(ids.filter_map(|id| self.planned(id)));
+
+        for name in &plan.requested {
+            let is_exhausted = self.phases.overtime.tries.get(name).is_some_and(|tries| *tries >= REPETITIONS_MAX);
+            if is_exhausted || effective_or_active.iter().any(|fault| fault.is_meant_by(name)) {
+                continue;
+            }
+            if let Some(at) = plan.faults.iter().position(|fault| fault.is_meant_by(name) && is_repeatable(fault)) {
+                return Some((name, at));
+            }
+        }
+        None
     }
+}
+
+/// Whether repeating a fault could achieve more than its first injection did.
+fn is_repeatable(fault: &Fault) -> bool {
+    fault.repeated(0, DURATION_MIN_US).is_some()
 }

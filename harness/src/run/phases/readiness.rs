@@ -1,4 +1,8 @@
-//! Whether a system without requests works again, before a scene and after the heal: the `ready` command of each running node has to succeed.
+//! Runs the nodes' `ready` commands, to see whether a system works again where no request can show that.
+//!
+//! This happens before a *scene* (a section of the plan) and during the *drain*, the time to settle after all faults
+//! are healed. It matters for nodes without an *adapter*, the client program through which temblor sends requests. A
+//! command is retried until it succeeds, and its success counts until the checks are reset.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +18,11 @@ use crate::testbed::machines::control::JobId;
 /// How long the commands get after the heal if the drain must not be extended, in ns.
 const SHORT_WAIT_NS: u64 = 2_000_000_000;
 
-/// The commands of one wait, by their nodes.
+/// The readiness checks of the current wait.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Readiness {
     nodes: BTreeMap<usize, Check>,
+    /// The number of commands so far, which is also the id of the latest.
     count: u32,
     /// When the nodes were first asked after the heal, in ns.
     pub asked_ns: Option<u64>,
@@ -31,21 +36,23 @@ pub(in crate::run) struct Readiness {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
+    /// The command with this id is running.
     Running(u32),
-    /// It is tried again then, in ns.
-    Failed(u64),
+    /// The command is due at this time, in ns, because it has failed or has not run yet.
+    Due(u64),
     Passed,
 }
 
 impl Conductor<'_> {
-    /// Whether all have succeeded since they were last forgotten. Begins those that are due.
+    /// Starts the `ready` commands that are due. Returns whether all have succeeded since the last reset.
     pub(in crate::run) fn are_all_ready(&mut self) -> bool {
-        let is_asked =
-            |node: &usize| self.layout.roles[self.layout.role_of(*node)].has_ready && self.cluster().is_reached(*node);
-        let asked = Vec::from_iter((0..self.nodes.len()).filter(is_asked));
+        let asked = Vec::from_iter((0..self.nodes.len()).filter(|node| {
+            self.layout.roles[self.layout.role_of(*node)].has_ready && self.cluster().is_reachable_member(*node)
+        }));
+
         for node in asked.iter().copied() {
-            let check = self.phases.readiness.nodes.entry(node).or_insert(Check::Failed(0));
-            if matches!(*check, Check::Failed(retry_ns) if retry_ns <= self.now_ns) {
+            let check = self.phases.readiness.nodes.entry(node).or_insert(Check::Due(0));
+            if matches!(*check, Check::Due(retry_ns) if retry_ns <= self.now_ns) {
                 self.phases.readiness.count += 1;
                 let id = self.phases.readiness.count;
                 *check = Check::Running(id);
@@ -55,9 +62,9 @@ impl Conductor<'_> {
         asked.iter().all(|node| self.phases.readiness.nodes[node] == Check::Passed)
     }
 
-    /// Asks the nodes without an adapter whether they are ready again, since no request would show that one hangs. Returns those
-    /// that have not said so yet.
-    pub(super) fn ask_readiness_again(&mut self) -> Vec<usize> {
+    /// Asks the nodes without an adapter whether they are ready again, since no request would show that one hangs.
+    /// Returns those that have not said so yet.
+    pub(super) fn poll_ready_commands(&mut self) -> Vec<usize> {
         let mut owing = Vec::from_iter((0..self.nodes.len()).filter(|node| self.owes_readiness(*node)));
         if owing.is_empty() || self.are_all_ready() {
             return Vec::new();
@@ -68,19 +75,20 @@ impl Conductor<'_> {
         owing
     }
 
-    /// Whether a drain that is otherwise over has to go on for those nodes.
+    /// Whether a drain that is otherwise over must go on for a `ready` command. Once their time is up, records the
+    /// nodes that are still not ready.
     pub(super) fn awaits_readiness(&mut self) -> bool {
         self.phases.readiness.unready.clear();
-        let owing = self.ask_readiness_again();
+        let owing = self.poll_ready_commands();
         if owing.is_empty() {
             return false;
         }
 
         // What arrives during the drain is in time, so a long wait would hide a violation of liveness.
-        let patience_ns =
+        let timeout_ns =
             if self.may_owe_liveness() { SHORT_WAIT_NS } else { self.task.ready_ns() + self.task.bound_ms * 1_000_000 };
         let readiness = &mut self.phases.readiness;
-        if readiness.asked_ns.is_some_and(|asked_ns| self.now_ns < asked_ns + patience_ns) {
+        if readiness.asked_ns.is_some_and(|asked_ns| self.now_ns < asked_ns + timeout_ns) {
             return true;
         }
 
@@ -88,11 +96,12 @@ impl Conductor<'_> {
             let reason = readiness.failures.remove(&node).unwrap_or_else(|| "it is still running".to_owned());
             readiness.unready.insert(self.task.plan.nodes[node].clone(), reason);
         }
-        self.forget_readiness();
+        self.reset_readiness_checks();
         false
     }
 
-    /// Whether something may be overdue. The conductor does not see what logs owe.
+    /// Whether a liveness property may still be unmet. That is assumed if it is judged from logs, whose contents the
+    /// conductor does not see.
     fn may_owe_liveness(&self) -> bool {
         let mut liveness =
             CHECKERS.iter().filter(|checker| checker.kind == PropertyKind::Liveness && checker.name != "recovers");
@@ -100,6 +109,7 @@ impl Conductor<'_> {
         is_unseen || !self.obligations.met() || !self.has_recovered()
     }
 
+    /// Whether a node must pass its `ready` command after the heal: it serves no requests, and the run had faults.
     fn owes_readiness(&self, node: usize) -> bool {
         let role = self.layout.role(node);
         let has_faults = !self.task.plan.faults.is_empty() || self.scripts.has_faults();
@@ -108,12 +118,12 @@ impl Conductor<'_> {
         }
 
         // A node that has not got ready since its restart is judged by that, and a fault of its disk lets a node stop.
-        let is_up = self.cluster().is_reached(node) && self.nodes[node].stage == Stage::Ready;
+        let is_up = self.cluster().is_reachable_member(node) && self.nodes[node].stage == Stage::Ready;
         is_up && self.disk_excuse(node).is_none() && self.phases.unready_daemon.is_none()
     }
 
-    /// Forgets what they have shown, and ends those that are running.
-    pub(in crate::run) fn forget_readiness(&mut self) {
+    /// Discards the results of all checks, and cancels the running commands.
+    pub(in crate::run) fn reset_readiness_checks(&mut self) {
         for (node, check) in std::mem::take(&mut self.phases.readiness.nodes) {
             if let Check::Running(id) = check {
                 self.order_job(JobId::Readiness(id), node, Admin::Cancel);
@@ -121,15 +131,15 @@ impl Conductor<'_> {
         }
     }
 
-    /// Handles the outcome of a command, unless it has been forgotten.
-    pub(in crate::run) fn checked_readiness(&mut self, id: u32, outcome: &Outcome) {
+    /// Handles the outcome of a command, unless the checks have been reset since it began.
+    pub(in crate::run) fn handle_readiness_outcome(&mut self, id: u32, outcome: &Outcome) {
         let readiness = &mut self.phases.readiness;
         let Some((node, check)) = readiness.nodes.iter_mut().find(|(_, check)| **check == Check::Running(id)) else {
             return;
         };
         match failure(outcome) {
             Some(reason) => {
-                *check = Check::Failed(self.now_ns + RETRY_NS);
+                *check = Check::Due(self.now_ns + RETRY_NS);
                 readiness.failures.insert(*node, reason);
             }
             None => *check = Check::Passed,

@@ -1,7 +1,11 @@
-//! Recovery: after the heal, clients keep asking a system that is not temblor's own until it serves them again.
+//! Checks that a system serves again after its faults are healed: clients retry during the *drain*, its time to settle.
+//! This applies to systems that are not temblor's own.
 //!
-//! The system owes one write and one read, and a read of every key. An extra write could repair what a fault left behind, so
-//! it waits until the nodes have shown their data, unless the plan allows a probe anyway.
+//! The system *owes* one write and one read, and a read of every key. The write is a *probe*: a request that is not in
+//! the plan. It could repair what a fault left behind, so it waits until the nodes have shown all the data that they
+//! must have (their *obligations*), unless the plan allows a probe right after the heal.
+//!
+//! Requests are numbered in the order of sending, so a number also marks a point in time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +23,7 @@ use crate::run::requests::clients::Pending;
 
 /// The most attempts within the time to settle.
 const ROUNDS: u64 = 40;
-/// The shortest pause between two of them, in ns.
+/// The shortest pause between two rounds of attempts, in ns.
 const PAUSE_NS: u64 = 50_000_000;
 /// The most keys that a node is asked for at a time.
 const READS_AT_ONCE: usize = 32;
@@ -38,7 +42,7 @@ pub(in crate::run) struct Recovery {
     owes_every_node: bool,
     /// The keys that nobody has read yet.
     pub unread: BTreeSet<u64>,
-    /// Where the next reads begin among them, so that keys which are gone don't hide the others.
+    /// The unread key at which the next batch begins, so that keys which are gone don't hide the others.
     next_key: u64,
     /// Whether any request has succeeded since the heal.
     pub is_served: bool,
@@ -46,8 +50,9 @@ pub(in crate::run) struct Recovery {
     is_repeated: bool,
     /// The number of the latest write that succeeded, also before the heal.
     pub last_write: u64,
-    /// The same for each node.
+    /// The number of the latest write that succeeded at each node.
     pub writes: BTreeMap<usize, u64>,
+    /// When the next round of attempts is due, in ns.
     next_ns: u64,
     /// When a further write succeeded or a backlog shrank, in ns. The time to settle begins again then.
     pub written_ns: u64,
@@ -58,13 +63,14 @@ pub(in crate::run) struct Recovery {
 /// The numbers and keys that a plan uses.
 #[derive(Debug)]
 pub(in crate::run) struct Extent {
+    /// The highest value that the plan writes or broadcasts. Probes use higher ones.
     pub last_number: u64,
     pub keys: BTreeSet<u64>,
 }
 
 impl Extent {
-    /// Those of this plan.
-    pub fn of(plan: &Plan, workload: &Workload) -> Self {
+    /// Collects the numbers and keys of a plan.
+    pub fn from_plan(plan: &Plan, workload: &Workload) -> Self {
         let numbers = plan.operations.iter().map(|operation| operation.number);
         let last_number = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
         Self {
@@ -77,69 +83,80 @@ impl Extent {
 impl Recovery {
     /// Records a request that succeeded.
     pub fn served(&mut self, now_ns: u64, pending: Pending) {
-        self.is_served |= pending.msg_id > self.since && pending.asked.request_type().effect != Effect::Stream;
-        match (pending.asked.request_type().effect, pending.asked.key_read()) {
-            _ if pending.msg_id <= self.since => {}
-            (_, Some(key)) => {
-                // A system that serves need not wait for the next round to get the next keys.
-                if self.unread.remove(&key) && self.unread.len() >= READS_AT_ONCE && !self.owes_write {
-                    self.next_ns = now_ns;
-                }
-                self.readers.insert(pending.node);
-            }
-            _ if pending.asked.is_read() => drop(self.readers.insert(pending.node)),
-            (Effect::Other, _) => {}
-            _ => {
-                self.last_write = self.last_write.max(pending.msg_id);
-                self.writes
-                    .entry(pending.node)
-                    .and_modify(|last| *last = pending.msg_id.max(*last))
-                    .or_insert(pending.msg_id);
-                if std::mem::take(&mut self.owes_write) && self.is_repeated {
-                    self.written_ns = now_ns;
-                }
-            }
+        if pending.msg_id <= self.since {
+            return;
         }
+        let effect = pending.asked.request_type().effect;
+        self.is_served |= effect != Effect::Stream;
+
+        if let Some(key) = pending.asked.key_read() {
+            // A system that serves need not wait for the next round to get the next keys.
+            if self.unread.remove(&key) && self.unread.len() >= READS_AT_ONCE && !self.owes_write {
+                self.next_ns = now_ns;
+            }
+            self.readers.insert(pending.node);
+        } else if pending.asked.is_read() {
+            self.readers.insert(pending.node);
+        } else if effect != Effect::Other {
+            self.record_write(now_ns, pending);
+        }
+    }
+
+    fn record_write(&mut self, now_ns: u64, pending: Pending) {
+        self.last_write = self.last_write.max(pending.msg_id);
+        let last_at_node = self.writes.entry(pending.node).or_default();
+        *last_at_node = pending.msg_id.max(*last_at_node);
+
+        // If the owed write needed retries, it gets the whole time to settle from now.
+        if self.owes_write && self.is_repeated {
+            self.written_ns = now_ns;
+        }
+        self.owes_write = false;
     }
 }
 
 impl Conductor<'_> {
     /// Whether clients keep asking after the heal.
-    pub(super) fn awaits_recovery(&self) -> bool {
+    pub(super) fn must_recover(&self) -> bool {
         self.task.header.settle_us.is_some()
     }
 
-    /// Begins to wait for service.
+    /// Decides what the system owes, at the beginning of the drain.
     pub(super) fn begin_recovery(&mut self) {
         self.phases.readiness.drain_ns = self.now_ns;
         let plan = self.task.plan;
         if plan.operations.is_empty() {
             return;
         }
-        // The tasks of the first heal go on, and those of a returning node have been waiting for it.
+
+        // A second heal follows when nodes that were left out of the first one return. The tasks (long-running clients,
+        // such as watchers) then just go on, and those of a returning node have been waiting for it.
         let is_second_heal = self.phases.faulty.have_returned();
         if !is_second_heal {
             self.begin_final_tasks();
         }
-        if !self.awaits_recovery() {
+        if !self.must_recover() {
             return;
         }
-        if self.judges_contents() || self.task.is_real && self.follows_polls() {
+
+        // If reads show what a node has, every node must show all its data again.
+        if self.judges_contents() || self.task.is_real && self.tracks_log_polls() {
             self.obligations.reopen();
         }
-        let is_in_doubt = !plan.faults.is_empty()
+
+        let are_writes_in_doubt = !plan.faults.is_empty()
             || self.phases.recovery.last_write + UNWRITTEN_MAX < self.requests.clients().latest();
-        let is_symmetric = if is_second_heal {
+        let did_all_serve_reads = if is_second_heal {
             self.phases.recovery.owes_every_node
         } else {
             self.serving().iter().all(|node| self.phases.recovery.readers.contains(node))
         };
         self.phases.recovery = Recovery {
             since: self.requests.clients().latest(),
-            owes_write: self.is_probed_at_heal() || is_in_doubt && self.may_look(),
-            owes_every_node: self.task.is_real && self.key_read().is_some() && is_symmetric,
+            owes_write: self.is_probed_at_heal() || are_writes_in_doubt && self.may_read_in_drain(),
+            owes_every_node: self.task.is_real && self.key_read().is_some() && did_all_serve_reads,
             unread: if self.key_read().is_some() { self.keys() } else { BTreeSet::new() },
-            next_ns: self.now_ns + if self.phases.is_hasty { 0 } else { PAUSE_NS },
+            next_ns: self.now_ns + if self.phases.ends_early { 0 } else { PAUSE_NS },
             ..Recovery::default()
         };
     }
@@ -161,12 +178,12 @@ impl Conductor<'_> {
 
     /// Whether a restarted node still has to get ready.
     pub(super) fn awaits_restart(&self) -> bool {
-        (0..self.nodes.len()).any(|node| self.is_restarting(node) && self.cluster().is_reached(node))
+        (0..self.nodes.len()).any(|node| self.is_restarting(node) && self.cluster().is_reachable_member(node))
     }
 
-    /// Whether a node's silence is a matter of recovery.
+    /// Whether a node is starting again, so that its silence is judged as a failure to recover.
     pub(super) fn is_restarting(&self, node: usize) -> bool {
-        self.awaits_recovery() && self.nodes[node].stage == Stage::Starting && self.nodes[node].incarnation > 1
+        self.must_recover() && self.nodes[node].stage == Stage::Starting && self.nodes[node].incarnation > 1
     }
 
     /// Whether nodes get one more request right after the heal.
@@ -177,7 +194,7 @@ impl Conductor<'_> {
     }
 
     /// Asks again for what is owed, if it is time. The drain began `waited_ns` ago.
-    pub(super) fn ask_again(&mut self, waited_ns: u64) {
+    pub(super) fn retry_owed_requests(&mut self, waited_ns: u64) {
         if self.now_ns < self.phases.recovery.next_ns || self.has_recovered() {
             return;
         }
@@ -185,7 +202,11 @@ impl Conductor<'_> {
         self.phases.recovery.is_repeated = true;
         self.phases.probe_rounds += 1;
         self.phases.recovery.next_ns = self.now_ns + self.pause_ns();
-        let hides_nothing = self.obligations.met() || !self.is_every_node_read() && waited_ns > bound_ns / 2;
+
+        // A write can hide nothing once all data has been shown. If some node serves no reads, it waits only half time.
+        let hides_nothing = self.obligations.met() || (!self.is_every_node_read() && waited_ns > bound_ns / 2);
+
+        // The batch of keys wraps around. It goes to each node that has no open request from after the heal.
         let Recovery { unread, next_key, .. } = &self.phases.recovery;
         let keys =
             Vec::from_iter(unread.range(next_key..).chain(unread.range(..next_key)).copied().take(READS_AT_ONCE));
@@ -197,25 +218,33 @@ impl Conductor<'_> {
             if has_more && self.cluster().takes_requests(node) {
                 self.phases.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
             }
-            let mut unread = keys.clone();
-            if unread.is_empty()
-                && self.phases.recovery.owes_every_node
-                && !self.phases.recovery.readers.contains(&node)
-            {
-                unread.extend(self.keys().last());
-            }
-            if let Some(read) = self.key_read() {
-                unread.into_iter().for_each(|key| self.read(node, read(key)));
-            }
+            self.send_owed_reads(node, &keys);
             if self.phases.recovery.owes_write && (hides_nothing || self.is_probed_at_heal() && self.may_probe(node)) {
                 self.probe(node);
             }
         }
     }
 
+    /// Reads these keys at a node. If there are none but the node itself owes a read, reads the last key.
+    fn send_owed_reads(&mut self, node: usize, keys: &[u64]) {
+        let Some(read) = self.key_read() else { return };
+        for &key in keys {
+            self.read(node, read(key));
+        }
+
+        let recovery = &self.phases.recovery;
+        if keys.is_empty()
+            && recovery.owes_every_node
+            && !recovery.readers.contains(&node)
+            && let Some(&key) = self.keys().last()
+        {
+            self.read(node, read(key));
+        }
+    }
+
     /// The pause between two rounds of attempts, in ns.
     pub(in crate::run) fn pause_ns(&self) -> u64 {
-        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.phases.is_hasty { 0 } else { PAUSE_NS })
+        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.phases.ends_early { 0 } else { PAUSE_NS })
     }
 
     /// Whether a node has an open request after the one with this number. Renewals don't count: their holders keep
@@ -236,7 +265,7 @@ impl Conductor<'_> {
         self.probe_key(node, self.probed_key());
     }
 
-    /// The same for the first key of the plan, so that it can conflict with an open request.
+    /// Sends a node a probe for the first key of the plan, so that it can conflict with an open request.
     pub(in crate::run) fn write_beside(&mut self, node: usize) {
         self.probe_key(node, self.phases.extent.keys.first().copied().unwrap_or(0));
         self.phases.probe_rounds += 1;
@@ -246,25 +275,34 @@ impl Conductor<'_> {
         if !self.cluster().takes_requests(node) {
             return;
         }
+
+        // Each node and round has a value of its own.
         let number =
             self.phases.extent.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
+
+        // Routing may divert the write from a key that must be read first, to keep a lost write visible.
         let route = self.route(node, self.workload.asks, number, key);
-        let (plan, turn) = (self.task.plan, Turn::probe(client, node, route.ask, number, route.key));
+        let plan = self.task.plan;
+        let turn = Turn::probe(client, node, route.ask, number, route.key);
         let asked = self.workload_clients().request(plan, turn);
         self.ask_as(client, node, route.apply(asked));
         self.send_evidence_reads();
     }
 
-    /// The key of probes. A write would cover what the faults left under a key, so those before scenes share a key of their
-    /// own, and those after the heal another.
+    /// The key that probes write. A write would hide what the faults left under a key, so the probes between scenes
+    /// (sections of the plan) share a key of their own, and those after the heal another.
     pub(super) fn probed_key(&self) -> u64 {
         let last = self.phases.extent.keys.last().copied().unwrap_or(0);
         // A lock of the plan, or of an earlier probe, may be taken for longer than the time to settle.
-        if self.awaits_recovery() && self.lease_ns() > 0 {
+        if self.must_recover() && self.lease_ns() > 0 {
             return last.saturating_add(1 + self.phases.probe_rounds);
         }
-        let is_second = self.phases.heals && !self.task.plan.scenes.is_empty();
-        last.saturating_add(if self.key_read().is_some() { 1 + u64::from(is_second) } else { 0 })
+
+        if self.key_read().is_none() {
+            return last;
+        }
+        let follows_scene_probes = self.phases.has_heal_begun && !self.task.plan.scenes.is_empty();
+        last.saturating_add(if follows_scene_probes { 2 } else { 1 })
     }
 }

@@ -1,4 +1,13 @@
-//! Compares the nodes' own copies in rounds: before any load, between scenes, once before the heal, and before and after the final writes.
+//! Compares the replicas' own copies of the data, which can differ even if every client sees correct results.
+//!
+//! In a *round*, each node runs the user's command that prints its *copy*: a state, and perhaps a log position, for
+//! each *part* (such as a shard). A *comparison* repeats rounds until the checker's rules decide it; its *obstacle* is
+//! the reason why the copies don't agree. There are four *occasions*:
+//!
+//! - `Start`: before any load. A difference points to a mistake in the set-up.
+//! - `Scene`: between two sections of the plan.
+//! - `Faults`: just before the faults are healed, to see whether the command can show a difference at all.
+//! - `End`: before and after the final writes (the *rewrite*). These carry the `Conclusion` of the final reads along.
 
 mod answers;
 mod exact;
@@ -11,13 +20,13 @@ use serde_json::json;
 use temblor_checkers::copies::{self, Comparison, ComparisonEnd, Occasion, Parts, RoundEnd};
 
 use super::closing::Conclusion;
-use super::setup::{TOLD_NS, failure};
-use super::{LOOK_NS, Phase};
+use super::setup::{SHOW_FAILURE_AFTER_NS, failure};
+use super::{POLL_NS, Phase};
 use crate::host::text::seconds;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Admin, Lateness, Order, Outcome};
+use crate::run::order::{Admin, Lateness, Outcome};
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
 use crate::store::record::facts::Blame;
@@ -26,8 +35,10 @@ use crate::testbed::machines::control::JobId;
 
 /// The shortest pause between two rounds, in ns.
 const PAUSE_MIN_NS: u64 = 50_000_000;
-/// A pause is at most this part of the time so far, and of the time to agree.
-const PAUSE_PARTS: (u64, u64) = (4, 8);
+/// The pause between two rounds grows with the comparison: it is the time so far, divided by this.
+const ELAPSED_PER_PAUSE: u64 = 4;
+/// A pause is at most the time that the replicas have to agree, divided by this.
+const LIMIT_PER_PAUSE: u64 = 8;
 /// The round before the heal delays it by at most this time, in ns.
 const BEFORE_HEAL_NS: u64 = 1_000_000_000;
 
@@ -42,15 +53,17 @@ pub(in crate::run) struct Replicas {
     begun_ns: u64,
     /// The commands that have not answered yet, by their ids: the node, and the end of its time in ns.
     asked: BTreeMap<u32, (usize, u64)>,
+    /// The number of commands so far, which is also the id of the latest.
     jobs: u32,
     /// The round that is under way.
     round: Option<RoundEnd>,
     next_round_ns: u64,
-    /// The end of the extra time that a busy machine has got, in ns.
+    /// The end of the extra time that a busy host has got, in ns.
     extra_until_ns: Option<u64>,
     /// Since when two nodes have had different states at the same position before a scene, in ns.
     diverged_since_ns: Option<u64>,
-    is_told: bool,
+    /// Whether the user has been shown why the start takes long.
+    is_obstacle_shown: bool,
     /// Whether the round before the heal is the second one.
     is_repeated: bool,
     /// Whether the final writes wait for the current comparison.
@@ -63,7 +76,8 @@ pub(in crate::run) struct Replicas {
 }
 
 impl Replicas {
-    /// Whether the latest round has to be confirmed. While the last writes arrive, even two reads of one node can differ.
+    /// Whether the latest round has to be confirmed. While the last writes arrive, even two reads of one node can
+    /// differ.
     fn needs_second_round(&self) -> bool {
         self.occasion == Occasion::Faults && !self.is_repeated && self.comparison.has_difference()
     }
@@ -80,7 +94,7 @@ impl Conductor<'_> {
             return self.begin_tests();
         }
         self.begin_comparison(Occasion::Start);
-        self.look_at_replicas(None);
+        self.poll_replicas(None);
     }
 
     fn compares_at_end(&self) -> bool {
@@ -90,9 +104,11 @@ impl Conductor<'_> {
             && !self.own_tests.has_failed_before_faults()
     }
 
-    /// Begins the final writes. If they replace the keys' values, they would repair a wrong copy, so a comparison comes first.
+    /// Begins the final writes. If they replace the keys' values, they would repair a wrong copy, so a comparison comes
+    /// first.
     pub(super) fn compare_and_rewrite(&mut self, conclusion: Conclusion) {
-        let may_be_repaired = self.rewrite_may_overwrite() || self.is_return_due();
+        // A comparison also precedes the return of nodes that were left out of the heal.
+        let may_be_repaired = self.rewrite_may_overwrite() || self.will_faulty_nodes_return();
         if !self.compares_at_end() || !may_be_repaired {
             return self.enter_rewrite(conclusion);
         }
@@ -103,7 +119,9 @@ impl Conductor<'_> {
     /// Whether the comparison before the final writes leaves the verdict to the last one.
     fn may_postpone_verdict(&self) -> bool {
         let Replicas { comparison, is_before_rewrite, .. } = &self.phases.replicas;
-        // A final test may be the operator's repair, which a stuck node is entitled to.
+
+        // With final tests, only divergence counts now: a test may be the operator's repair, to which a stuck node is
+        // entitled. Otherwise, any violation counts that lag cannot explain.
         let is_violated =
             if self.has_final_tests() { comparison.has_diverged() } else { comparison.has_violation_without_lag() };
         *is_before_rewrite && !is_violated
@@ -134,19 +152,25 @@ impl Conductor<'_> {
             return self.end_checks(conclusion);
         }
         self.begin_comparison(Occasion::End);
-        self.look_at_replicas(Some(conclusion));
+        self.poll_replicas(Some(conclusion));
     }
 
-    /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be reading from the leader.
+    /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be
+    /// reading from the leader.
     pub(super) fn compare_and_heal(&mut self) {
-        if let Some(until_ns) = self.background_awaited_ns().filter(|_| !self.phases.is_in_a_hurry()) {
+        // The heal first waits for the background load.
+        if let Some(until_ns) = self.background_awaited_ns()
+            && !self.phases.is_plan_abandoned()
+        {
             self.phases.current = Phase::Main(until_ns);
             return;
         }
+
+        // The first call begins the round. The main phase then polls this function until the round is over.
         if !self.is_comparing_before_heal() {
             if !self.compares_replicas()
                 || self.nemesis.is_idle()
-                || self.phases.is_in_a_hurry()
+                || self.phases.is_plan_abandoned()
                 || self.phases.is_in_first_start()
             {
                 return self.heal();
@@ -155,14 +179,15 @@ impl Conductor<'_> {
             self.begin_comparison(Occasion::Faults);
             self.begin_round();
         }
+
         if self.end_round() {
-            if !self.phases.replicas.needs_second_round() || self.phases.is_in_a_hurry() {
+            if !self.phases.replicas.needs_second_round() || self.phases.is_plan_abandoned() {
                 return self.heal();
             }
             self.phases.replicas.is_repeated = true;
             self.begin_round();
         }
-        self.phases.current = Phase::Main(self.now_ns + LOOK_NS);
+        self.phases.current = Phase::Main(self.now_ns + POLL_NS);
     }
 
     pub(super) fn is_comparing_before_heal(&self) -> bool {
@@ -180,50 +205,52 @@ impl Conductor<'_> {
         replicas.round = None;
         replicas.asked.clear();
         if matches!(occasion, Occasion::Start | Occasion::End) {
-            self.orders.push(Order::Watch);
+            self.start_measuring_lag();
         }
     }
 
     /// Goes on with the rounds. At the end of a run, `conclusion` has the result of its drain.
-    pub(super) fn look_at_replicas(&mut self, mut conclusion: Option<Conclusion>) {
+    pub(super) fn poll_replicas(&mut self, conclusion: Option<Conclusion>) {
         if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
             self.begin_round();
         }
         if self.end_round() {
             let Replicas { comparison, extra_until_ns, .. } = &self.phases.replicas;
-            let is_decided = comparison.is_decided();
-            if let Some(conclusion) = conclusion.take_if(|_| is_decided && self.may_postpone_verdict()) {
-                return self.postpone_verdict(conclusion);
-            }
-            if is_decided && comparison.obstacle().is_none() {
-                return match conclusion {
+            if comparison.is_decided() {
+                let has_agreed = comparison.obstacle().is_none();
+                let has_extra_time = extra_until_ns.is_some_and(|until_ns| self.now_ns < until_ns);
+
+                match conclusion {
+                    Some(conclusion) if self.may_postpone_verdict() => return self.postpone_verdict(conclusion),
                     // The comparison stays open for the nodes that return.
-                    Some(conclusion) if self.is_return_due() => self.end_checks(conclusion),
-                    _ => self.end_comparison(conclusion, None),
-                };
+                    Some(conclusion) if has_agreed && self.will_faulty_nodes_return() => {
+                        return self.end_checks(conclusion);
+                    }
+                    _ if has_agreed => return self.end_comparison(conclusion, None),
+                    // A busy host may explain the difference.
+                    _ if !has_extra_time => return self.await_lag_report(Phase::LagAfterComparison(conclusion)),
+                    _ => {}
+                }
             }
-            if is_decided && extra_until_ns.is_none_or(|until_ns| self.now_ns >= until_ns) {
-                self.orders.push(Order::Weigh);
-                self.phases.current = Phase::Compared(conclusion);
-                return;
-            }
-            self.tell_obstacle();
+            self.show_obstacle();
         }
-        self.phases.current = Phase::Comparing(self.now_ns + LOOK_NS, conclusion);
+        self.phases.current = Phase::Comparing(self.now_ns + POLL_NS, conclusion);
     }
 
-    /// Ends a comparison without agreement, unless a busy machine earns the replicas their time once more.
-    pub(super) fn weigh_comparison(&mut self, conclusion: Option<Conclusion>, lateness: Lateness) {
+    /// Ends a comparison without agreement, unless a busy host earns the replicas their time once more.
+    pub(super) fn extend_or_end_comparison(&mut self, conclusion: Option<Conclusion>, lateness: Lateness) {
         let within_ns = self.layout.replicas.within_us * 1_000;
         let lateness = lateness.of_settled_nodes();
         let is_late = lateness.excuses(within_ns);
         if is_late && self.phases.replicas.extra_until_ns.is_none() && self.grant_more_time() {
             self.phases.replicas.extra_until_ns = Some(self.now_ns + within_ns);
-            return self.look_at_replicas(conclusion);
+            return self.poll_replicas(conclusion);
         }
         self.end_comparison(conclusion, is_late.then(|| lateness.worst_us()));
     }
 
+    /// Records the end of the first or the final comparison, and moves on. `late_us` is the host's lag, if that excuses
+    /// a difference.
     fn end_comparison(&mut self, conclusion: Option<Conclusion>, late_us: Option<u64>) {
         let mut end = ComparisonEnd::default();
         end.when = self.phases.replicas.occasion;
@@ -236,6 +263,7 @@ impl Conductor<'_> {
         if !has_agreed {
             self.report.notes.push("log: nodes/NODE.replicas.log has all that the command printed".to_owned());
         }
+
         match (conclusion, late_us) {
             (Some(conclusion), _) => {
                 self.phases.replicas.is_closed = true;
@@ -248,17 +276,22 @@ impl Conductor<'_> {
             }
             (None, None) => self.phases.replicas.has_mistake = true,
         }
+
+        // Replicas that differ before any load end the run.
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phases.current = Phase::Over;
     }
 
-    /// Says once why the start takes long.
-    fn tell_obstacle(&mut self) {
+    /// Shows the user once why the start takes long.
+    fn show_obstacle(&mut self) {
         let replicas = &mut self.phases.replicas;
-        if replicas.occasion != Occasion::Start || replicas.is_told || self.now_ns - replicas.begun_ns < TOLD_NS {
+        if replicas.occasion != Occasion::Start
+            || replicas.is_obstacle_shown
+            || self.now_ns - replicas.begun_ns < SHOW_FAILURE_AFTER_NS
+        {
             return;
         }
-        replicas.is_told = true;
+        replicas.is_obstacle_shown = true;
         if let Some(why) = replicas.comparison.obstacle() {
             self.orders.push(Command::News(format!("the replicas don't agree yet: {why}")));
         }
@@ -266,15 +299,17 @@ impl Conductor<'_> {
 
     /// Whether a node can be asked for its copy now.
     fn has_copy(&self, node: usize) -> bool {
-        self.cluster().is_reached(node)
+        self.cluster().is_reachable_member(node)
             && self.nodes[node].stage == Stage::Ready
             && self.nodes[node].stopped_by.is_none()
     }
 
+    /// Starts the command on each node that can be asked for its copy.
     fn begin_round(&mut self) {
         let mut round = RoundEnd::default();
         round.when = self.phases.replicas.occasion;
         round.within_us = self.layout.replicas.within_us;
+
         let longest_ns = if round.when == Occasion::Faults { BEFORE_HEAL_NS } else { u64::MAX };
         let groups = self.layout.replicas.groups.iter();
         let nodes = groups.flat_map(|group| group.nodes.iter().map(|node| (*node, group.limit_us * 1_000)));
@@ -289,13 +324,13 @@ impl Conductor<'_> {
     }
 
     /// Handles the outcome of a command, unless its time is over.
-    pub(in crate::run) fn printed_copy(&mut self, id: u32, outcome: &Outcome) {
+    pub(in crate::run) fn handle_copy_outcome(&mut self, id: u32, outcome: &Outcome) {
         let Some((node, _)) = self.phases.replicas.asked.remove(&id) else { return };
         let answer = match (failure(outcome), outcome) {
             (None, Outcome::Ran { output, .. }) => self.parse_answer(node, output),
             (why, _) => Err(why.unwrap_or_default()),
         };
-        self.take_answer(node, answer);
+        self.record_copy(node, answer);
     }
 
     fn parse_answer(&self, node: usize, output: &str) -> Result<Parts, String> {
@@ -311,16 +346,27 @@ impl Conductor<'_> {
     }
 
     /// Records the lines of an answer that have changed.
-    fn take_answer(&mut self, node: usize, answer: Result<Parts, String>) {
+    fn record_copy(&mut self, node: usize, answer: Result<Parts, String>) {
         let name = self.name(node);
-        let is_excused = self.disk_excuse(node).is_some();
+        let has_disk_fault = self.disk_excuse(node).is_some();
         let is_there = self.has_copy(node);
         let Replicas { latest, round: Some(round), .. } = &mut self.phases.replicas else { return };
-        round.excused.extend(is_excused.then(|| name.to_owned()));
+        if has_disk_fault {
+            round.excused.insert(name.to_owned());
+        }
+
         let parts = match answer {
             Ok(parts) => parts,
-            Err(why) => return round.failed.extend(is_there.then(|| (name.to_owned(), answers::clipped(&why)))),
+            Err(why) => {
+                // A node that has gone down or been paused meanwhile is not blamed.
+                if is_there {
+                    round.failed.insert(name.to_owned(), answers::clipped(&why));
+                }
+                return;
+            }
         };
+
+        // A line with only the name of a part means that the part is gone.
         let before = latest.insert(name.to_owned(), Arc::new(parts)).unwrap_or_default();
         let parts = &latest[name];
         for part in before.keys().filter(|part| !parts.contains_key(*part)) {
@@ -334,35 +380,48 @@ impl Conductor<'_> {
 
     /// Ends the round that is under way, if each command has answered or had its time. Returns whether it did.
     fn end_round(&mut self) -> bool {
-        let is_over = |(node, until_ns): &(usize, u64)| *until_ns <= self.now_ns || !self.nodes[*node].is_up();
-        let overdue = self.phases.replicas.asked.iter().filter(|(_, asked)| is_over(asked));
-        for (id, node) in Vec::from_iter(overdue.map(|(id, (node, _))| (*id, *node))) {
-            self.phases.replicas.asked.remove(&id);
-            self.order_job(JobId::Copy(id), node, Admin::Cancel);
-            let limit_us = self
-                .layout
-                .replicas
-                .groups
-                .iter()
-                .find(|group| group.nodes.contains(&node))
-                .map_or(0, |of| of.limit_us);
-            let limit_us =
-                if self.is_comparing_before_heal() { limit_us.min(BEFORE_HEAL_NS / 1_000) } else { limit_us };
-            self.take_answer(node, Err(format!("it did not end within {} s", seconds(limit_us))));
-        }
+        self.cancel_overdue_commands();
         let replicas = &mut self.phases.replicas;
-        let is_complete = replicas.asked.is_empty();
-        let Some(mut round) = replicas.round.take_if(|_| is_complete) else { return false };
+        if !replicas.asked.is_empty() {
+            return false;
+        }
+        let Some(mut round) = replicas.round.take() else { return false };
+
         round.answered.sort();
         self.recorder.nemesis(Type::Info, copies::ROUND, &round);
         replicas.comparison.add(self.now_ns, &round, &replicas.latest);
+
+        // The run's statistics leave out unconfirmed rounds, and those between scenes.
         if !replicas.needs_second_round() && round.when != Occasion::Scene {
-            replicas.facts.rounds_under_faults += u64::from(round.when == Occasion::Faults && round.answered.len() > 1);
-            replicas.facts.differing_rounds += u64::from(replicas.comparison.has_difference());
+            if round.when == Occasion::Faults && round.answered.len() > 1 {
+                replicas.facts.rounds_under_faults += 1;
+            }
+            if replicas.comparison.has_difference() {
+                replicas.facts.differing_rounds += 1;
+            }
         }
-        let longest_ns = round.within_us * 1_000 / PAUSE_PARTS.1;
-        replicas.next_round_ns =
-            self.now_ns + ((self.now_ns - replicas.begun_ns) / PAUSE_PARTS.0).max(PAUSE_MIN_NS).min(longest_ns);
+
+        let longest_ns = round.within_us * 1_000 / LIMIT_PER_PAUSE;
+        let pause_ns = (self.now_ns - replicas.begun_ns) / ELAPSED_PER_PAUSE;
+        replicas.next_round_ns = self.now_ns + pause_ns.max(PAUSE_MIN_NS).min(longest_ns);
         true
+    }
+
+    /// Cancels the commands whose time is up or whose node is down, and records them as failed.
+    fn cancel_overdue_commands(&mut self) {
+        let running = self.phases.replicas.asked.iter();
+        let overdue = running.filter(|(_, (node, until_ns))| *until_ns <= self.now_ns || !self.nodes[*node].is_up());
+
+        for (id, node) in Vec::from_iter(overdue.map(|(id, (node, _))| (*id, *node))) {
+            self.phases.replicas.asked.remove(&id);
+            self.order_job(JobId::Copy(id), node, Admin::Cancel);
+
+            let group = self.layout.replicas.groups.iter().find(|group| group.nodes.contains(&node));
+            let mut limit_us = group.map_or(0, |group| group.limit_us);
+            if self.is_comparing_before_heal() {
+                limit_us = limit_us.min(BEFORE_HEAL_NS / 1_000);
+            }
+            self.record_copy(node, Err(format!("it did not end within {} s", seconds(limit_us))));
+        }
     }
 }

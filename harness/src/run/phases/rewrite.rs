@@ -1,7 +1,11 @@
-//! The last phase of a system that has to come back: every key, lock and log is written once more.
+//! The *rewrite*: writes every key, lock and log once more, to show that none is stuck after the faults.
 //!
-//! A write could repair what a fault left behind, so this follows all final reads. Before it, logs that no final poll has reached
-//! are polled again. Each key has one request at a time, which goes to node after node until one serves it.
+//! A write could repair what a fault left behind, so this follows all final reads. First, logs that no final poll has
+//! reached are polled again. An *early* rewrite does the writes for a few keys in the middle of a plan.
+//!
+//! Each key has one request at a time, which goes to node after node until one serves it. A *round* ends when all nodes
+//! have failed. Rounds are repeated for as long as the system may take to settle. Written values must be unique, also
+//! among *probes*, the other writes that are not in the plan.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,23 +19,25 @@ use crate::run::recorder::Type;
 
 /// The most keys that are written again; of more, so many are taken, evenly spread.
 const KEYS_MAX: usize = 1_000;
-/// How many are tried at a time.
+/// How many keys are tried at a time.
 const AT_ONCE: usize = 32;
 
-/// The state of that phase.
+/// The progress of a rewrite.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Rewrite {
-    /// When it began, in ns.
+    /// When the rewrite began, in ns.
     pub begun_ns: u64,
     /// Whether the polls are over.
     pub is_writing: bool,
     /// Whether some key stayed without service.
     pub has_given_up: bool,
+    /// The keys that have not been tried yet.
     waiting: VecDeque<u64>,
+    /// The keys that are being tried.
     tried: Vec<Attempts>,
     /// The node that served last. In many systems only one does.
     server: usize,
-    /// The number of the latest write.
+    /// The value of the latest write.
     number: u64,
 }
 
@@ -43,23 +49,27 @@ struct Attempts {
     client: Option<u32>,
     /// The nodes that have failed in this round.
     refusers: BTreeSet<usize>,
-    /// The beginning of this round, and the time of the next request, in ns.
+    /// When the current round began, in ns.
     round_ns: u64,
+    /// When the next request is due, in ns.
     due_ns: u64,
     /// From when on no lease can explain a failure, in ns.
-    owed_ns: u64,
+    lease_over_ns: u64,
 }
 
 impl Conductor<'_> {
-    /// Begins that phase, if the run has one. Returns whether it did.
+    /// Begins the rewrite, if the system has keys, must recover, and has served since the heal. Returns whether it did.
     pub(super) fn begin_rewrite(&mut self) -> bool {
         let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
-        if !self.awaits_recovery() || !has_keys || !self.phases.recovery.is_served || self.phases.is_hasty {
+        if !self.must_recover() || !has_keys || !self.phases.recovery.is_served || self.phases.ends_early {
             return false;
         }
+
+        // A workload of logs reads each key by a series of polls.
         let is_series = matches!(self.workload.finals, Finals::Series(_));
         let unpolled = self.keys().into_iter().filter(|key| is_series && !self.phases.finals.answered.contains(key));
-        // Transactions count their own values.
+
+        // New values must also exceed those in the plan's transactions, which count their own.
         let number = self.task.plan.bodies.values().map(largest).fold(self.last_probe_number(), u64::max);
         self.phases.rewrite = Rewrite { waiting: unpolled.collect(), number, ..Rewrite::default() };
         true
@@ -67,7 +77,7 @@ impl Conductor<'_> {
 
     /// Begins to write these registers again, in the middle of a plan.
     pub(super) fn begin_early_rewrite(&mut self, keys: BTreeSet<u64>) {
-        // Time is short, and the other nodes may let each write time out.
+        // Begin at the node that served the last write: time is short, and the others may let each write time out.
         let last_writer = self.phases.recovery.writes.iter().max_by_key(|(_, request)| **request);
         self.phases.rewrite = Rewrite {
             waiting: keys.into_iter().collect(),
@@ -78,9 +88,9 @@ impl Conductor<'_> {
         };
     }
 
-    /// Sends those of these writes that are due. Returns whether all have succeeded, which ends the rewrite.
-    pub(super) fn look_at_early_rewrite(&mut self) -> bool {
-        self.look_at_rewrite();
+    /// Sends the due writes of an early rewrite. Returns whether all have succeeded, which ends it.
+    pub(super) fn poll_early_rewrite(&mut self) -> bool {
+        self.poll_rewrite();
 
         // Later probes must not write the same values.
         let used = self.phases.rewrite.number - self.phases.extent.last_number;
@@ -98,31 +108,42 @@ impl Conductor<'_> {
         self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
     }
 
-    /// Whether its writes may replace stored values. Those to logs and locks don't.
+    /// Whether the final writes may replace stored values. Those to logs and locks don't.
     pub(super) fn rewrite_may_overwrite(&self) -> bool {
         !matches!(self.workload.finals, Finals::Series(_)) && self.workload.asks != Ask::Acquire
     }
 
     /// Sends the requests that are due. Returns whether the phase is over.
-    pub(super) fn look_at_rewrite(&mut self) -> bool {
+    pub(super) fn poll_rewrite(&mut self) -> bool {
+        // If nothing more can be sent, only the open requests are awaited.
         if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node)) {
             return self.requests.clients().awaited().next().is_none();
         }
+
         if self.is_rewrite_idle() {
             if self.phases.rewrite.is_writing {
                 return true;
             }
             self.begin_writes();
         }
+
         while self.phases.rewrite.tried.len() < AT_ONCE
             && let Some(key) = self.phases.rewrite.waiting.pop_front()
         {
-            let owed_ns = self.now_ns.max(self.phases.rewrite.begun_ns + self.lease_ns());
-            self.phases.rewrite.tried.push(Attempts { key, owed_ns, round_ns: self.now_ns, ..Attempts::default() });
+            let lease_over_ns = self.now_ns.max(self.phases.rewrite.begun_ns + self.lease_ns());
+            self.phases.rewrite.tried.push(Attempts {
+                key,
+                lease_over_ns,
+                round_ns: self.now_ns,
+                ..Attempts::default()
+            });
         }
-        let is_due = |of: &&Attempts| of.client.is_none() && of.due_ns <= self.now_ns;
-        let due: Vec<u64> = self.phases.rewrite.tried.iter().filter(is_due).map(|of| of.key).collect();
-        due.into_iter().for_each(|key| self.try_key(key));
+
+        let idle = self.phases.rewrite.tried.iter().filter(|attempts| attempts.client.is_none());
+        let due = Vec::from_iter(idle.filter(|attempts| attempts.due_ns <= self.now_ns).map(|attempts| attempts.key));
+        for key in due {
+            self.try_key(key);
+        }
         false
     }
 
@@ -132,19 +153,23 @@ impl Conductor<'_> {
         waiting.is_empty() && tried.is_empty() && self.requests.clients().awaited().next().is_none()
     }
 
-    /// Takes the end of any request.
-    pub(in crate::run) fn rewritten(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
+    /// Records the completion of a request, if it belongs to the rewrite.
+    pub(in crate::run) fn record_rewrite_outcome(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
         let lease_ns = self.lease_ns();
-        let Some(at) = self.phases.rewrite.tried.iter().position(|of| of.client == Some(client)) else { return };
+        let Some(at) = self.phases.rewrite.tried.iter().position(|attempts| attempts.client == Some(client)) else {
+            return;
+        };
         if matches!(outcome, Outcome::Done(_)) {
             self.phases.rewrite.server = node;
             self.phases.rewrite.tried.remove(at);
             return;
         }
+
         let attempts = &mut self.phases.rewrite.tried[at];
         attempts.client = None;
         attempts.refusers.insert(node);
-        // It may have been granted.
+
+        // A lock may have been granted, so the next attempt waits until its lease is over.
         if !outcome.is_known() {
             attempts.due_ns = self.now_ns + lease_ns;
         }
@@ -157,6 +182,7 @@ impl Conductor<'_> {
         if count < keys.len() {
             self.report.notes.push(format!("{count} of {} keys were written again after the heal", keys.len()));
         }
+
         self.recorder.nemesis(Type::Info, "rewrite", &json!({ "keys": count }));
         self.phases.rewrite.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
         self.phases.rewrite.is_writing = true;
@@ -164,34 +190,49 @@ impl Conductor<'_> {
 
     /// Asks the next node for a key, or ends a round in which all have failed.
     fn try_key(&mut self, key: u64) {
-        let (now_ns, count, server) = (self.now_ns, self.nodes.len(), self.phases.rewrite.server);
-        let (settle_ns, pause_ns) = (self.task.bound_ms * 1_000_000, self.pause_ns());
-        let nodes =
-            (server..server + count).map(|node| node % count).filter(|node| self.cluster().takes_requests(*node));
-        let nodes = Vec::from_iter(nodes);
-        let attempts = self.phases.rewrite.tried.iter_mut().find(|of| of.key == key).expect("it is being tried");
-        let Some(node) = nodes.into_iter().find(|node| !attempts.refusers.contains(node)) else {
-            self.phases.rewrite.has_given_up |=
-                attempts.round_ns >= attempts.owed_ns && now_ns >= attempts.owed_ns + settle_ns;
-            attempts.refusers.clear();
-            (attempts.round_ns, attempts.due_ns) = (now_ns + pause_ns, now_ns + pause_ns);
-            return;
-        };
-        let client = self.take_client(node);
-        self.phases.rewrite.tried.iter_mut().filter(|of| of.key == key).for_each(|of| of.client = Some(client));
-        let asked = match self.workload.finals {
-            Finals::Series(first) if !self.phases.rewrite.is_writing => {
+        let now_ns = self.now_ns;
+        let settle_ns = self.task.bound_ms * 1_000_000;
+        let pause_ns = self.pause_ns();
+        let nodes = self.nodes_from_last_server();
+        let at = self.phases.rewrite.tried.iter().position(|attempts| attempts.key == key).expect("it is being tried");
+        let attempts = &mut self.phases.rewrite.tried[at];
+
+        if let Some(node) = nodes.into_iter().find(|node| !attempts.refusers.contains(node)) {
+            let client = self.take_client(node);
+            self.phases.rewrite.tried[at].client = Some(client);
+            return self.send_poll_or_write(client, node, key);
+        }
+
+        // Give up only after a whole round that no lease can explain, and after the time to settle.
+        if attempts.round_ns >= attempts.lease_over_ns && now_ns >= attempts.lease_over_ns + settle_ns {
+            self.phases.rewrite.has_given_up = true;
+        }
+        attempts.refusers.clear();
+        attempts.round_ns = now_ns + pause_ns;
+        attempts.due_ns = now_ns + pause_ns;
+    }
+
+    /// The nodes that take requests, in rotation from the one that served last.
+    fn nodes_from_last_server(&self) -> Vec<usize> {
+        let count = self.nodes.len();
+        let first = self.phases.rewrite.server;
+        (first..first + count).map(|node| node % count).filter(|node| self.cluster().takes_requests(*node)).collect()
+    }
+
+    fn send_poll_or_write(&mut self, client: u32, node: usize, key: u64) {
+        let request = match self.workload.finals {
+            Finals::Series(first_poll) if !self.phases.rewrite.is_writing => {
                 self.workload_clients().begin_series(client);
-                first(key)
+                first_poll(key)
             }
             _ => {
                 self.phases.rewrite.number += 1;
-                let (plan, turn) =
-                    (self.task.plan, Turn::probe(client, node, self.workload.asks, self.phases.rewrite.number, key));
+                let plan = self.task.plan;
+                let turn = Turn::probe(client, node, self.workload.asks, self.phases.rewrite.number, key);
                 self.workload_clients().request(plan, turn)
             }
         };
-        self.ask_as(client, node, asked);
+        self.ask_as(client, node, request);
     }
 
     /// How long a lock may stay with a client that does not know of it, in ns; 0 in other workloads.

@@ -1,4 +1,12 @@
-//! Scenes: the plan waits until the system works, and then one of its names stands for the leader.
+//! Scenes: the sections of a plan (the timed operations and faults of a run), and the waits between them.
+//!
+//! Systems recover at different speeds, so the plan's clock stops before each scene until the system works again, or
+//! until one of the scene's own conditions holds. *Probes*, writes that are not in the plan, test for that. A scene may
+//! then check replicas and keys, before more load can hide damage. One that requires a full recovery begins a new
+//! *episode*. If a check fails or a real system stays unavailable, the rest of the plan is skipped.
+//!
+//! A plan cannot know who will lead, so a scene may also swap one node name with that of the current leader of its
+//! *role* (group of like nodes).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,7 +25,7 @@ use crate::run::requests::clients::Pending;
 use crate::run::schedule::position;
 
 /// The interval at which the wait checks its condition, in ns.
-const LOOK_NS: u64 = 10_000_000;
+const POLL_NS: u64 = 10_000_000;
 /// A scene with conditions makes at most so many attempts to write at a node.
 const PROBES_MAX: u64 = 16;
 /// The interval between attempts to write, in ns.
@@ -26,18 +34,21 @@ const PROBE_NS: u64 = 250_000_000;
 /// The progress through the scenes of a plan.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Scenes {
-    /// How many have begun.
+    /// The number of scenes that have begun, which is also the index of the next one.
     pub begun: usize,
+    /// Which of the plan's faults have begun, and which a scene has lifted.
     pub faults: Progress,
+    /// The check that the keys of an episode can still be read and written.
     pub keys: EpisodeKeys,
-    /// The number of the last request before the latest one.
+    /// The number of the last request before the current scene.
     pub first_request: u64,
-    /// How many of them began although the system did not work.
+    /// The number of scenes that were forced: they began although the system did not work.
     forced: usize,
-    /// Whether the last one did, and whether the others are left out.
+    /// Whether the latest wait for a working system ended by forcing its scene.
     was_forced: bool,
+    /// Whether the remaining scenes are skipped.
     pub is_cut_short: bool,
-    /// How long the plan's clock has stood still before them, in ns.
+    /// How long the plan's clock has stood still between scenes, in ns.
     waited_ns: u64,
     /// For each role, the two nodes whose names have changed places.
     pub swapped: BTreeMap<usize, (usize, usize)>,
@@ -46,14 +57,16 @@ pub(in crate::run) struct Scenes {
 /// The wait before a scene.
 #[derive(Debug)]
 pub(in crate::run) struct Wait {
+    /// The deadline of the wait, in ns.
     until_ns: u64,
     /// The time of the next check, in ns.
-    pub look_ns: u64,
+    pub poll_ns: u64,
+    /// The time of the next round of probes, in ns.
     probe_ns: u64,
     begun_ns: u64,
     /// The number of the last request before all nodes were ready.
     since: u64,
-    /// Whether they were from its beginning on.
+    /// Whether all nodes have been ready since the wait began.
     was_ready: bool,
     /// The check that is under way, once all other waiting is over.
     check: Option<Check>,
@@ -69,9 +82,10 @@ enum Check {
 }
 
 impl Conductor<'_> {
-    /// That node, as long as so many scenes have begun.
+    /// The node that a name in the plan now means, if the number of begun scenes is in `scenes` and the final heal has
+    /// not begun.
     pub(crate) fn node_in_scenes(&self, name: &str, scenes: &Range<usize>) -> Option<usize> {
-        (scenes.contains(&self.phases.scenes.begun) && !self.phases.heals).then(|| self.cluster().meant(name))
+        (scenes.contains(&self.phases.scenes.begun) && !self.phases.has_heal_begun).then(|| self.cluster().meant(name))
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
@@ -89,12 +103,12 @@ impl Conductor<'_> {
 
     /// The wait for the next scene, if there is one.
     pub(super) fn next_scene(&self) -> Option<Wait> {
-        let scene = self
-            .task
-            .plan
-            .scenes
-            .get(self.phases.scenes.begun)
-            .filter(|scene| scene.at_us < self.task.plan.length_us && !self.phases.scenes.is_cut_short)?;
+        let scene = self.task.plan.scenes.get(self.phases.scenes.begun)?;
+        if scene.at_us >= self.task.plan.length_us || self.phases.scenes.is_cut_short {
+            return None;
+        }
+
+        // Nodes that are starting for the first time get their start-up time on top of the wait.
         let start_ns = if self.phases.is_in_first_start()
             && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready))
         {
@@ -102,13 +116,13 @@ impl Conductor<'_> {
         } else {
             0
         };
-        let (until_ns, since) = (self.now_ns + start_ns + scene.wait_us * 1_000, self.requests.clients().latest());
+
         Some(Wait {
-            until_ns,
-            look_ns: self.now_ns,
+            until_ns: self.now_ns + start_ns + scene.wait_us * 1_000,
+            poll_ns: self.now_ns,
             probe_ns: self.now_ns,
             begun_ns: self.now_ns,
-            since,
+            since: self.requests.clients().latest(),
             was_ready: true,
             check: None,
         })
@@ -116,26 +130,34 @@ impl Conductor<'_> {
 
     /// When the present scene begins in the plan, and for how long it has lasted, in us.
     pub(in crate::run) fn present_scene(&self) -> Option<(u64, u64)> {
-        let at_us =
-            self.task.plan.scenes.get(self.phases.scenes.begun.checked_sub(1)?).filter(|_| !self.phases.heals)?.at_us;
+        if self.phases.has_heal_begun {
+            return None;
+        }
+
+        let current = self.phases.scenes.begun.checked_sub(1)?;
+        let at_us = self.task.plan.scenes.get(current)?.at_us;
         Some((at_us, self.now_ns.saturating_sub(self.due_ns(at_us)) / 1_000))
     }
 
     /// Leaves out the rest of a real system's scenes, because they could show nothing more.
     pub(in crate::run) fn cut_short(&mut self, why: &str) {
         self.phases.scenes.is_cut_short = true;
+        // The check of the keys before a scene may have writes under way. They are not retried.
         self.phases.rewrite = Rewrite::default();
         self.report.notes.push(format!("the rest of the plan was skipped because {why}"));
         self.phases.current = Phase::Main(self.now_ns);
     }
 
-    /// Does so for a node that has exited without an excuse, if that decides the verdict.
+    /// Skips the remaining scenes after a node exit that no fault explains, if that exit decides the verdict.
     pub(in crate::run) fn cut_short_for_exit(&mut self, node: usize) {
         let header = self.task.header;
-        let is_promised = header.beyond.is_empty()
+
+        // The exit is a sure violation only if `survives` is checked, and all faults stay within the system's model.
+        let are_faults_within_model = header.beyond.is_empty();
+        let must_survive = are_faults_within_model
             && header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
         let has_scenes = self.task.is_real && !self.task.plan.scenes.is_empty() && !self.phases.scenes.is_cut_short;
-        if is_promised
+        if must_survive
             && has_scenes
             && !self.nemesis.is_shutting_down(node)
             && matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_))
@@ -145,78 +167,114 @@ impl Conductor<'_> {
     }
 
     /// Begins the next scene if the system works, or has had its time.
-    pub(super) fn look_at_scene(&mut self, mut wait: Wait) {
+    pub(super) fn poll_scene(&mut self, mut wait: Wait) {
         let plan = self.task.plan;
         if let Some(check) = wait.check {
-            return self.look_at_check(wait, check);
+            return self.poll_check(wait, check);
         }
         if let Some(until) = &plan.scenes[self.phases.scenes.begun].until {
-            return self.look_at_conditions(wait, until);
+            return self.poll_conditions(wait, until);
         }
-        let awaits_contact = !plan.faults.is_empty() && self.awaits_contact(wait.begun_ns);
-        if self.is_quiet() || awaits_contact {
+
+        // The wait does not run out while a script pauses the faults, or the user's tests have yet to use the system.
+        let awaits_test_traffic = !plan.faults.is_empty() && self.awaits_test_traffic(wait.begun_ns);
+        if self.is_quiet() || awaits_test_traffic {
             wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.phases.scenes.begun].wait_us * 1_000);
         }
-        // The next change begins a moment after the one before it.
+
+        // Only a write that was sent after all nodes were ready shows that the system works.
+        let is_calm = self.is_calm_for_scene();
+        let is_ready =
+            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.phases.is_in_first_start();
+        if !is_ready {
+            wait.since = self.requests.clients().latest();
+            wait.was_ready = false;
+        }
+        let works = is_ready && !awaits_test_traffic && self.has_worked_since(wait.since);
+        let is_expired = self.now_ns >= wait.until_ns;
+        if works || !is_ready || is_expired {
+            self.reset_readiness_checks();
+        }
+
+        if works {
+            self.phases.scenes.was_forced = false;
+            return self.end_wait(wait);
+        }
+        let is_cluster_down =
+            is_calm && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+        if is_cluster_down || is_expired {
+            return self.force_or_skip_scene(wait, is_cluster_down);
+        }
+
+        if is_ready && self.now_ns >= wait.probe_ns {
+            wait.probe_ns = self.now_ns + PROBE_NS;
+            self.probe_nodes_idle_since(wait.since);
+        }
+        wait.poll_ns = self.now_ns + POLL_NS;
+        self.phases.current = Phase::Waiting(wait);
+    }
+
+    /// Whether no scripted pause, reboot, action, membership change or trigger holds up the next scene.
+    fn is_calm_for_scene(&self) -> bool {
+        let plan = self.task.plan;
+
+        // A queued change counts too, because it begins a moment after the one before it.
         let has_queued_change = self.nemesis.queued_changes().iter().any(|at| plan.faults[*at].fault.changes_members());
-        let is_calm = !self.is_quiet()
+        !self.is_quiet()
             && !self.nemesis.is_rebooting()
             && !self.nemesis.is_acting()
             && !self.nemesis.is_changing()
             && !has_queued_change
-            && self.triggers.are_over(self.now_ns);
-        let is_ready =
-            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.phases.is_in_first_start();
-        if !is_ready {
-            (wait.since, wait.was_ready) = (self.requests.clients().latest(), false);
+            && self.triggers.are_over(self.now_ns)
+    }
+
+    /// Whether a write after request number `since` has succeeded, or the plan has no operations. If the user's tests
+    /// make all the load, the nodes' readiness checks decide instead.
+    fn has_worked_since(&mut self, since: u64) -> bool {
+        if self.has_only_tests() {
+            return self.are_all_ready();
         }
-        let works = is_ready
-            && !awaits_contact
-            && match self.has_only_tests() {
-                true => self.are_all_ready(),
-                false => self.phases.recovery.last_write > wait.since || plan.operations.is_empty(),
-            };
-        if works || !is_ready || self.now_ns >= wait.until_ns {
-            self.forget_readiness();
+        self.phases.recovery.last_write > since || self.task.plan.operations.is_empty()
+    }
+
+    /// Probes each node that has no open request after request number `since`.
+    fn probe_nodes_idle_since(&mut self, since: u64) {
+        for node in 0..self.nodes.len() {
+            if !self.is_busy_since(node, since) {
+                self.probe(node);
+            }
         }
-        let is_gone = is_calm && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
-        if works || is_gone || self.now_ns >= wait.until_ns {
-            let scene = &plan.scenes[self.phases.scenes.begun];
-            // A plan by hand may wait for less than the system may take, or be about one that never serves.
+        self.phases.probe_rounds += 1;
+    }
+
+    /// Ends a wait although the system does not work. Skips the rest of the plan if a real system should work by now.
+    fn force_or_skip_scene(&mut self, wait: Wait, is_cluster_down: bool) {
+        if self.task.is_real {
+            let scene = &self.task.plan.scenes[self.phases.scenes.begun];
+
+            // A handwritten plan may wait for less than the system may take, or be about one that never serves.
             let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
-            let has_had_its_time =
-                is_fair && (wait.was_ready || self.phases.scenes.was_forced) || self.phases.is_in_first_start();
-            if self.task.is_real && !works && (is_gone || has_had_its_time && self.nemesis.is_undisturbed()) {
+            let had_enough_time =
+                (is_fair && (wait.was_ready || self.phases.scenes.was_forced)) || self.phases.is_in_first_start();
+            if is_cluster_down || (had_enough_time && self.nemesis.is_undisturbed()) {
                 return self.cut_short("the system was unavailable although no fault was active");
             }
-            if self.task.is_real && !works && scene.check == Some(SceneCheck::Recovered) {
+            if scene.check == Some(SceneCheck::Recovered) {
                 return self.cut_short("the system had not recovered from the last episode");
             }
-            self.phases.scenes.was_forced = !works;
-            self.phases.scenes.forced += usize::from(!works);
-            return self.end_wait(wait);
         }
-        if is_ready && self.now_ns >= wait.probe_ns {
-            wait.probe_ns = self.now_ns + PROBE_NS;
-            for node in 0..self.nodes.len() {
-                if !self.is_busy_since(node, wait.since) {
-                    self.probe(node);
-                }
-            }
-            self.phases.probe_rounds += 1;
-        }
-        wait.look_ns = self.now_ns + LOOK_NS;
-        self.phases.current = Phase::Waiting(wait);
+
+        self.phases.scenes.was_forced = true;
+        self.phases.scenes.forced += 1;
+        self.end_wait(wait);
     }
 
     /// Begins the next scene if one of its conditions holds, or its wait is over.
-    fn look_at_conditions(&mut self, mut wait: Wait, until: &[Condition]) {
-        let (scene, is_due) = (&self.task.plan.scenes[self.phases.scenes.begun], self.now_ns >= wait.until_ns);
-        // Any fault can be removed from a plan.
-        let is_void = |condition: &Condition| matches!(condition, Condition::Fault(id) if self.planned(*id).is_none());
-        if until.iter().any(|condition| self.holds(condition, wait.since))
-            || !until.is_empty() && until.iter().all(is_void)
-        {
+    fn poll_conditions(&mut self, mut wait: Wait, until: &[Condition]) {
+        let scene = &self.task.plan.scenes[self.phases.scenes.begun];
+        let is_expired = self.now_ns >= wait.until_ns;
+
+        if until.iter().any(|condition| self.holds(condition, wait.since)) || self.awaits_only_removed_faults(until) {
             if until.contains(&Condition::Tested)
                 && !scene.lifts.is_empty()
                 && let Some(test) = self.overdue_test()
@@ -228,8 +286,9 @@ impl Conductor<'_> {
             }
             return self.end_wait(wait);
         }
+
         // The heal gives a node that hangs the rest of its time, once.
-        if is_due
+        if is_expired
             && self.task.is_real
             && until.contains(&Condition::Ready)
             && scene.wait_us / 1_000 >= self.task.bound_ms
@@ -237,16 +296,26 @@ impl Conductor<'_> {
         {
             return self.cut_short("a node did not become ready although no fault was active");
         }
-        if is_due {
-            self.sightings.expired.extend((!until.is_empty()).then_some(self.phases.scenes.begun));
+        if is_expired {
+            // A wait without conditions is a plain pause, which is meant to run out.
+            if !until.is_empty() {
+                self.sightings.expired.push(self.phases.scenes.begun);
+            }
             return self.end_wait(wait);
         }
+
         if self.now_ns >= wait.probe_ns {
-            wait.probe_ns = self.now_ns + (scene.wait_us * 1_000 / PROBES_MAX).max(LOOK_NS);
+            wait.probe_ns = self.now_ns + (scene.wait_us * 1_000 / PROBES_MAX).max(POLL_NS);
             self.probe_for(until);
         }
-        wait.look_ns = (self.now_ns + LOOK_NS).min(wait.until_ns);
+        wait.poll_ns = (self.now_ns + POLL_NS).min(wait.until_ns);
         self.phases.current = Phase::Waiting(wait);
+    }
+
+    /// Whether all conditions name faults that the plan lacks. Any fault can be removed from a plan.
+    fn awaits_only_removed_faults(&self, until: &[Condition]) -> bool {
+        !until.is_empty()
+            && until.iter().all(|condition| matches!(condition, Condition::Fault(id) if self.planned(*id).is_none()))
     }
 
     /// Begins the next scene, or first the checks that it asks for.
@@ -254,21 +323,23 @@ impl Conductor<'_> {
         match self.task.plan.scenes[self.phases.scenes.begun].check {
             Some(check) if self.is_check_due(check) => {
                 self.begin_scene_check();
-                self.look_at_check(wait, Check::Replicas(check));
+                self.poll_check(wait, Check::Replicas(check));
             }
             _ => self.check_keys(wait),
         }
     }
 
+    /// Checks that keys can still be read and written, if that is due, or else begins the scene.
     fn check_keys(&mut self, wait: Wait) {
         if self.begin_key_check() {
-            self.look_at_check(wait, Check::Keys);
+            self.poll_check(wait, Check::Keys);
         } else {
             self.begin_scene();
         }
     }
 
-    fn look_at_check(&mut self, wait: Wait, check: Check) {
+    /// Advances a check, and moves on to the next check or the scene once it has passed.
+    fn poll_check(&mut self, wait: Wait, check: Check) {
         let state = match check {
             Check::Replicas(wanted) => self.advance_scene_check(wanted),
             Check::Keys => self.advance_key_check(),
@@ -279,7 +350,7 @@ impl Conductor<'_> {
             (CheckState::Passed, Check::Replicas(_)) => self.check_keys(wait),
             (CheckState::Passed, Check::Keys) if self.is_check_due(SceneCheck::Recovered) => {
                 self.begin_scene_check();
-                self.look_at_check(wait, Check::ReplicasAfterKeys);
+                self.poll_check(wait, Check::ReplicasAfterKeys);
             }
             (CheckState::Passed, _) => self.begin_scene(),
             (CheckState::Failed, Check::Keys) => {
@@ -290,11 +361,12 @@ impl Conductor<'_> {
             }
             (CheckState::Pending, _) => {
                 self.phases.current =
-                    Phase::Waiting(Wait { check: Some(check), look_ns: self.now_ns + LOOK_NS, ..wait });
+                    Phase::Waiting(Wait { check: Some(check), poll_ns: self.now_ns + POLL_NS, ..wait });
             }
         }
     }
 
+    /// Whether a check before a scene is under way.
     pub(in crate::run) fn is_checking_scene(&self) -> bool {
         matches!(self.phases.current, Phase::Waiting(Wait { check: Some(_), .. }))
     }
@@ -313,24 +385,34 @@ impl Conductor<'_> {
         if is_served {
             self.phases.scenes.keys.note_served(pending);
         }
+
+        // For coverage, remember whether each node has served all its requests in this scene.
         if pending.msg_id > self.phases.scenes.first_request {
             let key = (self.phases.scenes.begun, self.cluster().meant(self.name(pending.node)));
             *self.sightings.served.entry(key).or_insert(true) &= is_served;
         }
     }
 
+    /// Begins the next scene: binds its leader's name, lifts the faults that it ends, and resumes the plan's clock.
     fn begin_scene(&mut self) {
         self.sightings.scenes_ns.push(self.now_ns);
-        let (plan, scene) = (self.task.plan, &self.task.plan.scenes[self.phases.scenes.begun]);
+        let plan = self.task.plan;
+        let scene = &plan.scenes[self.phases.scenes.begun];
+
         if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
             let role = self.layout.role_of(node);
-            self.phases.scenes.swapped.extend(self.cluster().leader_of(role).map(|leader| (role, (node, leader))));
+            if let Some(leader) = self.cluster().leader_of(role) {
+                self.phases.scenes.swapped.insert(role, (node, leader));
+            }
         }
+
         if scene.check == Some(SceneCheck::Recovered) {
             self.phases.scenes.keys.begun_after = self.requests.clients().latest();
         }
-        (self.phases.scenes.begun, self.phases.scenes.first_request) =
-            (self.phases.scenes.begun + 1, self.requests.clients().latest());
+        self.phases.scenes.begun += 1;
+        self.phases.scenes.first_request = self.requests.clients().latest();
+
+        // All later times of the plan shift by the length of the wait.
         self.phases.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
         self.schedule.begin_scene(self.now_ns);
         self.lift_with_scene(scene);

@@ -1,8 +1,8 @@
-//! Compact sets of nodes and of message numbers.
+//! Compact sets of nodes and of message numbers, for tracking which node has yet to deliver which message.
 
 use std::collections::BTreeMap;
 
-/// A set of nodes by position.
+/// A bit set of node indexes.
 #[derive(Debug, Default, Clone)]
 pub(super) struct NodeSet {
     words: Vec<u64>,
@@ -39,20 +39,21 @@ impl NodeSet {
         self.words.iter().all(|word| *word == 0)
     }
 
-    pub fn meets(&self, other: &NodeSet) -> bool {
+    pub fn intersects(&self, other: &NodeSet) -> bool {
         self.words.iter().enumerate().any(|(at, word)| word & other.word(at) != 0)
     }
 
-    pub fn covers(&self, other: &NodeSet) -> bool {
-        other.without(self) == 0
+    pub fn is_superset(&self, other: &NodeSet) -> bool {
+        other.count_not_in(self) == 0
     }
 
-    pub fn without(&self, other: &NodeSet) -> usize {
+    pub fn count_not_in(&self, other: &NodeSet) -> usize {
         self.words.iter().enumerate().map(|(at, word)| (word & !other.word(at)).count_ones() as usize).sum()
     }
 }
 
-/// A set of numbers, stored as runs from start to end (inclusive). Message numbers are nearly consecutive, so it stays small.
+/// A set of numbers, stored as runs from start to end (inclusive). Message numbers are nearly consecutive, so it stays
+/// small.
 #[derive(Debug, Default)]
 pub(super) struct RunSet {
     pub runs: BTreeMap<u64, u64>,
@@ -67,9 +68,16 @@ impl RunSet {
         if self.contains(number) {
             return;
         }
+
+        // Merge with the runs that end just before the number and start just after it.
         let before = self.runs.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
         let start = before.map_or(number, |(start, _)| *start);
         let end = self.runs.remove(&(number + 1)).unwrap_or(number);
         self.runs.insert(start, end);
+    }
+
+    /// The numbers in ascending order.
+    pub fn into_numbers(self) -> impl Iterator<Item = u64> {
+        self.runs.into_iter().flat_map(|(first, last)| first..=last)
     }
 }

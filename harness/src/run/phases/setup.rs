@@ -1,4 +1,9 @@
-//! The order of the start: a role starts when those before it are ready, and its set-up steps run when it has started.
+//! Starts the nodes of a cluster in dependency order, and runs their set-up steps.
+//!
+//! A *role* is a group of like nodes, such as the brokers. It starts once the roles in its `after` list are ready and
+//! set up, and those in `after-start` have had a head start. Its *set-up steps* are commands that then run one at a
+//! time on a node's *machine* (its sandbox). A step is retried until it succeeds or reaches its time limit, because the
+//! system may not serve yet. Roles and steps are identified by their index in the layout, which describes the system.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +17,14 @@ use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Outcome};
 use crate::testbed::machines::control::JobId;
 
-/// The pause between two attempts, in ns.
+/// The pause between two attempts at a command, in ns.
 pub(in crate::run) const RETRY_NS: u64 = 200_000_000;
 
-/// After failing for so long, a step or a check shows why, in ns.
-pub(super) const TOLD_NS: u64 = 3_000_000_000;
+/// How long a step or a check may fail before the user is shown why, in ns.
+pub(super) const SHOW_FAILURE_AFTER_NS: u64 = 3_000_000_000;
 
-/// The most that a role in `after-start` is ahead, in ns. An engine takes a moment for each container, and some programs rely on that.
+/// The longest head start of a role in `after-start`, in ns. A container engine takes a moment for each container, and
+/// some programs rely on that.
 const HEAD_START_NS: u64 = 1_000_000_000;
 
 /// The progress of the start.
@@ -26,34 +32,53 @@ const HEAD_START_NS: u64 = 1_000_000_000;
 pub(in crate::run) struct Startup {
     /// The roles that have been started.
     started: BTreeSet<usize>,
-    /// Their nodes that wait for their turn.
+    /// The nodes of started roles that wait for their turn.
     waiting: BTreeSet<usize>,
     /// The set-up steps that have succeeded, by their positions in the layout.
     done: BTreeSet<usize>,
-    /// Those that are being tried; a role has one at a time.
-    tried: BTreeMap<usize, Trial>,
+    /// The steps that are being tried, at most one for each role.
+    pending: BTreeMap<usize, PendingStep>,
     /// When a role last started or a step last succeeded, in ns. The nodes' time to get ready begins then.
     pub progress_ns: u64,
 }
 
+/// A set-up step that has begun and has not succeeded yet.
 #[derive(Debug)]
-struct Trial {
+struct PendingStep {
     begun_ns: u64,
     /// When the next attempt is due, in ns; `None` while one is running.
     retry_ns: Option<u64>,
-    /// How the last one ended.
+    /// Why the last attempt failed.
     failure: Option<String>,
-    is_told: bool,
+    /// Whether the user has been shown that the step keeps failing.
+    is_reported: bool,
 }
 
 impl Conductor<'_> {
     /// Starts the roles and the steps whose time has come, and sets the deadline for what is awaited then.
     pub(in crate::run) fn advance_start(&mut self) {
-        self.follow_first_start();
+        // If the plan injects faults during the first start, the history must show when that start is complete.
+        self.record_first_start_progress();
+
+        // A plan may begin before the first start is complete, so the start can go on in later phases.
         let is_starting = matches!(self.phases.current, Phase::Starting(_));
         if !is_starting && (!self.phases.is_in_first_start() || self.is_over()) {
             return;
         }
+
+        self.queue_due_roles();
+        self.start_waiting_nodes();
+        for role in self.phases.startup.started.clone() {
+            self.try_next_step(role);
+        }
+
+        if is_starting {
+            self.phases.current = Phase::Starting(self.startup_deadline_ns());
+        }
+    }
+
+    /// Queues the members of each role whose dependencies are now met.
+    fn queue_due_roles(&mut self) {
         for role in 0..self.layout.roles.len() {
             let is_due = self.layout.roles[role].after.iter().all(|before| self.is_set_up(*before))
                 && self.layout.roles[role].after_start.iter().all(|before| self.is_ahead(*before));
@@ -64,34 +89,41 @@ impl Conductor<'_> {
                 self.phases.startup.waiting.extend(members);
             }
         }
+    }
+
+    /// Starts the queued nodes whose turn has come.
+    fn start_waiting_nodes(&mut self) {
         for node in Vec::from_iter(self.phases.startup.waiting.iter().copied().filter(|node| self.has_turn(*node))) {
             self.phases.startup.waiting.remove(&node);
             self.phases.startup.progress_ns = self.now_ns;
             self.begin_life(node);
+
+            // No event marks the end of a head start, so it needs a timer.
             let role = self.layout.role_of(node);
             if self.layout.roles.iter().any(|later| later.after_start.contains(&role)) {
                 self.job_timers.set(JobId::Readiness(role as u32), self.now_ns + HEAD_START_NS);
             }
         }
-        self.phases.startup.started.clone().into_iter().for_each(|role| self.try_next_step(role));
-        if !is_starting {
-            return;
-        }
-        let ready_ns = self.task.init_timeout_us.saturating_mul(1_000);
-        let steps = self
-            .phases
-            .startup
-            .tried
-            .iter()
-            .map(|(step, trial)| trial.begun_ns.saturating_add(self.limit_us(*step) * 1_000));
-        self.phases.current =
-            Phase::Starting(steps.min().unwrap_or(self.phases.startup.progress_ns.saturating_add(ready_ns)));
     }
 
-    /// Gives everything that is awaited its time again.
+    /// The earliest deadline of a pending step or, without one, the time by which the nodes must be ready.
+    fn startup_deadline_ns(&self) -> u64 {
+        let startup = &self.phases.startup;
+        let ready_ns = self.task.init_timeout_us.saturating_mul(1_000);
+        let deadlines = startup.pending.iter().map(|(step, pending)| self.step_deadline_ns(*step, pending));
+        deadlines.min().unwrap_or(startup.progress_ns.saturating_add(ready_ns))
+    }
+
+    fn step_deadline_ns(&self, step: usize, pending: &PendingStep) -> u64 {
+        pending.begun_ns.saturating_add(self.limit_us(step) * 1_000)
+    }
+
+    /// Restarts the time limits of all nodes and steps that are still awaited.
     pub(super) fn prolong_start(&mut self) {
         self.phases.startup.progress_ns = self.now_ns;
-        self.phases.startup.tried.values_mut().for_each(|trial| trial.begun_ns = self.now_ns);
+        for pending in self.phases.startup.pending.values_mut() {
+            pending.begun_ns = self.now_ns;
+        }
         self.phases.current = Phase::Starting(self.now_ns);
         self.advance_start();
     }
@@ -103,54 +135,65 @@ impl Conductor<'_> {
 
     /// Whether a step is being tried.
     pub(super) fn is_setting_up(&self) -> bool {
-        !self.phases.startup.tried.is_empty()
+        !self.phases.startup.pending.is_empty()
     }
 
-    /// Handles the outcome of an attempt.
-    pub(in crate::run) fn attempted(&mut self, step: usize, outcome: &Outcome) {
-        let Some(trial) = self.phases.startup.tried.get_mut(&step) else { return };
-        trial.failure = failure(outcome);
-        if let Some(why) = &trial.failure {
-            if self.now_ns - trial.begun_ns > TOLD_NS && !std::mem::replace(&mut trial.is_told, true) {
-                let (number, node) = (self.layout.setup[step].step + 1, self.layout.setup[step].node);
-                self.orders.push(Command::News(format!(
-                    "setup step {number} on {} is still failing with {why}",
-                    self.task.plan.nodes[node]
-                )));
-            }
-            trial.retry_ns = Some(self.now_ns + RETRY_NS);
-            self.job_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
-        } else {
-            self.phases.startup.tried.remove(&step);
+    /// Handles the outcome of an attempt at a step: marks the step as done, or schedules a retry.
+    pub(in crate::run) fn handle_step_outcome(&mut self, step: usize, outcome: &Outcome) {
+        let Some(pending) = self.phases.startup.pending.get_mut(&step) else { return };
+        pending.failure = failure(outcome);
+        let Some(why) = &pending.failure else {
+            self.phases.startup.pending.remove(&step);
             self.phases.startup.done.insert(step);
             self.phases.startup.progress_ns = self.now_ns;
+            return;
+        };
+
+        // Early failures are normal while the system starts, so only a lasting one is reported.
+        if self.now_ns - pending.begun_ns > SHOW_FAILURE_AFTER_NS && !pending.is_reported {
+            pending.is_reported = true;
+            let number = self.layout.setup[step].step + 1;
+            let node = self.layout.setup[step].node;
+            self.orders.push(Command::News(format!(
+                "setup step {number} on {} is still failing with {why}",
+                self.task.plan.nodes[node]
+            )));
         }
+
+        pending.retry_ns = Some(self.now_ns + RETRY_NS);
+        self.job_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
     }
 
-    /// Tries the steps again whose machine has ended while they ran.
+    /// Retries the pending steps of a node whose machine has ended.
     pub(in crate::run) fn retry_steps_of(&mut self, node: usize) {
         let steps = Vec::from_iter(
-            self.phases.startup.tried.keys().copied().filter(|step| self.layout.setup[*step].node == node),
+            self.phases.startup.pending.keys().copied().filter(|step| self.layout.setup[*step].node == node),
         );
         for step in steps {
-            self.attempted(step, &Outcome::Refused("its machine has ended".to_owned()));
+            self.handle_step_outcome(step, &Outcome::Refused("its machine has ended".to_owned()));
         }
     }
 
-    /// The node of the step whose time ended first, and what became of that step.
+    /// Returns the node of the pending step with the earliest deadline, and a description of its failure. `spans` is
+    /// how many times the step was given its time limit. If an attempt has failed, a note points the user to its log.
     pub(super) fn failed_step(&mut self, spans: u64) -> Option<(usize, String)> {
-        let end_ns = |(step, trial): &(&usize, &Trial)| trial.begun_ns.saturating_add(self.limit_us(**step) * 1_000);
-        let (step, trial) = self.phases.startup.tried.iter().min_by_key(end_ns)?;
-        let (within, step) = (seconds(spans * self.limit_us(*step)), &self.layout.setup[*step]);
-        let (node, number) = (step.node, step.step + 1);
-        let last =
-            trial.failure.as_ref().map_or("it was still running".to_owned(), |why| format!("it ended with {why}"));
-        self.report
-            .notes
-            .extend(trial.failure.is_some().then(|| format!("log: nodes/{}.setup-{number}.log", self.name(node))));
+        let steps = self.phases.startup.pending.iter();
+        let (&step, pending) = steps.min_by_key(|(step, pending)| self.step_deadline_ns(**step, pending))?;
+        let within = seconds(spans * self.limit_us(step));
+        let node = self.layout.setup[step].node;
+        let number = self.layout.setup[step].step + 1;
+
+        let last = match &pending.failure {
+            Some(why) => {
+                self.report.notes.push(format!("log: nodes/{}.setup-{number}.log", self.name(node)));
+                format!("it ended with {why}")
+            }
+            None => "it was still running".to_owned(),
+        };
         Some((node, format!("did not complete set-up step {number} within {within} s; {last}")))
     }
 
+    /// Whether a queued node may start. If its role starts in turn, all earlier members must be ready.
     fn has_turn(&self, node: usize) -> bool {
         let role = &self.layout.roles[self.layout.role_of(node)];
         let mut before = role.nodes.iter().filter(|other| **other < node && self.cluster().is_member(**other));
@@ -161,49 +204,60 @@ impl Conductor<'_> {
     fn is_ahead(&self, role: usize) -> bool {
         let members = self.layout.roles[role].nodes.iter().filter(|node| self.cluster().is_member(**node));
         members.map(|node| &self.nodes[*node]).all(|node| match node.incarnation {
+            // The incarnation counts the starts of a node.
             0 => false,
             1 => node.stage == Stage::Ready || node.started_ns + HEAD_START_NS <= self.now_ns,
             _ => true,
         })
     }
 
+    /// Whether all members of a role are ready, and all its steps have succeeded.
     fn is_set_up(&self, role: usize) -> bool {
         let mut members = self.layout.roles[role].nodes.iter().filter(|node| self.cluster().is_member(**node));
         members.all(|node| self.nodes[*node].stage == Stage::Ready) && self.next_step(role).is_none()
     }
 
+    /// The first step of a role that has not succeeded yet.
     fn next_step(&self, role: usize) -> Option<usize> {
         (0..self.layout.setup.len())
             .find(|at| self.layout.setup[*at].role == role && !self.phases.startup.done.contains(at))
     }
 
-    /// A machine takes the command once its daemons have started.
+    /// Attempts the next step of a role, if that is due. The machine runs the command once its daemons have started.
     fn try_next_step(&mut self, role: usize) {
         let is_waiting = self.layout.roles[role].nodes.iter().any(|node| self.phases.startup.waiting.contains(node));
-        let Some(at) = self.next_step(role).filter(|_| !is_waiting) else { return };
-        let (now_ns, step) = (self.now_ns, &self.layout.setup[at]);
-        if !self.phases.startup.tried.contains_key(&at)
+        if is_waiting {
+            return;
+        }
+        let Some(at) = self.next_step(role) else { return };
+        let now_ns = self.now_ns;
+        let step = &self.layout.setup[at];
+
+        // Only the first attempt waits for the nodes that the step needs.
+        if !self.phases.startup.pending.contains_key(&at)
             && step.awaits.iter().any(|node| self.nodes[*node].stage != Stage::Ready)
         {
             return;
         }
-        let trial = self.phases.startup.tried.entry(at).or_insert(Trial {
+
+        let pending = self.phases.startup.pending.entry(at).or_insert(PendingStep {
             begun_ns: now_ns,
             retry_ns: Some(0),
             failure: None,
-            is_told: false,
+            is_reported: false,
         });
-        if trial.retry_ns.take_if(|retry_ns| *retry_ns <= now_ns).is_some() {
+        if pending.retry_ns.take_if(|retry_ns| *retry_ns <= now_ns).is_some() {
             self.order_job(JobId::SetUp(at), step.node, Admin::SetUp(step.step));
         }
     }
 
+    /// The time limit for all attempts at a step together.
     fn limit_us(&self, step: usize) -> u64 {
         self.layout.setup[step].limit_us.unwrap_or(self.task.init_timeout_us)
     }
 }
 
-/// How a command has failed, if it has.
+/// Describes how a command failed, with the last line of its output. Returns `None` if it succeeded.
 pub(in crate::run) fn failure(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::Ran { status, .. } if ProcessStatus::parse(status).is_success() => None,

@@ -1,49 +1,58 @@
-//! The start of a run: all nodes get ready, or the run ends with the reason.
+//! Ends the start of a run: either all nodes are ready, or the run ends with the reason why not.
+//!
+//! A node is ready once it has answered `init` or passed its `ready` command. A *real* system (third-party servers)
+//! that never starts is probably set up wrongly, so its run is interrupted; any other node is recorded as silent. If
+//! *lateness* (waiting for a CPU on a busy host) explains the delay, the nodes first get more time.
 
 use serde_json::json;
 
-use super::setup::TOLD_NS;
-use super::{PATIENCE, Phase};
+use super::setup::SHOW_FAILURE_AFTER_NS;
+use super::{EXTENSIONS_MAX, Phase};
 use crate::host::text::seconds;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
-use crate::run::order::{Lateness, Order};
+use crate::run::order::Lateness;
 use crate::run::recorder::Type;
 use crate::store::record::facts::Blame;
 
-/// The least time that an unhealthy node gets after the last progress of the start, in ns. Many nodes share few cores here.
+/// The least time that an unhealthy node gets after the last progress of the start, in ns. Many nodes share few cores
+/// here.
 const GRACE_NS: u64 = 5_000_000_000;
 
 impl Conductor<'_> {
-    /// Takes a failure of the `ready` command of a node that is starting.
+    /// Records a failure of a starting node's `ready` command, and shows it to the user if the first start is slow.
     pub(in crate::run) fn check_failed(&mut self, now_ns: u64, node: usize, how: String) {
         self.set_time(now_ns);
-        let (name, state) = (self.name(node), &mut self.nodes[node]);
-        let is_slow = state.incarnation == 1 && now_ns.saturating_sub(state.started_ns) >= TOLD_NS;
-        // A port that opens later may show that the check has the wrong one.
-        let has_ports = |how: &String| how.contains("; open TCP ports");
-        let is_news = !state.is_check_told || has_ports(&how) && !state.failed_check.as_ref().is_some_and(has_ports);
+        let name = self.name(node);
+        let state = &mut self.nodes[node];
+        let is_slow = state.incarnation == 1 && now_ns.saturating_sub(state.started_ns) >= SHOW_FAILURE_AFTER_NS;
+
+        // The failure is shown once, and again when ports open: they may show that the check has the wrong one.
+        let has_new_ports = lists_open_ports(&how) && !state.failed_check.as_deref().is_some_and(lists_open_ports);
+        let is_news = !state.is_failed_check_shown || has_new_ports;
         if is_slow && is_news {
-            state.is_check_told = true;
+            state.is_failed_check_shown = true;
             self.orders.push(Command::News(format!("{name} is not ready yet: {how}")));
         }
         state.failed_check = Some(how);
     }
 
-    /// The same after all its retries. That ends the first start, unless a restarted daemon may still succeed.
+    /// Records that a `ready` command has used up its retries. That fails the first start, unless a daemon of the node
+    /// has exited and may succeed after its restart, or the start has recently made progress.
     pub(in crate::run) fn became_unhealthy(&mut self, now_ns: u64, node: usize, how: String) {
         let what = format!("is unhealthy: {how}");
         self.check_failed(now_ns, node, how);
-        let has_hope = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.progress_ns + GRACE_NS;
-        if matches!(self.phases.current, Phase::Starting(_)) && !has_hope {
+
+        let may_still_start = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.progress_ns + GRACE_NS;
+        if matches!(self.phases.current, Phase::Starting(_)) && !may_still_start {
             self.explain(node, "is unhealthy".to_owned());
             self.never_started(node, &what);
         }
     }
 
-    /// The running nodes that have not answered their introduction.
-    fn missing(&self) -> impl Iterator<Item = usize> {
+    /// The running nodes that have not answered `init`.
+    fn starting_nodes(&self) -> impl Iterator<Item = usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].stage == Stage::Starting)
     }
 
@@ -52,22 +61,26 @@ impl Conductor<'_> {
         if self.has_started() {
             return self.compare_at_start();
         }
-        if self.is_setting_up() || self.missing().any(|node| self.nodes[node].refusal.is_none()) {
-            self.orders.push(Order::Weigh);
-            self.phases.current = Phase::Excusing;
+
+        // A busy host can explain a missing answer, but not a refusal.
+        if self.is_setting_up() || self.starting_nodes().any(|node| self.nodes[node].refusal.is_none()) {
+            self.await_lag_report(Phase::LagAfterStart);
             return;
         }
-        let refused: Vec<usize> = self.missing().collect();
-        self.not_ready(&refused);
+        let refused: Vec<usize> = self.starting_nodes().collect();
+        self.fail_start(&refused);
     }
 
     /// Ends the run, because these nodes were not ready in time.
-    fn not_ready(&mut self, nodes: &[usize]) {
-        let spans = if self.task.is_real && self.phases.patience < PATIENCE { 2 } else { 1 };
-        // Nodes often wait for the set-up, so that is the likelier cause.
+    fn fail_start(&mut self, nodes: &[usize]) {
+        // A real system has had its time limit twice if it got an extension.
+        let spans = if self.task.is_real && self.phases.extensions_left < EXTENSIONS_MAX { 2 } else { 1 };
+
+        // A pending set-up step is reported instead of the nodes, which often just wait for it.
         if let Some((node, what)) = self.failed_step(spans) {
             return self.never_started(node, &what);
         }
+
         let within = seconds(spans * self.task.init_timeout_us);
         let mut first = None;
         for node in nodes.iter().copied() {
@@ -83,19 +96,22 @@ impl Conductor<'_> {
             }
             self.explain(node, reason);
         }
+
         match first {
             Some((node, reason)) => self.never_started(node, &reason),
             None => self.heal(),
         }
     }
 
-    /// The machine was too busy, so it is not the nodes' fault that they are late.
-    fn too_busy(&mut self, missing: &[usize], lateness: Lateness) {
+    /// Records that the run proves nothing, because the host was too busy for these nodes to start.
+    fn blame_busy_host(&mut self, missing: &[usize], lateness: Lateness) {
         let names: Vec<&str> = missing.iter().map(|node| self.name(*node)).collect();
-        let (names, within) = (names.join(", "), seconds(self.task.init_timeout_us));
+        let names = names.join(", ");
+        let within = seconds(self.task.init_timeout_us);
         let reason = format!(
             "{names} did not answer init within {within} s, but the machine was so busy that this may not be their fault"
         );
+
         let value = json!({ "reason": reason, "late_us": lateness.worst_us() });
         self.recorder.nemesis(Type::Info, "interrupted", &value);
         self.recorder.blame = Some(Blame::Host);
@@ -103,52 +119,65 @@ impl Conductor<'_> {
     }
 
     /// Decides whether the nodes that are not ready yet get more time.
-    pub(super) fn excuse_start(&mut self, lateness: Lateness) {
-        let missing: Vec<usize> = self.missing().collect();
+    pub(super) fn extend_or_fail_start(&mut self, lateness: Lateness) {
+        let missing: Vec<usize> = self.starting_nodes().collect();
         let span_ns = self.task.init_timeout_us.saturating_mul(1_000);
-        // After all that time the processes that it takes to start a node are over.
-        let lateness = if self.phases.patience == 0 { lateness.of_settled_nodes() } else { lateness };
-        // Nobody blames a real system that never starts, so one excuse is enough.
-        if lateness.excuses(span_ns) && (!self.task.is_real || self.phases.patience == PATIENCE) {
+
+        // After the last extension, the lag of the host's other processes no longer counts: the scripts that start a
+        // node are over by then.
+        let lateness = if self.phases.extensions_left == 0 { lateness.of_settled_nodes() } else { lateness };
+
+        // A real system gets only one extension, since it is not blamed for never starting.
+        if lateness.excuses(span_ns) && (!self.task.is_real || self.phases.extensions_left == EXTENSIONS_MAX) {
             if self.grant_more_time() {
                 return self.prolong_start();
             }
-            self.too_busy(&missing, lateness);
+            self.blame_busy_host(&missing, lateness);
             self.heal();
         } else {
-            self.not_ready(&missing);
+            self.fail_start(&missing);
         }
     }
 
-    /// Whether the end of this node shows a mistake in the set-up. An adapter may be ready before its daemon has failed.
+    /// Whether the exit of this node shows a mistake in the set-up rather than a bug.
     pub(in crate::run) fn is_unstarted(&self, node: usize) -> bool {
+        // A real node may count as ready, because its client program is, before its server has failed.
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
-        // Any fault but a crash that is still to come may be the cause.
+
+        // If the plan has faults during the first start, any of them may be the cause, except a crash still to come.
         let is_untouched = self.phases.is_in_first_start()
             && !self.recorder.has_effect
             && self.nemesis.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
         let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.own_tests.has_any_passed();
-        (matches!(self.phases.current, Phase::Starting(_) | Phase::Excusing) || is_untouched || is_untested)
-            && is_early
-            && !self.nodes[node].is_expelled
+
+        // An expelled node was ended by the harness, for misbehaving.
+        (self.phases.is_starting() || is_untouched || is_untested) && is_early && !self.nodes[node].is_expelled
     }
 
-    /// Ends the run at once, unless a script can look for the cause. That is more often the set-up than the system.
+    /// Records a failed start, and ends the run unless the user's script can look for the cause.
     pub(in crate::run) fn never_started(&mut self, node: usize, what: &str) {
         let mut value = json!({ "reason": format!("{} {what}", self.name(node)) });
-        // A server may refuse a drawn value, but it must not crash on it.
+
+        // `unstarted` blames the set-up, which is the usual cause. The exception is a crash under randomly drawn
+        // settings: a server may refuse such a value, but it must not crash on it.
         if !(self.layout.has_drawn_values && self.nodes.iter().any(|node| node.has_crashed)) {
             value["unstarted"] = true.into();
         }
         self.recorder.nemesis(Type::Info, "interrupted", &value);
+
         if self.is_scripted() {
             self.scripts.has_failed_start = true;
             self.orders.push(Command::News(format!("the cluster failed to start: {} {what}", self.name(node))));
             return self.begin_main_phase();
         }
+
         self.end_executions(None, "the system never started");
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phases.current = Phase::Over;
     }
+}
+
+fn lists_open_ports(failure: &str) -> bool {
+    failure.contains("; open TCP ports")
 }

@@ -1,4 +1,8 @@
-//! The state of a run's phases. The other parts of the conductor reach it only through these methods.
+//! The state of a run's phases. The rest of the conductor (the run's state machine) uses only these methods.
+//!
+//! A run starts its nodes, plays its plan in sections called *scenes* (the *main phase*), *heals* all faults, lets the
+//! system settle (the *drain*), and ends with final reads and writes. The plan may name *faulty* nodes, which the heal
+//! leaves out. A *probe* is a write that is not in the plan. Requests are numbered in the order of sending.
 
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::Workload;
@@ -14,43 +18,48 @@ use super::replicas::Replicas;
 use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::setup::Startup;
-use super::{HEAL_TIMEOUT_NS, PATIENCE, Phase};
+use super::{EXTENSIONS_MAX, HEAL_TIMEOUT_NS, Phase};
 use crate::run::client_op::Asked;
 use crate::run::order::Lateness;
 use crate::run::requests::clients::Pending;
 use crate::store::record::facts::CopyFacts;
 
+/// The current phase, and the state that outlives a single phase.
 pub(in crate::run) struct Phases {
     pub(super) current: Phase,
     /// Whether the main phase is over, so that faulty nodes get nothing any more.
-    pub(super) heals: bool,
+    pub(super) has_heal_begun: bool,
     /// Whether a signal has ended the plan.
     pub(super) is_interrupted: bool,
-    /// Whether it ends as soon as nothing is owed, and gives up early.
-    pub(super) is_hasty: bool,
-    /// How many more times nodes get their time again, since the machine was busy.
-    pub(super) patience: u32,
+    /// Whether the run ends as soon as no reply or delivery is outstanding, and skips the final writes.
+    pub(super) ends_early: bool,
+    /// How many more times a time limit may be restarted because the host was busy.
+    pub(super) extensions_left: u32,
     /// Whether the report has its notes about the requests. A run may have several rounds of final reads.
     pub(super) has_request_notes: bool,
     pub(super) startup: Startup,
     pub(super) first_start: FirstStart,
     pub(super) scenes: Scenes,
     pub(super) readiness: Readiness,
+    /// The faults that are repeated after the end of the plan.
     pub(super) overtime: Overtime,
+    /// The periodic measurements of how busy the host is.
     pub(super) samples: Samples,
+    /// The values and keys that the plan uses, from which probes derive theirs.
     pub(super) extent: Extent,
-    /// How often the nodes have been probed before; each time has numbers of its own.
+    /// The rounds of probes so far. Each round writes values of its own.
     pub(super) probe_rounds: u64,
     pub(super) recovery: Recovery,
     pub(super) faulty: FaultyNodes,
     pub(super) finals: FinalReads,
+    /// The final writes.
     pub(super) rewrite: Rewrite,
     pub(super) replicas: Replicas,
     /// The lateness that excuses a restarted node that is not ready, if any does.
     pub(super) restart_lateness: Option<Lateness>,
-    /// When the daemons that were started alone have had their time to get ready, in ns.
+    /// The deadline for daemons (a node's server processes) that were restarted without their node, in ns.
     pub(super) daemons_ready_ns: u64,
-    /// What became of such a daemon whose node never got ready.
+    /// What went wrong with a restarted daemon whose node never got ready.
     pub(super) unready_daemon: Option<String>,
 }
 
@@ -58,10 +67,10 @@ impl Phases {
     pub fn new(plan: &Plan, workload: &Workload) -> Self {
         Self {
             current: Phase::Over,
-            heals: false,
+            has_heal_begun: false,
             is_interrupted: false,
-            is_hasty: false,
-            patience: PATIENCE,
+            ends_early: false,
+            extensions_left: EXTENSIONS_MAX,
             has_request_notes: false,
             startup: Startup::default(),
             first_start: FirstStart::default(),
@@ -69,7 +78,7 @@ impl Phases {
             readiness: Readiness::default(),
             overtime: Overtime::default(),
             samples: Samples::default(),
-            extent: Extent::of(plan, workload),
+            extent: Extent::from_plan(plan, workload),
             probe_rounds: 0,
             recovery: Recovery::default(),
             faulty: FaultyNodes::default(),
@@ -92,36 +101,45 @@ impl Phases {
 
     /// Whether the run still waits for its nodes to start.
     pub fn is_starting(&self) -> bool {
-        matches!(self.current, Phase::Starting(_) | Phase::Excusing)
+        matches!(self.current, Phase::Starting(_) | Phase::LagAfterStart)
     }
 
     /// Whether the main phase is over.
-    pub fn heals(&self) -> bool {
-        self.heals
+    pub fn has_heal_begun(&self) -> bool {
+        self.has_heal_begun
     }
 
-    /// Whether nodes or set-up steps are still awaited.
+    /// Whether the plan began before the cluster was up, and nodes or set-up steps are still awaited.
     pub fn is_in_first_start(&self) -> bool {
         self.first_start == FirstStart::Open
     }
 
-    /// Whether the run has to end without waiting for an operator's commands.
-    pub fn is_in_a_hurry(&self) -> bool {
+    /// Whether the plan was interrupted or cut short, so that the run must end without waiting for commands.
+    pub fn is_plan_abandoned(&self) -> bool {
         self.is_interrupted || self.scenes.is_cut_short
     }
 
     /// Whether the main phase is over, and the plan's faulty nodes have not returned.
     pub fn leaves_faulty_out(&self) -> bool {
-        self.heals && !self.faulty.have_returned()
+        self.has_heal_begun && !self.faulty.have_returned()
     }
 
-    /// The node with which a scene has made this one swap names, or else the node itself.
+    /// The node with which this one has swapped names, or else the node itself. A scene swaps names so that a fixed
+    /// name in the plan means the current leader, until the heal.
     pub fn swapped_with(&self, node: usize) -> usize {
-        if self.heals {
+        if self.has_heal_begun {
             return node;
         }
-        let mut partners = self.scenes.swapped.values().flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
-        partners.find(|(one, _)| *one == node).map_or(node, |(_, other)| other)
+
+        for &(named, leader) in self.scenes.swapped.values() {
+            if node == named {
+                return leader;
+            }
+            if node == leader {
+                return named;
+            }
+        }
+        node
     }
 
     /// The position in the plan of the fault that overtime repeats under this id.
@@ -138,7 +156,7 @@ impl Phases {
 
     /// Whether the heal is not complete yet.
     pub fn is_before_drain(&self) -> bool {
-        !self.heals || matches!(self.current, Phase::Healing { .. } | Phase::ExcusingRestart { .. })
+        !self.has_heal_begun || matches!(self.current, Phase::Healing { .. } | Phase::LagAfterHeal { .. })
     }
 
     /// Whether the system can still be given time to settle before it is read.
@@ -151,7 +169,7 @@ impl Phases {
         !self.is_before_drain() && msg_id > self.recovery.since
     }
 
-    /// Notes that an adapter has read its log again, or can't.
+    /// Notes that a node's adapter (its client program) has read the replicated log again, or cannot.
     pub fn note_reread(&mut self, node: usize) {
         self.finals.rereading.remove(&node);
     }
@@ -179,12 +197,12 @@ impl Phases {
         self.replicas.facts
     }
 
-    pub fn is_hasty(&self) -> bool {
-        self.is_hasty
+    pub fn ends_early(&self) -> bool {
+        self.ends_early
     }
 
-    pub fn set_hasty(&mut self, is_hasty: bool) {
-        self.is_hasty = is_hasty;
+    pub fn set_hasty(&mut self, ends_early: bool) {
+        self.ends_early = ends_early;
     }
 
     pub fn scenes_begun(&self) -> usize {

@@ -26,7 +26,7 @@ impl Conductor<'_> {
     /// Sends the operations that can be sent, and decides when the main phase ends.
     pub(in crate::run) fn advance_loop(&mut self) {
         let plan = self.task.plan;
-        if !plan.surroundings.closed_loop || !self.is_in_main_phase() || self.phases.is_in_a_hurry() {
+        if !plan.surroundings.closed_loop || !self.is_in_main_phase() || self.phases.is_plan_abandoned() {
             return;
         }
         let is_ready = |node: &ClusterNode| node.stage == Stage::Ready && node.is_up();

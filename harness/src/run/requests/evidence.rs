@@ -20,7 +20,7 @@ pub(in crate::run) fn of(task: &Task<'_>, workload: &'static Workload) -> Option
 
 impl Conductor<'_> {
     /// Notes a moment at which the system may lose data. After the heal, the final reads see to that.
-    pub(in crate::run) fn note_disruption(&mut self) {
+    pub(in crate::run) fn note_possible_data_loss(&mut self) {
         self.forget_episode_reads();
         if let Some(evidence) = self.evidence_until_drain() {
             evidence.disrupted();

@@ -34,7 +34,7 @@ impl Conductor<'_> {
         self.recorder.late_reply(&json!({ "timeout": op, "process": client, "f": asked.f(), "value": value }));
         match asked {
             Asked::Broadcast(element) | Asked::Add(element) => self.obligations.acknowledged(node, element),
-            Asked::Send { message, .. } if self.follows_polls() => self.obligations.acknowledged(node, message),
+            Asked::Send { message, .. } if self.tracks_log_polls() => self.obligations.acknowledged(node, message),
             Asked::Count(delta) => self.obligations.counted(delta),
             _ => {}
         }

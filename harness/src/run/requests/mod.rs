@@ -1,4 +1,10 @@
-//! Clients' requests: their beginning, and all ways in which they end.
+//! Sends the clients' requests, and records how each ends: by a reply, by a time-out, or without being sent.
+//!
+//! A request becomes an `invoke` in the history, and then `ok`, `fail` (it surely had no effect) or `info` (unknown).
+//! The workload chooses each request (an `Asked`), and learns its outcome through `after_request`, which also decides
+//! what the client does next. Error codes are Maelstrom's, and a *strict* plan follows Maelstrom's rules for clients.
+//!
+//! A *real* system consists of third-party servers, reached through an *adapter*. A *role* is a group of like nodes.
 
 pub(super) mod clients;
 mod closed_loop;
@@ -34,8 +40,9 @@ use crate::run::client_op::Asked;
 
 /// The time-out of a request, in ns; then it ends as `info`.
 pub(super) const TIMEOUT_NS: u64 = 5_000_000_000;
-/// The pause of a client whose node is down, if clients are few, in ns. Without it, all waiting operations would fail at once.
-const REST_NS: u64 = 50_000_000;
+/// The pause of a client whose node is down, if clients are few, in ns. Without it, all waiting operations would fail
+/// at once.
+const BACKOFF_NS: u64 = 50_000_000;
 
 /// The error of a node that doesn't know a kind of request.
 const NOT_SUPPORTED: &str = "code 10";
@@ -44,7 +51,7 @@ const UNAVAILABLE: &str = "code 11";
 /// The error for a key that does not exist.
 const NO_SUCH_KEY: &str = "code 20";
 /// The errors that a node gives because of its data.
-const OF_DATA: [&str; 3] = [NO_SUCH_KEY, "code 21", "code 22"];
+const DATA_ERRORS: [&str; 3] = [NO_SUCH_KEY, "code 21", "code 22"];
 
 /// How many different errors are counted, and how much of each, in characters.
 const ERRORS_MAX: usize = 1_000;
@@ -60,14 +67,28 @@ pub(super) struct Requests {
     closed_loop: ClosedLoop,
     /// Which stored keys still have to be read after a fault.
     evidence: Option<Evidence>,
-    /// How many requests to a real system ended with each error, and the first of these errors. Numbers in it make no difference.
-    errors: BTreeMap<String, (u64, String)>,
+    /// The errors of a real system, by their texts without digits.
+    errors: BTreeMap<String, ErrorCount>,
     /// The note about the most frequent of those errors.
     error_note: Option<String>,
-    /// By request: how many ended, how many of them as not supported, and the last such error.
-    unsupported: BTreeMap<&'static str, (u64, u64, String)>,
+    /// The completed requests, by their type.
+    completions: BTreeMap<&'static str, Completions>,
     /// The positions of the roles that have refused a broadcast as not supported, and leave that to other roles.
     subscribing_roles: BTreeSet<usize>,
+}
+
+/// How often requests ended with one kind of error.
+struct ErrorCount {
+    count: u64,
+    first_text: String,
+}
+
+/// How many requests of one type have ended, and how many of them were refused as not supported.
+#[derive(Default)]
+struct Completions {
+    ended: u64,
+    refused: u64,
+    last_refusal: String,
 }
 
 impl Requests {
@@ -85,7 +106,7 @@ impl Requests {
             evidence: evidence::of(task, workload),
             errors: BTreeMap::new(),
             error_note: None,
-            unsupported: BTreeMap::new(),
+            completions: BTreeMap::new(),
             subscribing_roles: BTreeSet::new(),
         }
     }
@@ -113,7 +134,7 @@ impl Requests {
     }
 
     /// Ends the pause of a client whose node was down.
-    pub fn end_rest(&mut self) {
+    pub fn end_backoff(&mut self) {
         self.clients.wake();
     }
 
@@ -124,7 +145,7 @@ impl Requests {
 
     /// The types of request that a node has refused as not supported.
     pub fn unsupported_types(&self) -> Vec<&'static str> {
-        self.unsupported.iter().filter(|(_, (_, refused, _))| *refused > 0).map(|(name, _)| *name).collect()
+        self.completions.iter().filter(|(_, counts)| counts.refused > 0).map(|(name, _)| *name).collect()
     }
 }
 
@@ -135,32 +156,40 @@ impl Conductor<'_> {
         self.ask_as(client, node, asked);
     }
 
-    /// A free client for this node. Users' nodes may use a client's name for a connection, as Maelstrom's do, so there each client
-    /// stays with one node.
+    /// A free client for this node. Users' nodes may use a client's name for a connection, as Maelstrom's do, so there
+    /// each client stays with one node.
     pub(super) fn take_client(&mut self, node: usize) -> u32 {
         self.take_client_for(node, None)
     }
 
-    /// The same, and `best` if that one is free.
+    /// Reserves a client for this node: `best` if that one is free, or the next in rotation under a strict plan.
     fn take_client_for(&mut self, node: usize, best: Option<u32>) -> u32 {
         let plan = self.task.plan;
-        match plan.clients_max.filter(|_| plan.surroundings.strict) {
-            Some(most) => self.requests.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len())),
-            None => self.requests.clients.take(plan.maelstrom.then_some(node), best),
+        match plan.clients_max {
+            Some(most) if plan.surroundings.strict => {
+                self.requests.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len()))
+            }
+            _ => self.requests.clients.take(plan.maelstrom.then_some(node), best),
         }
     }
 
     /// Sends the request at this position in the plan.
     pub(super) fn operate(&mut self, at: usize) {
-        let (plan, operation) = (self.task.plan, &self.task.plan.operations[at]);
+        let plan = self.task.plan;
+        let operation = &plan.operations[at];
         let node = self.addressee(&operation.node);
+
+        // Some operations start a long-running task, such as a watcher, which sends its own requests.
         if let Some(task) = self.workload_clients().spawn(operation, node) {
             return self.wake_task(task);
         }
+
+        // After a fault, a write could hide the evidence of a lost one. Routing diverts it until its key has been read.
         let route = self.route(node, operation.ask, operation.number, operation.key);
         let is_rerouted = (route.ask, route.key) != (operation.ask, operation.key);
         let rerouted = is_rerouted.then(|| Operation { ask: route.ask, key: route.key, ..operation.clone() });
         let operation = rerouted.as_ref().unwrap_or(operation);
+
         let best = self.workload_clients().preferred(operation);
         let client = self.take_client_for(node, best);
         let asked = self.workload_clients().request(plan, Turn::planned(client, node, operation));
@@ -170,29 +199,35 @@ impl Conductor<'_> {
 
     /// Sends a request of a taken client to `node`.
     pub(super) fn ask_as(&mut self, client: u32, node: usize, asked: Asked) {
-        let (node, timeout_ns) = (self.of_its_role(node, asked), self.timeout_ns(asked));
+        let node = self.node_for_request(node, asked);
+        let timeout_ns = self.timeout_ns(asked);
         let pending = self.requests.clients.ask(client, node, asked);
         let request = recorder::ClientOp { client, node: self.name(node), asked };
         self.recorder.client_in(self.task.plan, Type::Invoke, request, None);
         if !self.nodes[node].is_up() {
             return self.unsent(client, "the node is down");
         }
+
         self.note_sent(pending);
         let msg_id = pending.msg_id;
         self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
         if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
             self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
         }
+
+        // Under a strict plan, each client numbers its own requests on the wire.
         let msg_id =
             if self.task.plan.surroundings.strict { self.requests.clients.count(client, msg_id) } else { msg_id };
         self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 
     /// The node that gets a request that was meant for this one, if only some roles take it.
-    pub(super) fn of_its_role(&self, node: usize, asked: Asked) -> usize {
+    pub(super) fn node_for_request(&self, node: usize, asked: Asked) -> usize {
         if matches!(asked, Asked::Broadcast(_)) {
             return self.sender_for(node);
         }
+
+        // Requests for another role are spread over its members.
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
         let members = self.cluster().members_beside(self.layout.roles[role].nodes[0]);
@@ -215,6 +250,8 @@ impl Conductor<'_> {
             Reply::Told(kind, body) => (server(&body, &self.task.plan.nodes), Reply::of(kind, body)),
             reply => (None, reply),
         };
+
+        // A reply to a request that is no longer open is either a duplicate, or comes after its time-out.
         let Some(in_reply_to) = self.requests.clients.replied_to(client, in_reply_to) else { return };
         let Some(pending) = self.requests.clients.open(client, in_reply_to) else {
             self.nodes[node].ignored.remove(&in_reply_to);
@@ -223,26 +260,36 @@ impl Conductor<'_> {
             }
             return;
         };
+
+        // A reply in time shows that the node is not silent, whatever it has left unanswered before.
         let node = &mut self.nodes[pending.node];
         node.ignored.clear();
         node.answered = self.requests.clients.latest();
         self.recorder.set_server(server);
-        let of = pending.asked.request_type();
+
+        let request_type = pending.asked.request_type();
         match reply {
-            Reply::Done => self.done(client, pending),
-            Reply::Told(kind, _) if kind == of.reply && of.result.is_none() && of.record != Record::Reply => {
-                self.done(client, pending);
+            Reply::Done => self.complete_without_value(client, pending),
+            Reply::Told(kind, _)
+                if kind == request_type.reply
+                    && request_type.result.is_none()
+                    && request_type.record != Record::Reply =>
+            {
+                self.complete_without_value(client, pending);
             }
             Reply::Told(kind, body) => self.complete_with_value(client, pending, &kind, body),
-            Reply::Refused(code, text) => {
-                // It may quote a large value.
-                let text = if self.task.plan.sizes.is_empty() { text } else { text.chars().take(ERROR_MAX).collect() };
-                let (kind, outcome) =
-                    if is_definite(code) { (Type::Fail, Outcome::Refused) } else { (Type::Info, Outcome::Unknown) };
-                self.complete(client, pending, kind, Some((&format!("code {code}"), &text)));
-                self.after_request(client, pending, outcome);
-            }
+            Reply::Refused(code, text) => self.complete_with_error(client, pending, code, text),
         }
+    }
+
+    /// Handles an error reply, which is a `fail` only if its code rules out any effect.
+    fn complete_with_error(&mut self, client: u32, pending: Pending, code: i64, text: String) {
+        // If the plan has large values, the text may quote one.
+        let text = if self.task.plan.sizes.is_empty() { text } else { text.chars().take(ERROR_MAX).collect() };
+        let (kind, outcome) =
+            if is_definite(code) { (Type::Fail, Outcome::Refused) } else { (Type::Info, Outcome::Unknown) };
+        self.complete(client, pending, kind, Some((&format!("code {code}"), &text)));
+        self.after_request(client, pending, outcome);
     }
 
     /// Ends every open request to `node` (or to all nodes) as `info`, because its outcome is unknown.
@@ -271,7 +318,7 @@ impl Conductor<'_> {
             self.after_request(client, pending, Outcome::Unsent);
             if self.task.plan.clients_max.is_some() {
                 self.requests.clients.rest();
-                self.schedule.push(self.now_ns + REST_NS, ScheduleEntry::Rested);
+                self.schedule.push(self.now_ns + BACKOFF_NS, ScheduleEntry::Rested);
             }
         }
     }
@@ -286,39 +333,43 @@ impl Conductor<'_> {
 
     /// Handles the time-out of a request.
     pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
-        if let Some(pending) = self.requests.clients.open(client, msg_id) {
-            if self.task.is_real {
-                self.nodes[pending.node]
-                    .timed_out
-                    .insert(msg_id, late::TimedOut { client, pending, op: self.recorder.ops() });
-            }
-            if self.is_missed(&pending) {
-                self.nodes[pending.node].ignored.insert(msg_id);
-            }
-            let text = format!("no answer within {} s", seconds(self.timeout_ns(pending.asked) / 1_000));
-            self.complete(client, pending, Type::Info, Some(("timeout", &text)));
-            self.after_request(client, pending, Outcome::Unanswered);
+        let Some(pending) = self.requests.clients.open(client, msg_id) else { return };
+
+        // Remember the request, to match a late reply and to find nodes that stay silent.
+        if self.task.is_real {
+            let request = late::TimedOut { client, pending, op: self.recorder.ops() };
+            self.nodes[pending.node].timed_out.insert(msg_id, request);
         }
+        if self.is_missed(&pending) {
+            self.nodes[pending.node].ignored.insert(msg_id);
+        }
+
+        let text = format!("no answer within {} s", seconds(self.timeout_ns(pending.asked) / 1_000));
+        self.complete(client, pending, Type::Info, Some(("timeout", &text)));
+        self.after_request(client, pending, Outcome::Unanswered);
     }
 
-    fn done(&mut self, client: u32, pending: Pending) {
+    fn complete_without_value(&mut self, client: u32, pending: Pending) {
         self.complete(client, pending, Type::Ok, None);
         self.after_request(client, pending, Outcome::Done(&Value::Null));
     }
 
     /// Handles a reply with a value, unless its type does not fit the request.
     fn complete_with_value(&mut self, client: u32, pending: Pending, kind: &str, mut body: Value) {
-        let of = pending.asked.request_type();
-        let Some(value) = result_in(of, kind, &mut body) else {
+        let request_type = pending.asked.request_type();
+        let Some(value) = result_in(request_type, kind, &mut body) else {
             let text = pending.asked.misfit(kind, &body);
             self.complete(client, pending, Type::Info, Some(("unexpected", &text)));
-            self.misfit(pending, text);
+            self.record_malformed_reply(pending, text);
             return self.after_request(client, pending, Outcome::Unknown);
         };
         large_values::restore(pending.asked, value, self.task.plan);
-        // Also if it is too large: that limit is ours, and the system has answered.
+
+        // The request counts as served even if its reply is too large to record: that limit is ours.
         self.phases.note_success(self.now_ns, pending);
-        if let Some(why) = truncate::excess(value).filter(|_| matches!(of.record, Record::Exact | Record::Reply)) {
+        if matches!(request_type.record, Record::Exact | Record::Reply)
+            && let Some(why) = truncate::excess(value)
+        {
             // A checker would misjudge a shortened reply.
             self.recorder.nemesis(
                 Type::Info,
@@ -328,15 +379,16 @@ impl Conductor<'_> {
             self.complete(client, pending, Type::Info, Some(("too-large", &why)));
             return self.after_request(client, pending, Outcome::Unknown);
         }
-        self.count(pending, None);
+
+        self.count_completion(pending, None);
         self.note_end(pending, Type::Ok, None);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
-        self.recorder.returned_in(self.task.plan, request, of.result, value);
+        self.recorder.returned_in(self.task.plan, request, request_type.result, value);
         self.after_request(client, pending, Outcome::Done(value));
     }
 
     /// Records that a node's reply does not fit the request, once for each kind of request.
-    fn misfit(&mut self, pending: Pending, what: String) {
+    fn record_malformed_reply(&mut self, pending: Pending, what: String) {
         let node = pending.node;
         if self.nodes[node].misfits.insert(pending.asked.reply()) {
             self.recorder.node(self.name(node), "breach", &json!({ "reason": what }));
@@ -344,25 +396,29 @@ impl Conductor<'_> {
         }
     }
 
-    /// Notes about requests that nodes never support, and about the most frequent error, if most requests had no success:
-    /// probably the adapter or the rate is wrong.
+    /// Notes about requests that nodes never support, and about the most frequent error, if most requests had no
+    /// success: probably the adapter or the rate is wrong.
     pub(super) fn note_errors(&mut self) {
         // An election serves no clients.
         if self.task.plan.algorithm == "election" {
             return;
         }
-        // The judge does not miss what an adapter lacks, so the user has to learn of it.
-        let is_lacking = |ended: u64, refused: u64| ended == refused || self.task.is_real && refused > 0;
-        for (f, (ended, refused, error)) in self.requests.unsupported.iter().filter(|(_, of)| is_lacking(of.0, of.1)) {
-            self.report.notes.push(match ended == refused {
-                true => format!("the nodes refused every {f} ({refused} in all): {error}"),
-                false => format!("the nodes refused {refused} of {ended} {f} requests: {error}"),
-            });
+
+        // The checker does not notice what an adapter lacks, so the user has to learn of it here.
+        for (f, Completions { ended, refused, last_refusal }) in &self.requests.completions {
+            if ended == refused {
+                self.report.notes.push(format!("the nodes refused every {f} ({refused} in all): {last_refusal}"));
+            } else if self.task.is_real && *refused > 0 {
+                self.report.notes.push(format!("the nodes refused {refused} of {ended} {f} requests: {last_refusal}"));
+            }
         }
-        let failed: u64 = self.requests.errors.values().map(|(count, _)| count).sum();
-        let most = self.requests.errors.values().max_by_key(|(count, _)| *count);
-        let ended: u64 = self.requests.unsupported.values().map(|(ended, ..)| ended).sum();
-        if let Some((_, error)) = most.filter(|_| 2 * failed > ended) {
+
+        let failed: u64 = self.requests.errors.values().map(|error| error.count).sum();
+        let ended: u64 = self.requests.completions.values().map(|counts| counts.ended).sum();
+        if 2 * failed > ended
+            && let Some(most_frequent) = self.requests.errors.values().max_by_key(|error| error.count)
+        {
+            let error = &most_frequent.first_text;
             let note = format!("most requests were not acknowledged; the most frequent error was: {error}");
             self.requests.error_note = Some(note.clone());
             self.report.notes.push(note);
@@ -374,14 +430,20 @@ impl Conductor<'_> {
         self.requests.error_note.clone()
     }
 
+    /// Counts and records the completion of a request without a value. `error` is a code and a text.
     fn complete(&mut self, client: u32, pending: Pending, kind: Type, error: Option<(&str, &str)>) {
-        if let Some((code, text)) = error.filter(|_| self.task.is_real && self.requests.errors.len() < ERRORS_MAX) {
+        if let Some((code, text)) = error
+            && self.task.is_real
+            && self.requests.errors.len() < ERRORS_MAX
+        {
             let text: String = if text.is_empty() { code } else { text }.chars().take(ERROR_MAX).collect();
             let kind = text.chars().filter(|c| !c.is_ascii_digit()).collect();
-            self.requests.errors.entry(kind).or_insert((0, text)).0 += 1;
+            self.requests.errors.entry(kind).or_insert(ErrorCount { count: 0, first_text: text }).count += 1;
         }
-        self.count(pending, error);
+        self.count_completion(pending, error);
         self.note_end(pending, kind, error.map(|(code, _)| code));
+
+        // A read that finds no such key has been served too.
         if error.is_none_or(|(code, _)| code == NO_SUCH_KEY && pending.asked.is_read()) {
             self.phases.note_success(self.now_ns, pending);
         }
@@ -390,31 +452,36 @@ impl Conductor<'_> {
     }
 
     /// Counts a request that ended, by its name and by its node.
-    fn count(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
-        let is_answer = error.is_none_or(|(code, _)| OF_DATA.contains(&code));
+    fn count_completion(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
+        let is_answer = error.is_none_or(|(code, _)| DATA_ERRORS.contains(&code));
         if is_answer {
             self.phases.note_answer(node, asked);
         }
         if asked.request_type().effect == Effect::Write {
             let state = &mut self.nodes[node];
-            state.written = state.written.max(if error.is_none() { msg_id } else { 0 });
-            state.unwritten = state.unwritten.max(if is_answer { 0 } else { msg_id });
+            if error.is_none() {
+                state.written = state.written.max(msg_id);
+            } else if !is_answer {
+                state.unwritten = state.unwritten.max(msg_id);
+            }
         }
 
+        // Requests show whether a node has recovered from a disk fault.
         let step = if error.is_none() { RecoveryStep::RequestSucceeded } else { RecoveryStep::RequestFailed };
         self.nodes[node].recover(step, self.task.header);
 
+        // A role that leaves broadcasts to other roles only subscribes. Its refusal is not counted.
         let is_unsupported = error.is_some_and(|(code, _)| code == NOT_SUPPORTED);
         if is_unsupported && matches!(asked, Asked::Broadcast(_)) && !self.senders_beside(node).is_empty() {
             self.requests.subscribing_roles.insert(self.layout.role_of(node));
             return;
         }
 
-        let (ended, refused, latest) = self.requests.unsupported.entry(asked.f()).or_default();
-        *ended += 1;
-        if let Some((_, text)) = error.filter(|(code, _)| *code == NOT_SUPPORTED) {
-            *refused += 1;
-            *latest = text.chars().take(ERROR_MAX).collect();
+        let counts = self.requests.completions.entry(asked.f()).or_default();
+        counts.ended += 1;
+        if let Some((NOT_SUPPORTED, text)) = error {
+            counts.refused += 1;
+            counts.last_refusal = text.chars().take(ERROR_MAX).collect();
         }
     }
 }

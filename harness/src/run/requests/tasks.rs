@@ -18,7 +18,7 @@ impl Conductor<'_> {
         let mut clients = self.requests.workload_clients.take().expect("they don't call the conductor");
         let result = call(
             &mut *clients,
-            &RunState::new(self.task.plan, self.phases.heals(), &|node| self.cluster().takes_requests(node)),
+            &RunState::new(self.task.plan, self.phases.has_heal_begun(), &|node| self.cluster().takes_requests(node)),
         );
         self.requests.workload_clients = Some(clients);
         result
@@ -33,7 +33,7 @@ impl Conductor<'_> {
     pub(super) fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
         let completion = Completion::new(client, pending.node, pending.asked, outcome);
         let reaction = self.consult(|clients, run| clients.completed(&completion, run));
-        self.rewritten(client, pending.node, outcome);
+        self.record_rewrite_outcome(client, pending.node, outcome);
         if matches!(outcome, Outcome::Refused) {
             self.note_refusal(pending.node, pending.asked);
         }
@@ -44,7 +44,7 @@ impl Conductor<'_> {
             self.obligations.doubt(message);
         }
         // Nobody reads what is written after the final reads.
-        let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.follows_polls());
+        let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.tracks_log_polls());
         if are_followed && matches!(outcome, Outcome::Done(_)) && self.is_settling_read(pending.asked) {
             let held = reaction
                 .facts
@@ -100,8 +100,8 @@ impl Conductor<'_> {
     /// Takes the next step of a task.
     pub(in crate::run) fn wake_task(&mut self, task: u64) {
         let step = match self.phases.current() {
-            Phase::Reading(..) | Phase::Closing(_) | Phase::Rewriting(..) => Step::Pause(CLOSING_NS),
-            phase if phase.is_after_workload() && self.is_return_due() => Step::Pause(CLOSING_NS),
+            Phase::Reading(..) | Phase::LagAfterReads(_) | Phase::Rewriting(..) => Step::Pause(CLOSING_NS),
+            phase if phase.is_after_workload() && self.will_faulty_nodes_return() => Step::Pause(CLOSING_NS),
             phase if phase.is_after_workload() => Step::End,
             _ => self.consult(|clients, run| clients.wake(task, run)),
         };
@@ -120,7 +120,7 @@ impl Conductor<'_> {
     /// Whether the tasks have got all that they wait for after the heal.
     pub(in crate::run) fn are_tasks_served(&self) -> bool {
         let is_reached = |node| self.cluster().takes_requests(node);
-        let run = RunState::new(self.task.plan, self.phases.heals(), &is_reached);
+        let run = RunState::new(self.task.plan, self.phases.has_heal_begun(), &is_reached);
         self.requests.workload_clients.as_ref().is_none_or(|clients| clients.are_served(&run))
     }
 }

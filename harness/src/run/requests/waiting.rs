@@ -53,7 +53,7 @@ impl Waiting {
 
 impl Conductor<'_> {
     /// Gives waiting operations to free clients.
-    pub(in crate::run) fn serve(&mut self) {
+    pub(in crate::run) fn dispatch_queued_operations(&mut self) {
         let plan = self.task.plan;
         while let Some((since_ns, at)) = self.next_served() {
             let is_late =
@@ -84,7 +84,7 @@ impl Conductor<'_> {
     }
 
     /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the clients busy.
-    pub(in crate::run) fn drop_waiting(&mut self) -> Option<String> {
+    pub(in crate::run) fn drop_queued_operations(&mut self) -> Option<String> {
         let waited = self.requests.waiting.shed + self.requests.waiting.len();
         self.requests.waiting.clear();
         self.requests.waiting.shed = waited;

@@ -1,6 +1,9 @@
-//! What scripts ask for over the control socket: faults, the state of the cluster, and commands (`harness/docs/scripts.md`).
+//! Serves the control socket, over which a user's script or test asks for faults, the state of the cluster, and
+//! commands on nodes (`harness/docs/scripts.md`).
 //!
-//! Their faults are checked like those of a plan, and the same nemesis injects them.
+//! Each request is a line of JSON. Its reply may have to wait, for example until a fault is in force. Scripted faults
+//! are collected in a plan of their own, so that they are validated like planned ones, and the same nemesis injects
+//! them. They are possible only in the *main phase*, between the start of the cluster and the final heal.
 
 mod recording;
 mod reports;
@@ -20,7 +23,9 @@ use super::commands::Command;
 use super::conductor::Conductor;
 use super::nemesis::{NotApplied, fault_ids};
 use super::nodes::state::Stage;
+use super::own_tests::executions::Origin;
 use super::phases::Phase;
+use super::recorder::Type;
 use super::schedule::ScheduleEntry;
 use crate::host::text::suggested;
 use crate::store::record::facts::ScriptedFaults;
@@ -33,7 +38,7 @@ use shorthand::Injection;
 /// The most faults that scripts get in a run, and the most commands that they have running.
 const FAULTS_MAX: usize = 1_000;
 const COMMANDS_MAX: usize = 64;
-/// The ids of their faults begin so far above those of a plan, which repeats some of its own.
+/// The ids of scripted faults begin this far above the plan's, which needs further ids to repeat its own faults.
 const ID_GAP: usize = 1_000;
 
 /// A line from a script.
@@ -59,24 +64,37 @@ enum Request {
 enum Wait {
     /// Until the fault with this id may begin.
     Turn(u32),
+    /// Until the fault with this id is in force, or already over.
     InForce(u32),
     /// Until these faults are over; an error after this time, in ns.
     Lifted(Vec<u32>, u64),
 }
 
+/// The state of a valid request.
+enum Response {
+    /// The request is complete, with these fields for its reply.
+    Reply(Value),
+    Wait(Wait),
+    /// A command is running, whose end sends the reply.
+    Running,
+}
+
 /// What the scripts of a run have asked for.
 #[derive(Debug, Default)]
 pub(super) struct Scripts {
-    /// The system, and a plan with their faults so far.
+    /// What the system allows, and the plan that collects the scripted faults.
     checked: Option<(Setting, Plan)>,
+    /// Whether the nodes have their own clocks, which faults can change.
     has_clocks: bool,
-    /// Their faults, by id.
+    /// The scripted faults, by id.
     pub faults: BTreeMap<u32, Arc<Fault>>,
+    /// The connections whose replies are pending.
     waits: Vec<(u64, Wait)>,
     /// Until when no fault of the plan begins, in ns.
     pub quiet_until_ns: u64,
     /// Whether the script runs though the cluster has failed to start.
     pub has_failed_start: bool,
+    /// The client operations that scripts add to the history.
     recording: Recording,
     messages: Messages,
 }
@@ -97,11 +115,12 @@ impl Scripts {
 }
 
 impl Conductor<'_> {
-    /// The same run, in which scripts may ask for the faults of this system.
+    /// Lets scripts ask for the faults that this system allows.
     pub(crate) fn with_scripts(mut self, setting: Setting, has_clocks: bool) -> Self {
         let Plan { algorithm, over, nodes, workload, length_us, beyond_model, .. } = self.task.plan.clone();
         let plan = Plan { algorithm, over, nodes, workload, length_us, beyond_model, ..Plan::default() };
-        (self.scripts.checked, self.scripts.has_clocks) = (Some((setting, plan)), has_clocks);
+        self.scripts.checked = Some((setting, plan));
+        self.scripts.has_clocks = has_clocks;
         self
     }
 
@@ -110,7 +129,7 @@ impl Conductor<'_> {
         self.layout.tests.iter().any(|test| test.when == test_commands::When::Script)
     }
 
-    /// The same with the length of the main phase, for `run.json`.
+    /// The scripted faults and the length of the main phase, for `run.json`.
     pub(crate) fn scripted_facts(&self) -> ScriptedFaults {
         let length_us = self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
         ScriptedFaults { faults: self.scripts.planned().to_vec(), length_us }
@@ -119,55 +138,62 @@ impl Conductor<'_> {
     pub(super) fn reply(&mut self, connection: u64, reply: Result<Value, String>) {
         let mut line = json!({ "ok": reply.is_ok() });
         let fields = reply.unwrap_or_else(|error| json!({ "error": error }));
-        fields.as_object().into_iter().flatten().for_each(|(key, value)| line[key] = value.clone());
+        for (key, value) in fields.as_object().into_iter().flatten() {
+            line[key] = value.clone();
+        }
         self.orders.push(Command::Reply { connection, line });
     }
 
     /// Handles a line of a connection, which sends no other until it has the reply.
     pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
+
+        // A test that uses the socket can reach a server without packets, so a lack of packets no longer shows
+        // anything.
         self.own_tests.note_bypass();
+
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"));
-        let reply = request.and_then(|request| match request {
-            Request::Inject(injection) => {
-                self.ask_for_fault(*injection).map(|id| self.wait(connection, Wait::Turn(id)))
-            }
-            Request::Lift { id } if !self.scripts.faults.contains_key(&id) => {
-                Err(format!("fault {id} was not injected by a script"))
-            }
-            Request::Lift { id } => Ok(self.lift_for(connection, vec![id])),
-            Request::Heal {} => Ok(self.lift_for(connection, Vec::from_iter(self.nemesis.running_ids()))),
-            Request::Quiet { for_us } => Ok(self.pause_faults(connection, for_us)),
-            Request::Status {} => Ok(Some(self.status())),
-            Request::Exec { node, command, limit_us, r#in } => {
-                let command = crate::testbed::images::beside(r#in.as_deref().filter(|_| !command.is_empty()), command);
-                self.exec(connection, &node, command, limit_us).map(|()| None)
-            }
-            Request::Stop {} if !self.is_scripted() => Err("only `temblor up` can be stopped".to_owned()),
-            Request::Stop {} => {
-                self.end_script();
-                Ok(Some(json!({})))
-            }
-            Request::Report(report) => self.record_report(report).map(Some),
-            Request::Invoke(invocation) => self.record_invocation(connection, invocation).map(Some),
-            Request::Ok(completion) => {
-                self.record_completion(connection, super::recorder::Type::Ok, completion).map(Some)
-            }
-            Request::Fail(completion) => {
-                self.record_completion(connection, super::recorder::Type::Fail, completion).map(Some)
-            }
-            Request::Info(completion) => {
-                self.record_completion(connection, super::recorder::Type::Info, completion).map(Some)
-            }
-        });
-        if let Some(reply) = reply.transpose() {
-            self.reply(connection, reply);
-        }
+        let response = request.and_then(|request| self.handle_script_request(connection, request));
+        self.respond(connection, response);
     }
 
-    fn wait(&mut self, connection: u64, wait: Wait) -> Option<Value> {
-        self.scripts.waits.push((connection, wait));
-        None
+    fn handle_script_request(&mut self, connection: u64, request: Request) -> Result<Response, String> {
+        Ok(match request {
+            Request::Inject(injection) => Response::Wait(Wait::Turn(self.ask_for_fault(*injection)?)),
+            Request::Lift { id } if !self.scripts.faults.contains_key(&id) => {
+                return Err(format!("fault {id} was not injected by a script"));
+            }
+            Request::Lift { id } => Response::Wait(self.lift_for_script(vec![id])),
+            Request::Heal {} => Response::Wait(self.lift_for_script(Vec::from_iter(self.nemesis.running_ids()))),
+            Request::Quiet { for_us } => Response::Wait(self.pause_faults(for_us)),
+            Request::Status {} => Response::Reply(self.status()),
+            Request::Exec { node, command, limit_us, r#in } => {
+                // An empty command is not wrapped for a container, so that `exec` can reject it.
+                let container = if command.is_empty() { None } else { r#in.as_deref() };
+                self.exec(connection, &node, crate::testbed::images::beside(container, command), limit_us)?;
+                Response::Running
+            }
+            Request::Stop {} if !self.is_scripted() => return Err("only `temblor up` can be stopped".to_owned()),
+            Request::Stop {} => {
+                self.end_script();
+                Response::Reply(json!({}))
+            }
+            Request::Report(report) => Response::Reply(self.record_report(report)?),
+            Request::Invoke(invocation) => Response::Reply(self.record_invocation(connection, invocation)?),
+            Request::Ok(completion) => Response::Reply(self.record_completion(connection, Type::Ok, completion)?),
+            Request::Fail(completion) => Response::Reply(self.record_completion(connection, Type::Fail, completion)?),
+            Request::Info(completion) => Response::Reply(self.record_completion(connection, Type::Info, completion)?),
+        })
+    }
+
+    /// Replies to a connection, or lets it wait.
+    fn respond(&mut self, connection: u64, response: Result<Response, String>) {
+        match response {
+            Ok(Response::Reply(fields)) => self.reply(connection, Ok(fields)),
+            Ok(Response::Wait(wait)) => self.scripts.waits.push((connection, wait)),
+            Ok(Response::Running) => {}
+            Err(error) => self.reply(connection, Err(error)),
+        }
     }
 
     /// Checks a fault, and gives it an id.
@@ -180,11 +206,14 @@ impl Conductor<'_> {
         if self.scripts.faults.len() >= FAULTS_MAX {
             return Err(format!("scripts can inject at most {FAULTS_MAX} faults per run"));
         }
+
         let gap = if self.task.plan.faults.is_empty() { 0 } else { ID_GAP };
         let mut ids = (gap + self.scripts.faults.len()..).map(|nth| fault_ids::unused(self.task.plan, nth));
         let id = ids.find(|id| !self.scripts.faults.contains_key(id)).expect("scripts have few faults");
         let fault = self.expand(injection, id, When::AtUs(self.plan_time_us()))?;
         self.check_machines(&fault)?;
+
+        // The fault must be valid together with all earlier ones.
         let (setting, plan) = self.scripts.checked.as_mut().expect("only such a run has a socket");
         plan.faults.push(fault.clone());
         if let Err(flaw) = check(plan).and_then(|()| check_against(plan, setting)) {
@@ -215,10 +244,13 @@ impl Conductor<'_> {
         self.now_ns.saturating_sub(self.due_ns(0)) / 1_000
     }
 
-    fn lift_for(&mut self, connection: u64, ids: Vec<u32>) -> Option<Value> {
+    /// Lifts these faults, and returns the wait for their end.
+    fn lift_for_script(&mut self, ids: Vec<u32>) -> Wait {
         let now_us = self.plan_time_us();
         for id in ids.iter().filter(|id| self.nemesis.is_running(**id)) {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
+
+            // Record how long the fault lasted. An instant fault has no duration, unless it keeps a node down.
             let faults = self.scripts.checked.iter_mut().flat_map(|(_, plan)| &mut plan.faults);
             for fault in
                 faults.filter(|fault| fault.id == *id && (!fault.fault.is_instant() || fault.fault.ends_lives()))
@@ -227,16 +259,17 @@ impl Conductor<'_> {
                 fault.for_us = Some(now_us.saturating_sub(begun_us).max(1));
             }
         }
+
         let until_ns = self.now_ns + 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
-        self.wait(connection, Wait::Lifted(ids, until_ns))
+        Wait::Lifted(ids, until_ns)
     }
 
     /// Lifts all faults, and lets none of the plan begin for a while.
-    fn pause_faults(&mut self, connection: u64, for_us: u64) -> Option<Value> {
+    fn pause_faults(&mut self, for_us: u64) -> Wait {
         let for_us = for_us.min(TIME_MAX_US);
         self.scripts.quiet_until_ns = self.scripts.quiet_until_ns.max(self.now_ns + for_us * 1_000);
-        self.recorder.nemesis(super::recorder::Type::Info, "quiet", &json!({ "for_us": for_us }));
-        self.lift_for(connection, Vec::from_iter(self.nemesis.running_ids()))
+        self.recorder.nemesis(Type::Info, "quiet", &json!({ "for_us": for_us }));
+        self.lift_for_script(Vec::from_iter(self.nemesis.running_ids()))
     }
 
     /// Whether a script has asked for a pause of the faults that is not over.
@@ -247,29 +280,32 @@ impl Conductor<'_> {
     /// Begins the faults whose turn has come, and answers those who have waited.
     pub(super) fn advance_scripts(&mut self) {
         for (connection, wait) in std::mem::take(&mut self.scripts.waits) {
-            let next = match wait {
-                Wait::Turn(id) => self.try_to_begin(id).map_err(Err),
-                Wait::InForce(id) if !self.nemesis.is_running(id) => {
-                    let has_effect = self.recorder.had_effect(id);
-                    Err(Ok(json!({ "id": id, "effect": has_effect })))
-                }
-                Wait::InForce(id) if self.nemesis.is_in_force(id) => Err(Ok(json!({ "id": id }))),
-                Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
-                    Err(Ok(match ids.first().and_then(|id| self.nemesis.hit_of(*id)).filter(|_| ids.len() == 1) {
-                        Some(hit) => json!({ "lifted": ids, "hit": hit }),
-                        None => json!({ "lifted": ids }),
-                    }))
-                }
-                Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
-                    Err(Err("the faults were healed, but a restarted node did not become ready".to_owned()))
-                }
-                wait => Ok(wait),
-            };
-            match next {
-                Ok(wait) => self.scripts.waits.push((connection, wait)),
-                Err(reply) => self.reply(connection, reply),
-            }
+            let response = self.poll_script_wait(wait);
+            self.respond(connection, response);
         }
+    }
+
+    fn poll_script_wait(&mut self, wait: Wait) -> Result<Response, String> {
+        Ok(match wait {
+            Wait::Turn(id) => Response::Wait(self.try_to_begin(id)?),
+            Wait::InForce(id) if !self.nemesis.is_running(id) => {
+                Response::Reply(json!({ "id": id, "effect": self.recorder.had_effect(id) }))
+            }
+            Wait::InForce(id) if self.nemesis.is_in_force(id) => Response::Reply(json!({ "id": id })),
+            Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
+                let mut fields = json!({ "lifted": ids });
+                if let [id] = ids[..]
+                    && let Some(hit) = self.nemesis.hit_of(id)
+                {
+                    fields["hit"] = json!(hit);
+                }
+                Response::Reply(fields)
+            }
+            Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
+                return Err("the faults were healed, but a restarted node did not become ready".to_owned());
+            }
+            wait => Response::Wait(wait),
+        })
     }
 
     /// Whether these faults are over. If they were the last ones, so is the command of an upgrade.
@@ -278,74 +314,91 @@ impl Conductor<'_> {
             && (self.nemesis.running_ids().next().is_some() || self.nemesis.is_idle())
     }
 
+    /// Injects a fault if its turn has come, and returns what to wait for next. One that cannot begin is forgotten.
     fn try_to_begin(&mut self, id: u32) -> Result<Wait, String> {
         let fault = &Arc::clone(&self.scripts.faults[&id]);
-        let begun = match self.is_in_main_phase() {
-            true if self.with_nemesis(|nemesis, cx| nemesis.is_next_in_line(fault, cx)) => {
-                self.with_nemesis(|nemesis, cx| nemesis.try_to_inject(fault, cx)).map_err(|NotApplied(reason)| reason)
-            }
-            true => return Ok(Wait::Turn(id)),
-            false => Err("the fault phase is over".to_owned()),
+        let begun = if !self.is_in_main_phase() {
+            Err("the fault phase is over".to_owned())
+        } else if self.with_nemesis(|nemesis, cx| nemesis.is_next_in_line(fault, cx)) {
+            self.with_nemesis(|nemesis, cx| nemesis.try_to_inject(fault, cx)).map_err(|NotApplied(reason)| reason)
+        } else {
+            return Ok(Wait::Turn(id));
         };
+
         if begun.is_err() {
             self.scripts.faults.remove(&id);
-            self.scripts.checked.iter_mut().for_each(|(_, plan)| plan.faults.retain(|fault| fault.id != id));
+            if let Some((_, plan)) = &mut self.scripts.checked {
+                plan.faults.retain(|fault| fault.id != id);
+            }
         }
         begun.map(|()| Wait::InForce(id))
     }
 
     fn status(&self) -> Value {
-        let node = |(at, state): (usize, &super::nodes::state::ClusterNode)| {
-            let state = match state.stage {
-                _ if !self.cluster().is_member(at) => "no member",
-                Stage::Down => "down",
-                _ if state.stopped_by.is_some() => "paused",
-                Stage::Starting => "starting",
-                Stage::Ready => "up",
-            };
-            let (role, address) = (self.layout.role_of(at), crate::testbed::machines::address(at));
-            json!({ "name": self.name(at), "role": self.layout.roles[role].name, "address": address.to_string(),
-                    "state": state, "leads": self.cluster().leader_of(role) == Some(at) })
-        };
+        let nodes = Vec::from_iter((0..self.nodes.len()).map(|node| self.node_status(node)));
+        let leader = self.cluster().leader_of(0).map(|node| self.name(node));
         let faults =
             self.nemesis.running_ids().filter_map(|id| Some(json!({ "id": id, "fault": self.planned(id)?.fault })));
-        json!({ "nodes": Vec::from_iter(self.nodes.iter().enumerate().map(node)),
-                "leader": self.cluster().leader_of(0).map(|node| self.name(node)), "faults": Vec::from_iter(faults) })
+        json!({ "nodes": nodes, "leader": leader, "faults": Vec::from_iter(faults) })
     }
 
-    /// The position of a node, or of the leader of this role.
+    fn node_status(&self, node: usize) -> Value {
+        let state = match self.nodes[node].stage {
+            _ if !self.cluster().is_member(node) => "no member",
+            Stage::Down => "down",
+            _ if self.nodes[node].stopped_by.is_some() => "paused",
+            Stage::Starting => "starting",
+            Stage::Ready => "up",
+        };
+        let role = self.layout.role_of(node);
+
+        json!({
+            "name": self.name(node),
+            "role": self.layout.roles[role].name,
+            "address": crate::testbed::machines::address(node).to_string(),
+            "state": state,
+            "leads": self.cluster().leader_of(role) == Some(node),
+        })
+    }
+
+    /// The index of the named node. `leader` means the leader of this role (group of like nodes).
     fn node_named(&self, name: &str, role: usize) -> Result<usize, String> {
+        if name == "leader" {
+            return self.cluster().leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
+        }
+
         let nodes = &self.task.plan.nodes;
-        let unknown = || {
+        nodes.iter().position(|node| node == name).ok_or_else(|| {
             let meant = suggested(name, nodes.iter().map(String::as_str).chain(["leader"]));
             format!("unknown node {name}{meant} (known: {}, leader)", nodes.join(", "))
-        };
-        match name {
-            "leader" => self.cluster().leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned()),
-            name => nodes.iter().position(|node| node == name).ok_or_else(unknown),
-        }
+        })
     }
 
+    /// Starts a script's command on a node. It runs as a test whose failure is no violation.
     fn exec(&mut self, connection: u64, node: &str, command: Vec<String>, limit_us: Option<u64>) -> Result<(), String> {
         let node = self.node_named(node, 0)?;
-        let running = self.own_tests.script_commands();
-        match &self.nodes[node] {
-            _ if command.is_empty() => return Err("the command is empty".to_owned()),
-            _ if running >= COMMANDS_MAX => return Err(format!("at most {COMMANDS_MAX} commands can run at a time")),
-            _ if matches!(self.phases.current(), Phase::Judged(..) | Phase::Over) => {
-                return Err("the run is over".to_owned());
-            }
-            state if !state.is_up() => return Err(format!("{} is down", self.name(node))),
-            state if state.stopped_by.is_some() => return Err(format!("{} is paused", self.name(node))),
-            _ => {}
+        if command.is_empty() {
+            return Err("the command is empty".to_owned());
         }
-        let (name, when, manner) = ("exec".to_owned(), test_commands::When::Script, Manner::Free);
+        if self.own_tests.script_commands() >= COMMANDS_MAX {
+            return Err(format!("at most {COMMANDS_MAX} commands can run at a time"));
+        }
+        if matches!(self.phases.current(), Phase::LagAfterTests(..) | Phase::Over) {
+            return Err("the run is over".to_owned());
+        }
+        if !self.nodes[node].is_up() {
+            return Err(format!("{} is down", self.name(node)));
+        }
+        if self.nodes[node].stopped_by.is_some() {
+            return Err(format!("{} is paused", self.name(node)));
+        }
+
         let limit_us = limit_us.unwrap_or(TIME_MAX_US).min(TIME_MAX_US);
         let test = TestLayout {
             kinds: Vec::new(),
-            name,
-            when,
-            manner,
+            name: "exec".to_owned(),
+            when: test_commands::When::Script,
+            manner: Manner::Free,
             role: 0,
             which: Which::First,
             copies: 1,
@@ -356,11 +409,11 @@ impl Conductor<'_> {
             until_end: false,
             is_unseen: true,
         };
-        self.execute(test, node, Err((connection, command)));
+        self.execute(test, node, Origin::Script { connection }, command);
         Ok(())
     }
 
-    /// Tells a person that the script begins.
+    /// Shows the user the addresses of the ready nodes, as the script begins.
     pub(super) fn announce_cluster(&mut self) {
         let nodes = (0..self.nodes.len()).filter(|node| self.nodes[*node].stage == Stage::Ready);
         let nodes =

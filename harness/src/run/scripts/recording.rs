@@ -1,4 +1,8 @@
-//! The operations that a program records itself. Each `invoke` is in the history before the program gets its reply.
+//! Lets a user's program add its own operations to the history, over the run's control socket.
+//!
+//! The program acts as a Jepsen client: it reports an `invoke`, calls the system, and reports `ok`, `fail` or `info`.
+//! Each `invoke` is in the history before the program gets its reply. An operation that the checker would skip or
+//! misread is rejected, so that a run cannot pass on unchecked operations.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +21,31 @@ use crate::run::truncate;
 const BYTES_MAX: usize = 256 << 20;
 const PROCESSES_MAX: usize = 10_000;
 /// What a line of a history has beside its value, in bytes.
-const LINE: usize = 80;
-/// The operations: each with the keys of its invocation, and the key that its `ok` has to add.
-const OPERATIONS: [(&str, &[&str], Option<&str>); 6] = [
-    ("read", &["key"], Some("value")),
-    ("write", &["key", "value"], None),
-    ("cas", &["key", "from", "to"], None),
-    ("delete", &["key"], None),
-    ("txn", &["txn"], Some("txn")),
-    ("broadcast", &["node", "message"], None),
+const LINE_OVERHEAD: usize = 80;
+/// The operations that a program may record.
+const OPERATIONS: [Signature; 6] = [
+    Signature { f: "read", arguments: &["key"], result: Some("value") },
+    Signature { f: "write", arguments: &["key", "value"], result: None },
+    Signature { f: "cas", arguments: &["key", "from", "to"], result: None },
+    Signature { f: "delete", arguments: &["key"], result: None },
+    Signature { f: "txn", arguments: &["txn"], result: Some("txn") },
+    Signature { f: "broadcast", arguments: &["node", "message"], result: None },
 ];
+
+struct Signature {
+    f: &'static str,
+    /// The keys that the value of the invocation must have.
+    arguments: &'static [&'static str],
+    /// The key that an `ok` has to add.
+    result: Option<&'static str>,
+}
+
+/// A process is identified by the name that the program gives it, or else by its connection.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ProcessId {
+    Named(String),
+    Connection(u64),
+}
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -50,7 +69,7 @@ pub(super) struct Completion {
 /// The processes that record operations: connections, and those with names.
 #[derive(Debug, Default)]
 pub(super) struct Recording {
-    processes: BTreeMap<Result<String, u64>, Process>,
+    processes: BTreeMap<ProcessId, Process>,
     bytes: usize,
 }
 
@@ -64,20 +83,25 @@ struct Process {
 impl Recording {
     /// Counts a line with this value against the limit.
     pub fn count(&mut self, value: &Value) {
-        self.bytes += LINE + value.to_string().len();
+        self.bytes += LINE_OVERHEAD + value.to_string().len();
     }
 }
 
 impl Conductor<'_> {
+    /// Validates and records an `invoke`. Returns the reply for the program.
     pub(super) fn record_invocation(&mut self, connection: u64, invocation: Invocation) -> Result<Value, String> {
         let Invocation { f, mut value, process } = invocation;
         self.check_invocation(&f, &value)?;
+
+        // The node defaults to the first one, and `leader` is replaced by the leader's name.
         let node = value.entry("node").or_insert_with(|| self.name(self.layout.roles[0].nodes[0]).into());
         *node = self.name(self.node_named(node.as_str().unwrap_or_default(), 0)?).into();
         if f == "broadcast" {
             self.check_message(value["node"].as_str().unwrap_or_default(), &value["message"], true)?;
         }
-        let (process, recording) = (process.ok_or(connection), &mut self.scripts.recording);
+
+        let process = process.map_or(ProcessId::Connection(connection), ProcessId::Named);
+        let recording = &mut self.scripts.recording;
         match recording.processes.get(&process) {
             Some(Process { open: Some((f, _)), .. }) => return Err(format!("this process already has a pending {f}")),
             None if recording.processes.len() >= PROCESSES_MAX => {
@@ -89,20 +113,21 @@ impl Conductor<'_> {
             .processes
             .entry(process)
             .or_insert_with(|| Process { client: self.requests.new_client(), open: None });
-        recording.bytes += 2 * (LINE + json!(value).to_string().len());
+
+        // The value is counted twice, because the completion repeats it.
+        recording.bytes += 2 * (LINE_OVERHEAD + json!(value).to_string().len());
         self.recorder.any_client(process.client, Type::Invoke, &f, &json!(value), None);
         process.open = Some((f, value));
         Ok(json!({}))
     }
 
     fn check_invocation(&self, f: &str, value: &Map<String, Value>) -> Result<(), String> {
-        let known = || OPERATIONS.map(|(name, ..)| name).join(", ");
-        let (_, keys, _) = OPERATIONS
-            .iter()
-            .find(|(name, ..)| *name == f)
-            .ok_or_else(|| format!("unknown f {f} (known: {})", known()))?;
+        let Some(signature) = OPERATIONS.iter().find(|signature| signature.f == f) else {
+            return Err(format!("unknown f {f} (known: {})", OPERATIONS.map(|signature| signature.f).join(", ")));
+        };
         self.check_recordable(f)?;
-        match keys.iter().find(|key| !value.contains_key(**key)) {
+
+        match signature.arguments.iter().find(|key| !value.contains_key(**key)) {
             Some(key) => Err(format!("the value of {f} needs `{key}`")),
             None => check_value(f, value),
         }
@@ -111,6 +136,8 @@ impl Conductor<'_> {
     /// Checks that an op with this `f` would be judged.
     pub(super) fn check_recordable(&self, f: &str) -> Result<(), String> {
         let header = self.task.header;
+
+        // `example` is one property that checks `f`. So does any property that reads one of these `reports`.
         let (example, reports): (_, &[&str]) = match f {
             "txn" => ("serializable", &[]),
             "broadcast" | "deliver" => ("fifo-order", &["deliver"]),
@@ -121,24 +148,22 @@ impl Conductor<'_> {
             }
             _ => ("linearizable", &[]),
         };
-        let judges = |name: &String| {
-            name == example
-                || name == "state-machine-safety" && reports.contains(&"deliver")
-                || f == "txn" && is_level(name)
-                || find(name).and_then(|it| it.report()).is_some_and(|it| reports.contains(&it))
+        let is_checked = match &header.require {
+            Some(required) => required.iter().any(|name| name == example || also_checks(name, f, reports)),
+            None => header.promises.keys().any(|name| name == example || also_checks(name, f, reports)),
         };
-        if !header.require.as_ref().map_or_else(|| header.promises.keys().any(judges), |names| names.iter().any(judges))
-        {
+        if !is_checked {
             return Err(format!(
                 "no promised property checks {f}; add tests = [\"{example}\"] to [promises], or use --require"
             ));
         }
+
         if !self.task.plan.operations.is_empty() {
             return Err(
                 "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()
             );
         }
-        if matches!(self.phases.current(), Phase::Judged(..) | Phase::Over) {
+        if matches!(self.phases.current(), Phase::LagAfterTests(..) | Phase::Over) {
             return Err("the run is over".to_owned());
         }
         if self.scripts.recording.bytes > BYTES_MAX {
@@ -147,40 +172,33 @@ impl Conductor<'_> {
         Ok(())
     }
 
+    /// Validates and records the completion of a process's open operation. Returns the reply for the program.
     pub(super) fn record_completion(
         &mut self,
         connection: u64,
         kind: Type,
         completion: Completion,
     ) -> Result<Value, String> {
-        let (name, recording) = (completion.process.ok_or(connection), &mut self.scripts.recording);
+        let name = completion.process.map_or(ProcessId::Connection(connection), ProcessId::Named);
+        let recording = &mut self.scripts.recording;
         let open = recording.processes.get_mut(&name).and_then(|process| Some((process.open.clone()?, process)));
         let ((f, mut value), process) = open.ok_or("this process has no pending operation")?;
-        let result = OPERATIONS
-            .iter()
-            .find(|(name, ..)| *name == f)
-            .and_then(|(.., result)| *result)
-            .filter(|_| kind == Type::Ok);
-        match (result, completion.value.keys().find(|key| Some(key.as_str()) != result)) {
-            (_, Some(key)) => return Err(format!("this completion of {f} does not take `{key}`")),
-            (Some(key), _) if !completion.value.contains_key(key) => {
-                return Err(format!("a successful {f} needs `{key}` in its value"));
-            }
-            _ => {}
-        }
-        let asked = value.get("txn").and_then(Value::as_array).cloned().unwrap_or_default();
+
+        // The checks work on a copy, so that a rejected completion leaves the operation open.
+        check_result_keys(&f, kind, &completion.value)?;
+        let invoked_steps = txn_steps(&value).to_vec();
         value.extend(completion.value);
         check_value(&f, &value)?;
-        let done = value.get("txn").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-        let is_same =
-            |(asked, done): (&Value, &Value)| asked == done || asked[0] == "r" && done[0] == "r" && asked[1] == done[1];
-        if asked.len() != done.len() || !asked.iter().zip(done).all(is_same) {
+        if !are_same_steps(&invoked_steps, txn_steps(&value)) {
             return Err("a successful txn must repeat its steps, with only the read results filled in".to_owned());
         }
+
         let error = completion.error.as_deref().unwrap_or_default();
         let error = (kind != Type::Ok).then_some((if kind == Type::Fail { "refused" } else { "unknown" }, error));
         recording.bytes += json!(value).to_string().len();
         self.recorder.any_client(process.client, kind, &f, &value.into(), error);
+
+        // As in Jepsen, a process is never used again after an `info`.
         process.open = None;
         if kind == Type::Info {
             recording.processes.remove(&name);
@@ -188,24 +206,61 @@ impl Conductor<'_> {
         Ok(json!({}))
     }
 
-    /// Handles the end of a connection. What it had asked for may still happen.
+    /// Handles the end of a connection. Its open operation may still take effect, and so ends as `info`.
     pub(in crate::run) fn disconnected(&mut self, now_ns: u64, connection: u64) {
         self.set_time(now_ns);
         if let Some(Process { client, open: Some((f, value)) }) =
-            self.scripts.recording.processes.remove(&Err(connection))
+            self.scripts.recording.processes.remove(&ProcessId::Connection(connection))
         {
             self.recorder.any_client(client, Type::Info, &f, &value.into(), Some(("unknown", "its connection ended")));
         }
     }
 }
 
-/// Checks what the judge would skip or could not read.
+/// Rejects a value that the checker would skip or could not read.
 fn check_value(f: &str, value: &Map<String, Value>) -> Result<(), String> {
-    let is_step = |step: &Value| {
-        step.as_array().is_some_and(|step| step.len() == 3) && ["r", "w", "append"].iter().any(|f| step[0] == *f)
-    };
-    if f == "txn" && !value["txn"].as_array().is_some_and(|steps| steps.iter().all(is_step)) {
+    if f == "txn" && !value["txn"].as_array().is_some_and(|steps| steps.iter().all(is_txn_step)) {
         return Err(r#"write a txn as [["r",KEY,null],["w",KEY,VALUE],["append",KEY,VALUE]]"#.to_owned());
     }
     truncate::excess(&json!(value)).map_or(Ok(()), |why| Err(format!("the value {why}")))
+}
+
+/// Whether a property checks ops with this `f`, or the events that nodes report under these names.
+fn also_checks(property: &str, f: &str, reports: &[&str]) -> bool {
+    (property == "state-machine-safety" && reports.contains(&"deliver"))
+        || (f == "txn" && is_level(property))
+        || find(property).and_then(|checker| checker.report()).is_some_and(|report| reports.contains(&report))
+}
+
+/// Checks that an `ok` adds exactly the result of its operation, and that any other completion adds nothing.
+fn check_result_keys(f: &str, kind: Type, added: &Map<String, Value>) -> Result<(), String> {
+    let signature = OPERATIONS.iter().find(|signature| signature.f == f);
+    let result = if kind == Type::Ok { signature.and_then(|signature| signature.result) } else { None };
+
+    if let Some(key) = added.keys().find(|key| Some(key.as_str()) != result) {
+        return Err(format!("this completion of {f} does not take `{key}`"));
+    }
+    if let Some(key) = result
+        && !added.contains_key(key)
+    {
+        return Err(format!("a successful {f} needs `{key}` in its value"));
+    }
+    Ok(())
+}
+
+fn txn_steps(value: &Map<String, Value>) -> &[Value] {
+    value.get("txn").and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+fn is_txn_step(step: &Value) -> bool {
+    step.as_array().is_some_and(|step| step.len() == 3) && ["r", "w", "append"].iter().any(|f| step[0] == *f)
+}
+
+/// Whether two lists of steps differ at most in the values of their reads.
+fn are_same_steps(invoked: &[Value], completed: &[Value]) -> bool {
+    invoked.len() == completed.len()
+        && invoked
+            .iter()
+            .zip(completed)
+            .all(|(before, after)| before == after || (before[0] == "r" && after[0] == "r" && before[1] == after[1]))
 }

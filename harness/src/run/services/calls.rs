@@ -52,7 +52,7 @@ impl Calls {
 
     /// Sends a node's request.
     pub fn call(&mut self, now_ns: u64, mut call: Call, run: &Conductor<'_>) {
-        if run.phases.heals() {
+        if run.phases.has_heal_begun() {
             self.latency = None;
         }
         if let Some(body) = call.body.as_object_mut().filter(|_| self.is_strict) {

@@ -35,7 +35,7 @@ impl Nemesis {
 impl Change {
     /// Whether the node will never join. Before the heal, giving up would let the next change begin.
     pub fn is_hopeless(&self, cx: &Context<'_>) -> bool {
-        cx.phases.heals() && (self.keeps_exiting(cx) || cx.cluster().has_failed_to_join(self.node))
+        cx.phases.has_heal_begun() && (self.keeps_exiting(cx) || cx.cluster().has_failed_to_join(self.node))
     }
 
     pub(super) fn count_exit(&mut self, how: &str, now_ns: u64) {

@@ -128,7 +128,7 @@ impl Change {
         }
 
         let mut able = cx.cluster().members_beside(self.node);
-        able.retain(|node| cx.cluster().is_reached(*node) && cx.nodes[*node].stopped_by.is_none());
+        able.retain(|node| cx.cluster().is_reachable_member(*node) && cx.nodes[*node].stopped_by.is_none());
         if able.is_empty() || cx.now_ns < self.retry_ns {
             return;
         }

@@ -1,4 +1,8 @@
-//! Reads what the command of `[replicas]` prints: one line of JSON for each part.
+//! Parses a node's own copy of the data, so that replicas can be compared.
+//!
+//! The user's command in a `[replicas]` table prints one line of JSON for each *part* of the data, such as a shard. A
+//! line has the part's `state`, and may have its name, its `position` in the log and the `members` that should hold it.
+//! Anything that the history could not store exactly is rejected, because it could hide a difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,17 +63,23 @@ fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
     if state.is_null() {
         return Err("has no `state`".to_owned());
     }
+
     // Many JSON APIs return 64-bit integers as strings.
     let integer = position.as_str().and_then(|text| text.parse::<u64>().ok());
     let position = integer.map_or(position, Value::from);
+
     // A name is shared between tables only if the line names both the part and its members.
     let prefix = if part.is_some() && members.is_some() { "" } else { defaults.prefix };
     let part = format!("{prefix}{}", part.as_deref().unwrap_or(ONLY_PART));
-    let node_name = |member: String| defaults.aliases.get(&member).cloned().unwrap_or(member);
-    let copy = match members {
-        Some(members) => PartCopy::new(part, position, members.into_iter().map(node_name).collect(), state),
-        None => PartCopy::new(part, position, defaults.members.clone(), state),
+    let members = match members {
+        Some(members) => {
+            members.into_iter().map(|member| defaults.aliases.get(&member).cloned().unwrap_or(member)).collect()
+        }
+        None => defaults.members.clone(),
     };
+    let copy = PartCopy::new(part, position, members, state);
+
+    // The history truncates large values.
     let value = serde_json::json!(copy);
     if truncate::whole(&value) != value {
         return Err("is too large or too deeply nested; print a hash in place of the data".to_owned());
@@ -78,7 +88,7 @@ fn parse_line(text: &str, defaults: &Defaults<'_>) -> Result<PartCopy, String> {
 }
 
 fn read_line(text: &str) -> Result<Line, String> {
-    // A struct would also be read from a list.
+    // Parse as a map first, because serde would also accept a list for a struct.
     let object: serde_json::Map<String, Value> = serde_json::from_str(text).map_err(|error| invalid(&error, text))?;
     if object.get("state").is_some_and(has_rounded_number) {
         return Err("has a number beyond 64 bits, which would be rounded; print it as a string".to_owned());

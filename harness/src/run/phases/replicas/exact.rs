@@ -1,4 +1,6 @@
 //! Parses JSON so that different data stays different. The usual parser rounds long decimals, and drops a repeated key.
+//!
+//! The states of replicas are compared as JSON values, so either would hide a difference between them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,34 +9,40 @@ use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-/// Parses a text that is known to be JSON of a bounded depth. A decimal that no double stands for becomes a string, and a
-/// repeated key gets a number: `key (2)`.
+/// Parses a text that is known to be JSON of a bounded depth. A decimal that no double stands for becomes a string, and
+/// a repeated key gets a number: `key (2)`.
 pub(super) fn parse(text: &str) -> serde_json::Result<Value> {
     match text.trim_start().as_bytes().first() {
-        Some(b'{') => {
-            let mut fields = Map::new();
-            let mut repeats = BTreeMap::new();
-            for (key, value) in serde_json::Deserializer::from_str(text).deserialize_map(Entries)? {
-                let mut name = key.clone();
-                while fields.contains_key(&name) {
-                    let count = repeats.entry(key.clone()).or_insert(1);
-                    *count += 1;
-                    name = format!("{key} ({count})");
-                }
-                fields.insert(name, parse(value.get())?);
-            }
-            Ok(Value::Object(fields))
-        }
+        Some(b'{') => parse_object(text),
         Some(b'[') => serde_json::from_str::<Vec<&RawValue>>(text)?.iter().map(|item| parse(item.get())).collect(),
-        _ => {
-            let value: Value = serde_json::from_str(text)?;
-            if !value.is_f64() {
-                return Ok(value);
-            }
-            let exact = canonical(text);
-            Ok(if exact == canonical(&value.to_string()) { value } else { exact.into() })
-        }
+        _ => parse_scalar(text),
     }
+}
+
+fn parse_object(text: &str) -> serde_json::Result<Value> {
+    let mut fields = Map::new();
+    let mut repeats = BTreeMap::new();
+    for (key, value) in serde_json::Deserializer::from_str(text).deserialize_map(Entries)? {
+        let mut name = key.clone();
+        while fields.contains_key(&name) {
+            let count = repeats.entry(key.clone()).or_insert(1);
+            *count += 1;
+            name = format!("{key} ({count})");
+        }
+        fields.insert(name, parse(value.get())?);
+    }
+    Ok(Value::Object(fields))
+}
+
+fn parse_scalar(text: &str) -> serde_json::Result<Value> {
+    let value: Value = serde_json::from_str(text)?;
+    if !value.is_f64() {
+        return Ok(value);
+    }
+
+    // The double is kept only if it prints as the same number.
+    let exact = canonical(text);
+    Ok(if exact == canonical(&value.to_string()) { value } else { exact.into() })
 }
 
 /// One spelling for each number, with all its digits.
@@ -44,6 +52,7 @@ fn canonical(number: &str) -> String {
     let sign = if mantissa.starts_with('-') { "-" } else { "" };
     let decimals = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
 
+    // Bring the number into the form 0.DIGITS * 10^point: both `1.50` and `15e-1` have digits 15 and point 1.
     let digits = mantissa.replace(['-', '.'], "");
     let digits = digits.trim_start_matches('0');
     let point = digits.len() as i64 - decimals as i64 + i64::from(exponent);

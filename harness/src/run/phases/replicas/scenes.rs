@@ -1,14 +1,19 @@
 //! Compares the replicas before a scene, whose load and faults could repair a wrong copy.
 //!
-//! These rounds prove nothing, because a correct replica may lag, or hold entries that are not committed. If the copies look wrong,
-//! the rest of the plan is skipped, and the final comparison judges them by its usual rules.
+//! These rounds prove nothing, because a correct replica may lag, or hold entries that are not committed. If the copies
+//! look wrong, the rest of the plan is skipped, and the final comparison judges them by its usual rules.
+//!
+//! A *scene* is a section of the plan. In a *round*, every node prints its copy of the data and its log position. A
+//! `Recovered` check requires the copies to agree. `NoDivergence` accepts lag, but not different states at one
+//! position.
 
 use temblor_checkers::copies::Occasion;
 use temblor_workloads::plan::SceneCheck;
 
 use crate::run::conductor::Conductor;
 
-/// How long different states at the same position have to last, in ns. A server may report entries before it applies them.
+/// How long different states at the same position have to last, in ns. A server may report entries before it applies
+/// them.
 const DIVERGED_NS: u64 = 2_000_000_000;
 /// How long the last writes get to arrive, in ns, if replicas may lag.
 const ARRIVING_NS: u64 = 150_000_000;
@@ -26,7 +31,7 @@ pub(in crate::run::phases) enum CheckState {
 }
 
 impl Conductor<'_> {
-    /// Whether a check has anything to look at now.
+    /// Whether to make this check now. `NoDivergence` is skipped under faults, and soon after another comparison.
     pub(in crate::run::phases) fn is_check_due(&self, check: SceneCheck) -> bool {
         let since_ns = self.now_ns.saturating_sub(self.phases.replicas.next_round_ns);
         let is_worthwhile = self.nemesis.is_undisturbed() && since_ns >= INTERVAL_NS;
@@ -41,6 +46,7 @@ impl Conductor<'_> {
         self.begin_comparison(Occasion::Scene);
     }
 
+    /// Starts or completes a round, and decides the check if that round allows it.
     pub(in crate::run::phases) fn advance_scene_check(&mut self, check: SceneCheck) -> CheckState {
         if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
             self.begin_round();
@@ -54,7 +60,8 @@ impl Conductor<'_> {
             return CheckState::Passed;
         }
 
-        // The two sides of a partition may each have entries of their own.
+        // A divergence fails the check if it lasts, and no fault is active: the two sides of a partition may each have
+        // entries of their own.
         let within_ns = self.layout.replicas.within_us * 1_000;
         if replicas.comparison.has_difference_without_lag() && self.nemesis.is_undisturbed() {
             let since_ns = *replicas.diverged_since_ns.get_or_insert(self.now_ns);
@@ -62,6 +69,7 @@ impl Conductor<'_> {
             return if has_lasted { CheckState::Failed } else { CheckState::Pending };
         }
 
+        // Lag or an active fault can explain the difference.
         replicas.diverged_since_ns = None;
         let waited_ns = self.now_ns - replicas.begun_ns;
         match check {

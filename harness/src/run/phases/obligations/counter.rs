@@ -1,0 +1,48 @@
+//! Tracks whether the copies of a replicated counter have converged on all `live` (correct) nodes.
+//!
+//! That is one of a run's *obligations*: the conditions that it waits for before its final reads.
+
+use std::collections::BTreeMap;
+
+use super::Obligations;
+
+/// A counter with a copy on every node.
+#[derive(Debug, Default)]
+pub(super) struct Counter {
+    /// The sum of acknowledged adds; `None` if there were none.
+    sum: Option<i64>,
+    /// The last value from each node.
+    read: BTreeMap<usize, i64>,
+}
+
+impl Obligations {
+    /// Records an add to the counter.
+    pub fn counted(&mut self, delta: i64) {
+        self.counter.sum = Some(self.counter.sum.unwrap_or(0).saturating_add(delta));
+    }
+
+    /// Discards the reads of the counter, which may have been correct only at their time.
+    pub fn forget_counter_reads(&mut self) {
+        self.counter.read.clear();
+    }
+
+    /// Records the counter's value on `node`.
+    pub fn summed(&mut self, node: usize, value: i64) {
+        self.counter.read.insert(node, value);
+    }
+
+    /// Whether every node has reported exactly the sum of acknowledged adds, if there is a counter.
+    pub fn is_exact(&self) -> bool {
+        let Counter { sum, read } = &self.counter;
+        sum.is_none_or(|sum| self.live.iter().all(|node| read.get(&node) == Some(&sum)))
+    }
+
+    /// The number of nodes with an incomplete counter. Adds without a reply may or may not count; if all nodes agree,
+    /// they are complete.
+    pub(super) fn miscounting(&self) -> usize {
+        let Counter { sum: Some(sum), read } = &self.counter else { return 0 };
+        let values: Vec<Option<&i64>> = self.live.iter().map(|node| read.get(&node)).collect();
+        let agreed = values.windows(2).all(|two| two[0] == two[1]) && !values.contains(&None);
+        if agreed { 0 } else { values.iter().filter(|value| **value != Some(sum)).count().max(1) }
+    }
+}
