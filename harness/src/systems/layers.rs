@@ -1,5 +1,10 @@
-//! Systems that are stacks of layers: the bundled algorithms with their planted bugs, or the layers of a user's test.
+//! Systems under test whose nodes are *stacks* of protocol layers, such as FIFO over reliable broadcast.
+//!
+//! Each is based on an entry in temblor's table of algorithms, which gives its fault model and its *promises* (the
+//! properties to check). The nodes run the bundled code, perhaps with a deliberately *planted* bug, or the user's own
+//! layers or program. The other kind of system is a *real* one, made of third-party servers.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
@@ -20,25 +25,22 @@ pub(super) struct Stack {
     pub fanout: Option<u32>,
     http: bool,
     bug: Option<String>,
-    /// The user's layers in its place.
+    /// The user's layers that replace the bundled ones.
     own: Option<Layers>,
-    /// Whether the user's program takes its place.
+    /// Whether the user's program replaces the bundled nodes.
     pub foreign: bool,
 }
 
 impl Stack {
-    /// Whether its nodes are temblor's own.
+    /// Whether the nodes are temblor's own.
     pub(super) fn is_bundled(&self) -> bool {
         self.own.is_none() && !self.foreign
     }
 
     /// The command that starts a node: this program, as `temblor node`.
     pub(super) fn launch(&self) -> Result<Launch> {
-        // A root that has only this program has no /proc.
-        let as_called =
-            || Some(super::program::searched(std::env::args_os().next()?.as_ref())).filter(|it| it.is_file());
-        let program = std::env::current_exe().ok().filter(|file| file.exists()).or_else(as_called);
-        let program: PathBuf = program.context("failed to locate the temblor executable")?;
+        let program = own_executable().context("failed to locate the temblor executable")?;
+
         let mut arguments = vec!["node".to_owned(), self.algorithm.name.to_owned()];
         let fanout = self.fanout.map(|fanout| fanout.to_string());
         let options =
@@ -53,8 +55,8 @@ impl Stack {
 }
 
 impl System {
-    /// An algorithm of the table.
-    pub(super) fn of_algorithm(args: &SystemArgs, algorithm: &'static Algorithm, bug: Option<&str>) -> Result<Self> {
+    /// Creates the system for an algorithm of the table, and checks that the options apply to it.
+    pub(super) fn from_algorithm(args: &SystemArgs, algorithm: &'static Algorithm, bug: Option<&str>) -> Result<Self> {
         if let Some(bug) = bug {
             check_bugs(algorithm, bug)?;
         }
@@ -65,18 +67,21 @@ impl System {
             let why = "HTTP needs request-reply calls, which only rpc makes";
             return Err(usage(format!("--http is only for rpc, not for {}: {why}", algorithm.name)));
         }
+
         // The default layer is left out, so that a plan does not depend on whether the command line has it.
-        let default = algorithms::system(&args.algorithm, None).is_ok_and(|first| first.over == algorithm.over);
-        let over = algorithm.over.filter(|_| !default).map(str::to_owned);
+        let is_default = algorithms::system(&args.algorithm, None).is_ok_and(|first| first.over == algorithm.over);
+        let over = if is_default { None } else { algorithm.over.map(str::to_owned) };
         let fanout = args.fanout.filter(|fanout| *fanout != Settings::default().fanout);
-        let (http, bug) = (args.http, bug.map(str::to_owned));
-        let promise = |(property, condition): &(&str, &str)| {
-            let condition = serde_json::from_value((*condition).into())
+
+        let mut promises = BTreeMap::new();
+        for &(property, condition) in algorithm.promises {
+            let condition = serde_json::from_value(condition.into())
                 .context("the algorithm table contains an unknown condition")?;
-            Ok(((*property).to_owned(), condition))
-        };
-        let promises = algorithm.promises.iter().map(promise).collect::<Result<_>>()?;
-        let nodes = Nodes::Stack(Stack { algorithm, fanout, http, bug, own: None, foreign: false });
+            promises.insert(property.to_owned(), condition);
+        }
+
+        let bug = bug.map(str::to_owned);
+        let nodes = Nodes::Stack(Stack { algorithm, fanout, http: args.http, bug, own: None, foreign: false });
         Ok(Self {
             name: algorithm.name,
             over,
@@ -98,7 +103,7 @@ impl System {
         }
     }
 
-    /// The same with a changed stack; a real system stays as it is.
+    /// Returns the system with a changed stack; a real system stays as it is.
     pub(super) fn with_stack(mut self, change: impl FnOnce(&mut Stack)) -> Self {
         if let Nodes::Stack(stack) = &mut self.nodes {
             change(stack);
@@ -106,15 +111,16 @@ impl System {
         self
     }
 
-    /// The same promises and model for custom layers.
+    /// Replaces the bundled layers with custom ones, and keeps the promises and the model.
     #[must_use]
     pub fn of_layers(self, own: Layers) -> Self {
         self.with_stack(|stack| stack.own = Some(own))
     }
 
-    /// What builds the layers of one node; `None` for a real system.
+    /// A function that builds the layers of one node; `None` for a real system.
     pub(crate) fn layers(&self) -> Option<impl Fn() -> Vec<Box<dyn Layer>> + use<>> {
-        let (Stack { algorithm, own, .. }, settings) = (self.stack()?.clone(), self.settings());
+        let Stack { algorithm, own, .. } = self.stack()?.clone();
+        let settings = self.settings();
         Some(move || own.map_or_else(|| (algorithm.build)(settings), |own| own()))
     }
 
@@ -124,22 +130,36 @@ impl System {
         Settings { fanout: self.stack().and_then(|stack| stack.fanout).unwrap_or(default.fanout) }
     }
 
-    /// Whether its real nodes use HTTP between each other.
+    /// Whether the nodes talk HTTP to each other when they run as processes.
     pub fn speaks_http(&self) -> bool {
         self.stack().is_some_and(|stack| stack.http)
     }
 
-    /// Its planted bug.
+    /// The name of the planted bug, if there is one.
     pub fn bug(&self) -> Option<&str> {
         self.stack()?.bug.as_deref()
     }
 
-    /// The same without its bug; `None` if its nodes are not ours.
+    /// Returns the system without its bug; `None` if its nodes are not ours.
     pub fn sound(&self) -> Option<Self> {
         self.stack()?.is_bundled().then(|| self.clone().with_stack(|stack| stack.bug = None))
     }
 }
 
+/// The path of the running program.
+fn own_executable() -> Option<PathBuf> {
+    if let Ok(file) = std::env::current_exe()
+        && file.exists()
+    {
+        return Some(file);
+    }
+
+    // Fall back on the name in the command line: a root that has only this program has no /proc.
+    let file = super::program::searched(std::env::args_os().next()?.as_ref());
+    file.is_file().then_some(file)
+}
+
+/// Checks a comma-separated list of bugs to plant.
 fn check_bugs(algorithm: &Algorithm, names: &str) -> Result<()> {
     names.split(',').try_for_each(|name| check_bug(algorithm, name))?;
     match PlantedBugs::named(names) {
@@ -149,9 +169,6 @@ fn check_bugs(algorithm: &Algorithm, names: &str) -> Result<()> {
 }
 
 fn check_bug(algorithm: &Algorithm, bug: &str) -> Result<()> {
-    let of = |name: &str| -> Vec<&str> {
-        bugs::BUGS.iter().filter(|entry| entry.algorithm == name).map(|entry| entry.name).collect()
-    };
     match bugs::find(bug) {
         Some(entry) if entry.algorithm == algorithm.name => Ok(()),
         Some(entry) => Err(usage(format!(
@@ -159,11 +176,17 @@ fn check_bug(algorithm: &Algorithm, bug: &str) -> Result<()> {
             entry.algorithm,
             algorithm.name,
             algorithm.name,
-            of(algorithm.name).join(", ")
+            bug_names(algorithm)
         ))),
         None => {
-            let (meant, own) = (suggested(bug, bugs::BUGS.iter().map(|entry| entry.name)), of(algorithm.name));
-            Err(usage(format!("unknown bug {bug}{meant} ({} has {})", algorithm.name, own.join(", "))))
+            let meant = suggested(bug, bugs::BUGS.iter().map(|entry| entry.name));
+            Err(usage(format!("unknown bug {bug}{meant} ({} has {})", algorithm.name, bug_names(algorithm))))
         }
     }
+}
+
+/// The bugs that can be planted in an algorithm, as a list for a message.
+fn bug_names(algorithm: &Algorithm) -> String {
+    let own = bugs::BUGS.iter().filter(|entry| entry.algorithm == algorithm.name);
+    Vec::from_iter(own.map(|entry| entry.name)).join(", ")
 }

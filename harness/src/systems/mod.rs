@@ -1,6 +1,12 @@
-//! The system under test: connects the table of algorithms with plans, histories and the command line.
+//! The system under test: what the planner may do to it (`Setting`), how its history is checked (`Header`), and how its
+//! nodes start (`Launch`).
 //!
-//! Each kind of system has one file; this one has what they share.
+//! A system has a fault *model*, and *promises*: the properties to check. It is one of two kinds:
+//!
+//! - A *stack*: an algorithm from temblor's table, run by bundled code, or by the user's layers or *foreign* program.
+//! - A *real* system: third-party servers, defined by a *description* file. Its nodes come in groups called *roles*.
+//!
+//! Each kind has its own file; this one has what they share.
 
 pub(crate) mod compose;
 pub mod daemons;
@@ -52,11 +58,13 @@ pub struct System {
     model: model::Model,
     promises: BTreeMap<String, Condition>,
     nodes: Nodes,
-    /// The transactions that the user wants it to get.
+    /// The transactions that the user wants the system to get.
     transactions: Transactions,
-    /// What a campaign says of it: that it is searched or explored, and which failures are expected beside those of its description.
+    /// The settings with which a campaign (a batch of many runs) searches the system for failing plans.
     pub(crate) search: Option<Search>,
+    /// The settings with which a campaign explores the states that a crash can leave on disk.
     pub(crate) explore: Option<ExploreTable>,
+    /// The failures that a campaign expects, beside those in the description.
     pub(crate) expected: Vec<ExpectedFailure>,
     /// Whether a campaign is inconclusive if none of its runs exercises one of the promises.
     pub(crate) fails_unexercised: bool,
@@ -74,7 +82,7 @@ enum Nodes {
 /// What runs: a system, and how one of its nodes is started.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// With its bug, if one is planted.
+    /// The system, with its bug, if one is planted.
     pub system: &'a System,
     /// The program of a node.
     pub launch: &'a Launch,
@@ -87,10 +95,10 @@ impl System {
     /// Finds a system; an unknown one is a mistake in the command line.
     pub fn find(args: &SystemArgs, bug: Option<&str>) -> Result<Self> {
         match algorithms::system(&args.algorithm, args.over.as_deref()) {
-            Ok(algorithm) => Self::of_algorithm(args, algorithm, bug),
+            Ok(algorithm) => Self::from_algorithm(args, algorithm, bug),
             Err(unknown) => match Real::find(&args.algorithm, args.over.as_deref())? {
-                Some(real) => Self::of_real(args, real, bug),
-                None => Err(usage(stranger(&args.algorithm, &unknown.to_string()))),
+                Some(real) => Self::from_real(args, real, bug),
+                None => Err(usage(unknown_system_message(&args.algorithm, &unknown.to_string()))),
             },
         }
     }
@@ -100,7 +108,7 @@ impl System {
         self.name
     }
 
-    /// The workloads that it supports; the first one is the default.
+    /// The workloads that the system supports; the first one is the default.
     pub fn workloads(&self) -> Vec<&'static str> {
         match self.nodes {
             Nodes::Daemons(_, workload) => vec![workload.name],
@@ -113,7 +121,7 @@ impl System {
         self.real().map_or(5, |real| real.description.roles[0].nodes.unwrap_or(self.nearest_size(3)))
     }
 
-    /// The names of its nodes, if there are so many. With roles, that is the size of the main one.
+    /// The names of the system's nodes, if there are so many. With roles, that is the size of the main one.
     pub fn node_names(&self, count: u16) -> Vec<String> {
         match self.real() {
             Some(real) => real.description.node_names(count),
@@ -127,7 +135,8 @@ impl System {
         u16::try_from(size).unwrap_or(u16::MAX)
     }
 
-    /// The default length of a run, in us: some faults of a real system must end within it.
+    /// The default length of a run, in us. For a real system it grows with the model's `patience`, because some of its
+    /// faults must end within the run.
     pub fn length_us(&self) -> u64 {
         self.real().map_or(5_000_000, |real| (30 * real.description.model.patience).clamp(10_000_000, 60_000_000))
     }
@@ -137,20 +146,23 @@ impl System {
         self.real().map_or_else(|| vec!["all".to_owned()], |real| real.description.nemesis.clone())
     }
 
-    /// Whether one of its promises is a statistic, which needs many messages.
+    /// Whether one of the system's promises is a statistic, which needs many messages.
     pub fn is_judged_as_statistic(&self) -> bool {
         self.promises.values().any(|condition| *condition == Condition::AsStatistic)
     }
 
-    /// The requests of its clients.
+    /// The requests of the system's clients.
     pub fn asks(&self) -> Ask {
         if let Nodes::Daemons(_, workload) = self.nodes {
             return workload.asks;
         }
-        WORKLOADS.iter().find(|workload| workload.algorithm == self.name).map_or(Ask::Broadcast, |it| it.asks)
+        WORKLOADS
+            .iter()
+            .find(|workload| workload.algorithm == self.name)
+            .map_or(Ask::Broadcast, |workload| workload.asks)
     }
 
-    /// The same system, for which plans draw transactions of this shape.
+    /// Makes the system's plans draw transactions of this shape.
     #[must_use]
     pub fn with_transactions(self, transactions: Transactions) -> Self {
         Self { transactions, ..self }
@@ -161,32 +173,34 @@ impl System {
         self.expected_entries().into_iter().filter(|entry| entry.undecided.is_none()).collect()
     }
 
-    /// The same for the reasons why a run has no verdict.
+    /// The expected reasons why a run has no verdict.
     pub(crate) fn expected_undecided(&self) -> Vec<&ExpectedFailure> {
         self.expected_entries().into_iter().filter(|entry| entry.undecided.is_some()).collect()
     }
 
     fn expected_entries(&self) -> Vec<&ExpectedFailure> {
         let described = self.real().into_iter().flat_map(|real| &real.description.expected);
-        // An entry for a choice applies to the runs that have drawn it; only those can tell.
-        let may_apply = |entry: &&ExpectedFailure| {
+        let mut entries = Vec::from_iter(described.map(toml::Spanned::get_ref).chain(&self.expected));
+
+        // An entry for a variant is kept if any run may select that variant. Only the run can tell whether it did.
+        entries.retain(|entry| {
             entry.variant.as_ref().is_none_or(|name| self.real().is_some_and(|real| real.description.may_select(name)))
-        };
-        described.map(toml::Spanned::get_ref).chain(&self.expected).filter(may_apply).collect()
+        });
+        entries
     }
 
-    /// Whether its first failure that is not expected ends a campaign.
+    /// Whether the system's first failure that is not expected ends a campaign.
     pub(crate) fn fails_fast(&self) -> bool {
-        self.search.as_ref().is_some_and(|of| of.table.fail_fast)
-            || self.explore.as_ref().is_some_and(|of| of.fail_fast)
+        self.search.as_ref().is_some_and(|search| search.table.fail_fast)
+            || self.explore.as_ref().is_some_and(|explore| explore.fail_fast)
     }
 
-    /// Whether it promises a property, perhaps under a condition.
+    /// Whether the system promises a property, perhaps under a condition.
     pub fn promises(&self, property: &str) -> bool {
         self.promises.contains_key(property)
     }
 
-    /// The properties that it promises without a condition.
+    /// The properties that the system promises without a condition.
     pub(crate) fn unconditional_promises(&self) -> impl Iterator<Item = &str> {
         self.promises.iter().filter(|(_, condition)| **condition == Condition::Always).map(|(name, _)| name.as_str())
     }
@@ -198,11 +212,19 @@ impl System {
         features.transactions = self.transactions;
         features.requests = self.own_requests();
         features.roles = self.real().map(|real| real.description.role_settings(&nodes)).unwrap_or_default();
+
         let faulty_max = match self.real() {
             Some(_) => features.roles.iter().map(|role| role.faulty_max).sum(),
             None => u32::try_from(model.faulty.max(nodes.len())).expect("there are at most 1000 nodes"),
         };
         let leader = self.stack().map_or_else(|| features.roles[0].leader, |stack| stack.algorithm.leader);
+
+        // An ordinary test may ask any node, so a system with tests needs them all.
+        let needs_all_nodes =
+            self.real().is_some_and(|real| real.description.needs_all_nodes || real.description.has_tests());
+        let consensus =
+            model.timing == model::Timing::PartiallySynchronous && !features.fixed_primary && !needs_all_nodes;
+
         Setting {
             algorithm: self.name.to_owned(),
             over: self.over.clone(),
@@ -220,10 +242,7 @@ impl System {
             // The planner of a real system counts its crashes, whatever it stores.
             durable: model.crashes == model::Crashes::Recover && self.real().is_none(),
             leader,
-            consensus: model.timing == model::Timing::PartiallySynchronous
-                && !features.fixed_primary
-                // An ordinary test may ask any node.
-                && self.real().is_none_or(|real| !real.description.needs_all_nodes && !real.description.has_tests()),
+            consensus,
             reads: self.promises.keys().any(|name| name.starts_with("reads-")) || self.asks() == Ask::Add,
             silent: self.is_silent(),
             foreign: self.is_foreign(),
@@ -236,32 +255,20 @@ impl System {
         }
     }
 
-    /// Whether clients keep asking it after the heal. An election serves no clients, and Paxos only one.
-    fn has_to_come_back(&self) -> bool {
+    /// Whether clients keep asking the system after the heal. An election serves no clients, and Paxos only one.
+    fn must_recover_after_heal(&self) -> bool {
         self.real().is_some() || self.is_foreign() && !matches!(self.name, "election" | "paxos")
     }
 
     /// The first line of a history for `plan`: how to judge it. The bug is not in it.
     pub fn header(&self, plan: &Plan) -> Result<Header> {
         let setting = self.setting(plan.nodes.clone());
-        let mut beyond = Vec::new();
-        let is_spared = |at: usize| self.real().is_some_and(|real| real.description.roles[at].is_spared);
-        for (at, role) in setting.by_role().iter().enumerate().filter(|(at, _)| !is_spared(*at)) {
-            let faults = plan.faults.iter().filter(|fault| role.is_hit_by(fault, at)).map(|fault| &fault.fault);
-            let faults: Vec<&Kind> = faults.collect();
-            beyond.extend(faults.iter().filter(|kind| !is_within(kind, role)).map(|kind| class_of(kind).to_owned()));
-            beyond.extend(self.loses_all(plan, &faults, role).then(|| "kill".to_owned()));
-        }
-        if self.script().is_some() && plan.beyond_model {
-            // Nobody knows yet which faults it will ask for.
-            beyond.extend(FAULTS.iter().map(|fault| fault.class.to_owned()));
-        }
-        beyond.sort_unstable();
-        beyond.dedup();
+        let beyond = self.faults_beyond_model(plan, &setting);
         let mut promises = self.promises.clone();
         if self.real().is_some_and(|real| !real.compares_replicas(plan)) {
             promises.remove(temblor_checkers::copies::PROPERTY);
         }
+
         Ok(Header {
             format: header::FORMAT,
             system: self.name(),
@@ -271,7 +278,8 @@ impl System {
                 Crashes::None | Crashes::Stop => header::Crashes::Stop,
             },
             faulty_max: setting.faulty_max,
-            // A store answers for a write whatever becomes of the node that took it.
+            // With durable nodes or a real store, an acknowledged write must survive whatever becomes of the node that
+            // took it.
             ok: if setting.crashes == Crashes::Recover || self.real().is_some() {
                 Acknowledges::Delivered
             } else {
@@ -289,7 +297,7 @@ impl System {
             require: None,
             fifo_gaps: self.real().and_then(|real| real.description.gaps),
             availability_ppm: None,
-            settle_us: self.has_to_come_back().then(|| self.bound_ms(plan) * 1_000),
+            settle_us: self.must_recover_after_heal().then(|| self.bound_ms(plan) * 1_000),
             disk: plan.surroundings.disk.map(|disk| disk.profile.option_name().to_owned()),
             checker: self.own_checker(&plan.requests)?,
             roles: self.roles(&setting),
@@ -299,11 +307,39 @@ impl System {
         })
     }
 
-    /// The same for a run on this executor, judged with these options.
+    /// The classes of the plan's faults that the model does not allow, sorted. They excuse a loss of liveness.
+    fn faults_beyond_model(&self, plan: &Plan, setting: &Setting) -> Vec<String> {
+        let mut classes = Vec::new();
+        for (at, role) in setting.by_role().iter().enumerate() {
+            // No fault hits a role that only sends background requests.
+            if self.real().is_some_and(|real| real.description.roles[at].is_spared) {
+                continue;
+            }
+
+            let faults =
+                Vec::from_iter(plan.faults.iter().filter(|fault| role.is_hit_by(fault, at)).map(|fault| &fault.fault));
+            classes.extend(faults.iter().filter(|kind| !is_within(kind, role)).map(|kind| class_of(kind).to_owned()));
+            if self.loses_too_many_nodes(plan, &faults, role) {
+                classes.push("kill".to_owned());
+            }
+        }
+
+        // A script that may exceed the model can ask for any fault.
+        if self.script().is_some() && plan.beyond_model {
+            classes.extend(FAULTS.iter().map(|fault| fault.class.to_owned()));
+        }
+
+        classes.sort_unstable();
+        classes.dedup();
+        classes
+    }
+
+    /// The first line of the history for a run on this executor, judged with these options.
     pub(crate) fn header_on(&self, plan: &Plan, executor: Executor, options: &Options) -> Result<Header> {
         self.check_required(executor, options.require.as_deref())?;
         let mut header = self.header(plan)?;
-        // Our own logs use plain majorities, but a user's may not.
+
+        // In virtual time, bundled logs are also checked for committing on a majority. A user's may use other quorums.
         if executor != Executor::Processes
             && self.promises("commit-order")
             && self.stack().is_some_and(Stack::is_bundled)
@@ -321,8 +357,10 @@ impl System {
     }
 
     /// Whether these faults of a plan crash too many nodes of a role, which lose their state.
-    fn loses_all(&self, plan: &Plan, faults: &[&Kind], role: &Setting) -> bool {
+    fn loses_too_many_nodes(&self, plan: &Plan, faults: &[&Kind], role: &Setting) -> bool {
         let victims: BTreeSet<&str> = faults.iter().flat_map(|kind| kind.victims()).collect();
+
+        // A crash that names no victim counts for all nodes.
         let has_all = faults.iter().any(|kind| kind.ends_lives() && kind.victims().is_empty());
         let crashed = if has_all { role.nodes.len() } else { victims.len() };
         let may_forget =
@@ -330,12 +368,13 @@ impl System {
         may_forget && crashed > role.faulty_max as usize
     }
 
-    /// The command that starts one of its nodes: this program as `temblor node`, or the user's own.
+    /// The command that starts one of the system's nodes: this program as `temblor node`, or the user's own.
     pub fn launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
         self.launch_with(foreign, Probes::Run)
     }
 
-    /// The same for the question of trust: it starts nothing that a file or `foreign` has named.
+    /// The launch command, for asking the user whether to trust it. Building it runs no program that a file or
+    /// `foreign` has named, not even to probe for a version.
     pub(crate) fn untrusted_launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
         let is_ours = foreign.is_none() && !self.real().is_some_and(Real::is_own);
         self.launch_with(foreign, if is_ours { Probes::Run } else { Probes::Skip })
@@ -350,17 +389,17 @@ impl System {
         }
     }
 
-    /// Whether its nodes are known not to send messages to each other.
+    /// Whether the system's nodes are known not to send messages to each other.
     pub fn is_silent(&self) -> bool {
         matches!(self.asks(), Ask::Echo | Ask::Generate) && self.stack().is_some_and(Stack::is_bundled)
     }
 
-    /// How long its nodes may take to agree after the heal, in ms: from the plan, or from the model.
+    /// How long the system's nodes may take to agree after the heal, in ms: from the plan, or from the model.
     pub fn bound_ms(&self, plan: &Plan) -> u64 {
         plan.settle_us.map_or(self.model.bound_ms, |settle_us| settle_us / 1_000)
     }
 
-    /// Its name for people: `fifo over best-effort`.
+    /// The system's display name: `fifo over best-effort`.
     pub fn name(&self) -> String {
         match &self.over {
             Some(variant) if self.real().is_some() => format!("{} {variant}", self.name),
@@ -370,8 +409,8 @@ impl System {
     }
 }
 
-/// What to say of a system that is not known: the name that was probably meant, or else all names.
-fn stranger(name: &str, unknown: &str) -> String {
+/// The error for a system that is not known: the name that was probably meant, or else all names.
+fn unknown_system_message(name: &str, unknown: &str) -> String {
     if lectures::find(name).is_some() {
         return format!("{name} is a lecture scene; run `temblor lectures {name}`");
     }
@@ -379,17 +418,21 @@ fn stranger(name: &str, unknown: &str) -> String {
     if Path::new(&own).exists() {
         return format!("{name} is not an algorithm; did you mean {own}?");
     }
-    let is_known = ALGORITHMS.iter().any(|algorithm| algorithm.name == name);
-    let known = ALGORITHMS.iter().map(|algorithm| algorithm.name).chain(bundled().map(|(name, _)| name));
-    let meant = if is_known { String::new() } else { suggested(name, known) };
-    match meant.as_str() {
-        "" if is_known => unknown.to_owned(),
-        "" => format!(
-            "unknown system {name}; the real ones are {}. For the others, see `temblor list algorithms`",
-            names_of_real()
-        ),
-        meant => format!("unknown system {name}{meant}"),
+
+    // If the algorithm exists, the table's own error says what else is wrong.
+    if ALGORITHMS.iter().any(|algorithm| algorithm.name == name) {
+        return unknown.to_owned();
     }
+
+    let known = ALGORITHMS.iter().map(|algorithm| algorithm.name).chain(bundled().map(|(name, _)| name));
+    let meant = suggested(name, known);
+    if !meant.is_empty() {
+        return format!("unknown system {name}{meant}");
+    }
+    format!(
+        "unknown system {name}; the real ones are {}. For the others, see `temblor list algorithms`",
+        names_of_real()
+    )
 }
 
 /// The names of the bundled real systems, in words.

@@ -1,6 +1,11 @@
-//! Real systems: unmodified daemons with an adapter. Their description ([`crate::systems::daemons`]) has the model and the promises.
+//! Builds and validates *real* systems: unmodified third-party servers (*daemons*).
+//!
+//! A *description* file ([`crate::systems::daemons`]) gives their commands, their fault model, their *roles* (groups of
+//! like nodes, the main one first), and their *promises*: the properties to check under each workload. An *adapter*
+//! translates temblor's requests for the servers. `--bin` can replace the description's programs or container images.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::path::{PathBuf, absolute};
 use std::sync::Arc;
 
@@ -12,7 +17,7 @@ use temblor_checkers::own::OwnChecker;
 use temblor_node::model;
 use temblor_workloads::plan::RequestTemplate;
 use temblor_workloads::setting::Setting;
-use temblor_workloads::workloads::{self, Transactions};
+use temblor_workloads::workloads::{self, Transactions, Workload};
 
 use super::program::{located, searched};
 use super::{Nodes, System};
@@ -29,51 +34,48 @@ use crate::systems::launch::{Launch, Probes};
 
 impl System {
     /// A real system, with the first workload of its adapter.
-    pub(super) fn of_real(args: &SystemArgs, real: Real, bug: Option<&str>) -> Result<Self> {
+    pub(super) fn from_real(args: &SystemArgs, real: Real, bug: Option<&str>) -> Result<Self> {
         if bug.is_some() || args.fanout.is_some() || args.http {
             return Err(usage(format!(
                 "{} is a real system, and does not support --bug, --fanout or --http",
                 args.algorithm
             )));
         }
-        // A process has few systems, and they live as long as it does.
+
+        // Leaking is harmless: a process has few systems, and they live as long as it does.
         let name = args.algorithm.clone().leak();
         let workload = real.description.adapter.asks[0].get_ref().clone();
         let variant = real.description.selection.to_text();
-        Self::described(name, variant, Arc::new(real), &workload)
+        Self::from_description(name, variant, Arc::new(real), &workload)
     }
 
-    fn described(name: &'static str, variant: Option<String>, mut real: Arc<Real>, workload: &str) -> Result<Self> {
+    /// Creates the system for one workload of a description.
+    fn from_description(
+        name: &'static str,
+        variant: Option<String>,
+        mut real: Arc<Real>,
+        workload: &str,
+    ) -> Result<Self> {
+        // The adapter has to be told which requests of a user-defined workload only read.
         if !real.description.workload.is_empty() {
             Arc::make_mut(&mut real).description.tell_reads(workload);
         }
-        let description = &real.description;
-        let known: Vec<&str> = description.adapter.asks.iter().map(|asked| asked.get_ref().as_str()).collect();
-        let is_own = description.own_workload(workload).is_some() || description.is_of_tests(workload);
-        let own = is_own.then(|| workloads::own(workload));
-        let Some(served) = own.or_else(|| workloads::find(workload)).filter(|_| known.contains(&workload)) else {
-            let (meant, known) = (suggested(workload, known.iter().copied()), known.join(", "));
-            let others = if meant.is_empty() { format!(", only {known}") } else { format!("{meant} (known: {known})") };
-            return Err(usage(format!("{name} does not support the workload {workload}{others}")));
+        let served = supported_workload(name, &real, workload)?;
+        let promises = promises_under(&real, workload);
+
+        let Model { crashes, faulty, settle, .. } = real.description.model;
+        let model = model::Model {
+            links: model::Links::FairLoss,
+            crashes,
+            faulty,
+            timing: model::Timing::PartiallySynchronous,
+            bound_ms: settle / 1_000,
         };
-        let keeps_all = description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete"));
-        let implied = ["survives", "recovers"].into_iter().chain(keeps_all.then_some("acknowledged-survives"));
-        let implied = implied.chain(description.has_tests().then_some(TESTS_PASS));
-        let implied = implied.chain(description.antithesis.as_ref().map(|_| ASSERTIONS_HOLD));
-        let implied = implied.chain(description.has_replicas().then_some(copies::PROPERTY));
-        let promises = description
-            .owed(workload)
-            .chain(description.recordable(workload))
-            .chain(implied)
-            .map(|name| (name.to_owned(), Condition::Always));
-        let (links, timing) = (model::Links::FairLoss, model::Timing::PartiallySynchronous);
-        let Model { crashes, faulty, settle, .. } = description.model;
-        let model = model::Model { links, crashes, faulty, timing, bound_ms: settle / 1_000 };
         Ok(Self {
             name,
             over: variant,
             model,
-            promises: promises.collect(),
+            promises,
             nodes: Nodes::Daemons(real, served),
             transactions: Transactions::default(),
             search: None,
@@ -83,28 +85,29 @@ impl System {
         })
     }
 
-    /// The same for this workload, which decides the promises of a real system.
+    /// Returns the system for this workload, which decides the promises of a real system.
     ///
     /// # Errors
-    /// It has no adapter for that.
+    /// The system's adapter does not support the workload.
     pub fn serving(self, workload: &str) -> Result<Self> {
         match self.nodes {
             Nodes::Daemons(real, _) if !workload.is_empty() => {
-                Ok(Self::described(self.name, self.over, real, workload)?.with_transactions(self.transactions))
+                Ok(Self::from_description(self.name, self.over, real, workload)?.with_transactions(self.transactions))
             }
             _ => Ok(self),
         }
     }
 
-    /// The same with a script in place of its workload and its tests. It still promises what judges the ops that a script records.
+    /// Returns the system with a user's script in place of its workload and its tests. It still promises what judges
+    /// the ops that a script records.
     pub(crate) fn with_script(&self, script: Script, test: Test) -> Result<Self> {
         let Some(real) = self.real() else {
             return Err(usage(format!("{} is not a real system; see `temblor list systems`", self.name)));
         };
-        Self::described(self.name, self.over.clone(), Arc::new(real.with_script(script, test)), workloads::TESTS)
+        Self::from_description(self.name, self.over.clone(), Arc::new(real.with_script(script, test)), workloads::TESTS)
     }
 
-    /// What runs in place of its tests, if anything does.
+    /// The script that runs in place of the system's tests, if there is one.
     pub(crate) fn script(&self) -> Option<&Script> {
         self.real()?.description.script.as_ref()
     }
@@ -132,8 +135,10 @@ impl System {
     /// The templates of the requests, if the description defines the workload.
     pub(super) fn own_requests(&self) -> Vec<RequestTemplate> {
         let Nodes::Daemons(real, workload) = &self.nodes else { return Vec::new() };
-        let own = real.description.own_workload(workload.name).filter(|_| !real.description.is_of_tests(workload.name));
-        own.map(|own| own.templates()).unwrap_or_default()
+        if real.description.is_of_tests(workload.name) {
+            return Vec::new();
+        }
+        real.description.own_workload(workload.name).map(|own| own.templates()).unwrap_or_default()
     }
 
     /// The program that judges these requests, if the description defines the workload.
@@ -142,7 +147,7 @@ impl System {
         real.checker(workload.name, requests).map_err(|why| usage(format!("{}: {why}", self.name)))
     }
 
-    /// The number of nodes that it can have and that is nearest to this one.
+    /// The number of nodes that the system can have and that is nearest to this one.
     pub(crate) fn nearest_size(&self, nodes: u16) -> u16 {
         let Some(Real { description, .. }) = self.real() else { return nodes };
         let main = &description.roles[0];
@@ -151,38 +156,35 @@ impl System {
 
     /// The roles for a history's first line, in the order of their nodes; none if the description has none.
     pub(crate) fn roles(&self, setting: &Setting) -> Vec<NodeRole> {
-        let roles =
-            setting.features.roles.iter().filter(|_| self.real().is_some_and(|real| real.description.has_roles()));
-        // A node that logs messages is a replica, though it gets no requests.
-        let logs = |node: &String| {
-            self.real()
-                .is_some_and(|real| [Key::Broadcast, Key::Deliver].iter().any(|key| real.has_text_on(node, *key)))
-        };
-        let mut roles: Vec<NodeRole> = roles
-            .map(|role| {
-                NodeRole::new(
-                    &role.name,
-                    role.nodes.clone(),
-                    role.serves || role.nodes.iter().any(logs),
-                    role.faulty_max,
-                )
-            })
-            .collect();
+        let Some(real) = self.real().filter(|real| real.description.has_roles()) else { return Vec::new() };
+
+        let mut roles = Vec::new();
+        for role in &setting.features.roles {
+            // A node that logs messages is a replica, though it gets no requests.
+            let is_replica = role.serves
+                || role
+                    .nodes
+                    .iter()
+                    .any(|node| real.has_text_on(node, Key::Broadcast) || real.has_text_on(node, Key::Deliver));
+            roles.push(NodeRole::new(&role.name, role.nodes.clone(), is_replica, role.faulty_max));
+        }
         roles.sort_cold_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
         roles
     }
 
-    /// Checks that it can have these nodes.
+    /// Checks that the system can have these nodes.
     pub(crate) fn check_nodes(&self, names: &[String]) -> Result<()> {
         self.check_pinned_size(names)?;
         let Some(Real { description, .. }) = self.real().filter(|real| real.description.has_roles()) else {
             return self.check_size(names.len());
         };
+
         for (role, setting) in description.roles.iter().zip(description.role_settings(names)) {
-            let (nodes, least, most) =
-                (setting.nodes.len(), role.min_nodes.unwrap_or(1), role.max_nodes.unwrap_or(u16::MAX));
-            let (bound, size) = if nodes < least.into() { ("at least", least) } else { ("at most", most) };
+            let nodes = setting.nodes.len();
+            let least = role.min_nodes.unwrap_or(1);
+            let most = role.max_nodes.unwrap_or(u16::MAX);
             if !(least.into()..=most.into()).contains(&nodes) {
+                let (bound, size) = if nodes < least.into() { ("at least", least) } else { ("at most", most) };
                 let size = counted(size, "node", "nodes");
                 return Err(usage(format!(
                     "{} needs {bound} {size} with the role {}, not {nodes}",
@@ -194,7 +196,7 @@ impl System {
         Ok(())
     }
 
-    /// Checks that it, or its main role, can have so many nodes.
+    /// Checks that the system, or its main role, can have so many nodes.
     pub(crate) fn check_size(&self, nodes: usize) -> Result<()> {
         let nearest = usize::from(self.nearest_size(u16::try_from(nodes).unwrap_or(u16::MAX)));
         let bound = match nearest.cmp(&nodes) {
@@ -205,19 +207,17 @@ impl System {
         Err(usage(format!("{} runs on {bound} {}, not on {nodes}", self.name(), counted(nearest, "node", "nodes"))))
     }
 
-    /// How long its nodes may take until they are ready, in us, if known.
+    /// How long the nodes may take until they are ready, in us, if known.
     pub fn ready_us(&self) -> u64 {
-        let of = |real @ Real { description, .. }: &Real| {
-            let limits = real.longest_check_us();
-            description.adapters().map(|adapter| adapter.ready).chain(limits).fold(description.adapter.ready, u64::max)
-        };
-        self.real().map_or(0, of)
+        let Some(real) = self.real() else { return 0 };
+        let adapter_limits = real.description.adapters().map(|adapter| adapter.ready);
+        adapter_limits.chain(real.longest_check_us()).fold(real.description.adapter.ready, u64::max)
     }
 
-    /// Whether this executor can run it: daemons know nothing of a virtual clock.
+    /// Whether this executor can run the system: daemons know nothing of a virtual clock.
     ///
     /// # Errors
-    /// It can't.
+    /// The system is real, and the executor uses virtual time.
     pub fn runs_on(&self, executor: Executor) -> Result<()> {
         match (self.real(), executor) {
             (None, _) | (_, Executor::Processes) => Ok(()),
@@ -229,7 +229,47 @@ impl System {
     }
 }
 
-/// The command for a real system: each node is a machine, built from the description. The record names its first program.
+/// Looks up a workload, which may be the description's own, and checks that the adapter supports it.
+fn supported_workload(name: &str, real: &Real, workload: &str) -> Result<&'static Workload> {
+    let description = &real.description;
+    let known: Vec<&str> = description.adapter.asks.iter().map(|asked| asked.get_ref().as_str()).collect();
+    let is_own = description.own_workload(workload).is_some() || description.is_of_tests(workload);
+    let found = if is_own { Some(workloads::own(workload)) } else { workloads::find(workload) };
+    if let Some(found) = found
+        && known.contains(&workload)
+    {
+        return Ok(found);
+    }
+
+    let meant = suggested(workload, known.iter().copied());
+    let known = known.join(", ");
+    let others = if meant.is_empty() { format!(", only {known}") } else { format!("{meant} (known: {known})") };
+    Err(usage(format!("{name} does not support the workload {workload}{others}")))
+}
+
+/// The properties to check under a workload: those that the description states, and those that it implies.
+fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
+    let description = &real.description;
+    let mut implied = vec!["survives", "recovers"];
+    if description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete")) {
+        implied.push("acknowledged-survives");
+    }
+    if description.has_tests() {
+        implied.push(TESTS_PASS);
+    }
+    if description.antithesis.is_some() {
+        implied.push(ASSERTIONS_HOLD);
+    }
+    if description.has_replicas() {
+        implied.push(copies::PROPERTY);
+    }
+
+    let stated = description.owed(workload).chain(description.recordable(workload));
+    stated.chain(implied).map(|name| (name.to_owned(), Condition::Always)).collect()
+}
+
+/// Checks that a real system can run here, and returns how to start its nodes, each in a sandbox of its own. `foreign`
+/// is the user's `--bin`, and `probes` says whether programs may be run to inspect them.
 pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
     let real = match foreign {
         Some(NodeCommand { args, env, .. }) if !args.is_empty() || !env.is_empty() => {
@@ -242,6 +282,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
         }
         None => real,
     };
+
     let description = &real.description;
     let has_checks = description.has_tests() || description.has_replicas() || !description.texts().is_empty();
     if description.adapters().next().is_none() && !has_checks {
@@ -250,23 +291,39 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
              `leader` or `deliver`"
         )));
     }
+    check_installed(name, real, probes)?;
+
+    // The record of a run names only the first program.
+    let program = real.first_program().unwrap_or_else(|| PathBuf::from(name));
+    Ok(Launch { program, in_machines: true, real: Some(Arc::clone(real)), ..Launch::default() })
+}
+
+/// Checks that the images and programs of a system are present and usable.
+fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
     real.check_images()?;
+
     let missing = if probes == Probes::Run { real.missing() } else { real.missing_files() };
     if !missing.is_empty() {
         let install = &real.description.install;
         let (is, does, it) = if missing.len() == 1 { ("is", "does", "it") } else { ("are", "do", "them") };
-        let why = match missing.iter().any(|program| program.contains('/')) {
-            _ if !install.is_empty() => format!("{is} not installed\n{TRY}{install}"),
-            true => format!("{does} not exist; build {it} first"),
-            false => format!("{is} not installed"),
+        let why = if !install.is_empty() {
+            format!("{is} not installed\n{TRY}{install}")
+        } else if missing.iter().any(|program| program.contains('/')) {
+            format!("{does} not exist; build {it} first")
+        } else {
+            format!("{is} not installed")
         };
         return Err(usage(format!("{name} needs {}, which {why}", missing.join(", "))));
     }
-    if let Some(obstacle) = real.obstacle().or_else(|| (probes == Probes::Run).then(|| real.wrong_version())?) {
-        return Err(usage(format!("{name} {obstacle}")));
+
+    let mut obstacle = real.obstacle();
+    if obstacle.is_none() && probes == Probes::Run {
+        obstacle = real.wrong_version();
     }
-    let program = real.first_program().unwrap_or_else(|| PathBuf::from(name));
-    Ok(Launch { program, in_machines: true, real: Some(Arc::clone(real)), ..Launch::default() })
+    match obstacle {
+        Some(obstacle) => Err(usage(format!("{name} {obstacle}"))),
+        None => Ok(()),
+    }
 }
 
 /// A real system with the images among the values of an option.
@@ -288,11 +345,13 @@ pub(super) fn chosen_files(
             if real.description.has_images() { "; for an image, include the tag, as in store:latest" } else { "" };
         let file = file
             .ok_or_else(|| usage(format!("the program {} does not exist, or is not a file{hint}", path.display())))?;
+
         let name = name.unwrap_or_else(|| file.file_name().unwrap_or_default().to_string_lossy().into_owned());
         if files.iter().any(|(earlier, _)| *earlier == name) {
             return Err(usage(format!("{option} specifies two files for {name}; a run can use only one")));
         }
-        // A search in PATH would pass over it, and find the installed one.
+
+        // The file must be executable, or a search in PATH would pass over it and find the installed program.
         if real.description.programs.contains(&name) {
             located(&file)?;
         }

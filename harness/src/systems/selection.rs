@@ -1,5 +1,9 @@
-//! A real system under the selection of one plan. A search draws variants and background requests for each run, so a plan may
-//! select more than the system that its command was started with.
+//! Configures a real system (third-party servers, defined by a *description* file) for the run of one plan.
+//!
+//! A *selection* is a named *variant* of the description (its `base`), plus *choices*: `name=value` pairs for settings,
+//! the cluster's size or background requests. Plans and systems store it as text in their field `over`. The user may
+//! *pin* choices, and a search draws the others for each run. So a plan may select more than the system that the
+//! command was started with, and each run reads the description again.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -26,12 +30,12 @@ impl System {
         self.real().map(|real| real.description.selection.clone()).unwrap_or_default()
     }
 
-    /// The same variant with other choices.
+    /// Returns the system with the same variant and other choices.
     pub(crate) fn with_choices(&self, choices: Choices) -> Result<Self> {
         self.selecting(self.selection().with_choices(choices).to_text().as_deref())
     }
 
-    /// The same system under another selection. Its promises and its model stay as they are.
+    /// Returns the system under another selection. Its promises and its model stay as they are.
     fn selecting(&self, over: Option<&str>) -> Result<Self> {
         let Nodes::Daemons(real, workload) = &self.nodes else { return Ok(self.clone()) };
         let real = real.selecting(self.name, over, workload.name)?;
@@ -44,17 +48,19 @@ impl System {
 
     /// Checks that these nodes are as many as a pinned size says.
     pub(super) fn check_pinned_size(&self, nodes: &[String]) -> Result<()> {
-        let (choices, size) = (self.selection().choices, self.main_size(nodes));
-        let name = self.real().and_then(|real| real.description.size_variant());
-        match name.and_then(|name| choices.get_key_value(name)) {
-            Some((name, value)) if *value != size.to_string() => {
-                Err(usage(format!("{name}={value} sets the number of nodes, but --nodes or the plan has {size}")))
-            }
-            _ => Ok(()),
+        let choices = self.selection().choices;
+        let size = self.main_size(nodes);
+        if let Some(name) = self.real().and_then(|real| real.description.size_variant())
+            && let Some(value) = choices.get(name)
+            && *value != size.to_string()
+        {
+            return Err(usage(format!("{name}={value} sets the number of nodes, but --nodes or the plan has {size}")));
         }
+        Ok(())
     }
 
-    /// The value of the drawn size in a run of this plan, if commands or files use it. `--nodes` may have chosen any.
+    /// The choice that states the plan's number of nodes, if commands or files use it and it is not the default. It is
+    /// taken from the plan, because `--nodes` may have chosen any size.
     fn size_choice(&self, plan: &Plan) -> Option<(String, String)> {
         let real = self.real()?;
         let name = real.description.size_variant().filter(|name| real.uses_of_placeholder(name) > 1)?;
@@ -68,32 +74,45 @@ impl System {
         if !self.real().is_some_and(|real| real.description.has_choices() && real.description.script.is_none()) {
             return Ok(selected);
         }
+
         let mut choices = Selection::parse(plan.over.as_deref()).choices;
         choices.extend(self.size_choice(plan));
         let over = self.selection().with_choices(choices).to_text();
-        let mut for_run = |real: &Real| -> Result<Arc<Real>> {
-            let mut real = real.selecting(self.name, over.as_deref(), &plan.workload)?;
-            if !plan.surroundings.closed_loop && !real.description.selected_background(plan.seed).is_empty() {
-                selected.added_nodes = real.description.add_background_roles();
-            }
-            Ok(Arc::new(real))
-        };
+
         if let Nodes::Daemons(real, workload) = &self.nodes {
-            let real = for_run(real)?;
+            let real = self.configure_for_run(real, over.as_deref(), plan, &mut selected.added_nodes)?;
             let over = real.description.selection.to_text();
             selected.system = Cow::Owned(Self { over, nodes: Nodes::Daemons(real, workload), ..self.clone() });
         }
+
+        // The launch command has its own description, and a second one if the run upgrades to a new version.
         let Launch { real, upgrade, .. } = &mut selected.launch;
         for real in real.iter_mut().chain(upgrade.iter_mut().flat_map(|new| &mut new.real)) {
-            // The copies for later runs inherit the identity, once the original has one.
+            // Cache the identity (such as the version) in the original, so that the copies for later runs inherit it.
             real.identity();
-            *real = for_run(real)?;
+            *real = self.configure_for_run(real, over.as_deref(), plan, &mut selected.added_nodes)?;
         }
         Ok(selected)
     }
 
-    /// The selection for a plan that was written for another variant, or another system. The plan keeps its choices if this one
-    /// has them all, except for those that the user has pinned.
+    /// Reads a description under a selection. If the run has background requests, adds the nodes that send them, and
+    /// stores their names in `added_nodes`.
+    fn configure_for_run(
+        &self,
+        real: &Real,
+        selection: Option<&str>,
+        plan: &Plan,
+        added_nodes: &mut Vec<String>,
+    ) -> Result<Arc<Real>> {
+        let mut real = real.selecting(self.name, selection, &plan.workload)?;
+        if !plan.surroundings.closed_loop && !real.description.selected_background(plan.seed).is_empty() {
+            *added_nodes = real.description.add_background_roles();
+        }
+        Ok(Arc::new(real))
+    }
+
+    /// The selection for a plan that was written for another variant, or another system. The plan keeps its choices if
+    /// this one has them all, except for those that the user has pinned.
     pub(crate) fn selection_for(&self, plan: &Plan) -> Option<String> {
         let mut choices = selection_of(plan).choices;
         choices.extend(self.selection().choices);
@@ -101,22 +120,28 @@ impl System {
         system.real().map_or(self.over.clone(), |real| real.description.selection_of_plan(plan.seed).to_text())
     }
 
-    /// The selection of one of its plans with another variant, or with other values for some choices.
+    /// The selection of a plan of this system with another variant, or with other values for some choices.
     pub(crate) fn varied_for(&self, plan: &Plan, variant: &str) -> Result<Option<String>> {
         // Choices alone leave the variant as it is.
-        let is_choice = |part: &str| {
-            let name = part.split_once('=').map_or(part, |(name, _)| name);
-            self.real().is_some_and(|real| real.description.is_choice(name))
+        let has_only_choices = variant.split(Selection::SEPARATOR).all(|part| self.is_choice(part));
+        let over = match self.selection().base {
+            Some(base) if has_only_choices => format!("{base}{}{variant}", Selection::SEPARATOR),
+            _ => variant.to_owned(),
         };
-        let base = self.selection().base.filter(|_| variant.split(Selection::SEPARATOR).all(is_choice));
-        let over = base.map_or(variant.to_owned(), |base| format!("{base}{}{variant}", Selection::SEPARATOR));
         let other = self.selecting(Some(&over))?;
+
         // The new values stay even if they are defaults, because they have to override those in the plan's file.
         let choices = selection_of(plan).choices.into_iter().chain(other.selection().choices);
         Ok(other.with_choices(choices.collect()).unwrap_or(other).selection().to_text())
     }
 
-    /// Its name with the selection of a plan.
+    /// Whether a part of a selection, `name` or `name=value`, is a choice rather than a variant.
+    fn is_choice(&self, part: &str) -> bool {
+        let name = part.split_once('=').map_or(part, |(name, _)| name);
+        self.real().is_some_and(|real| real.description.is_choice(name))
+    }
+
+    /// The system's name with the selection of a plan.
     pub(crate) fn name_in(&self, plan: &Plan) -> String {
         match &plan.over {
             Some(over) if self.real().is_some() => format!("{} {over}", self.name),
@@ -124,7 +149,7 @@ impl System {
         }
     }
 
-    /// Its name without choices. Those don't make it another system.
+    /// The system's name without choices. Those don't make it another system.
     pub(crate) fn base_name(&self) -> String {
         match self.real().map(|real| &real.description.selection.base) {
             Some(Some(variant)) => format!("{} {variant}", self.name),
@@ -137,10 +162,13 @@ impl System {
 /// The selection of a plan, whose description may have changed or be gone.
 pub(crate) fn selection_of(plan: &Plan) -> Selection {
     let mut selection = Selection::parse(plan.over.as_deref());
-    let is_name = |over: &String| {
-        Real::find(&plan.algorithm, None).ok().flatten().is_some_and(|real| real.description.variant.contains_key(over))
-    };
-    if !selection.choices.is_empty() && plan.over.as_ref().is_some_and(is_name) {
+
+    // A text that looks like choices may be the name of a variant.
+    if !selection.choices.is_empty()
+        && let Some(over) = &plan.over
+        && let Ok(Some(real)) = Real::find(&plan.algorithm, None)
+        && real.description.variant.contains_key(over)
+    {
         selection.base.clone_from(&plan.over);
         selection.choices.clear();
     }

@@ -1,4 +1,10 @@
-//! Upgrades: the version that `--upgrade-to` names, and the faults that bring it into a run.
+//! Prepares runs that upgrade nodes from an old version (`--bin`) to a new one (`--upgrade-to`).
+//!
+//! An upgrade is a fault that restarts a node with the new version. This file builds the `Launch` (how to start a node)
+//! for both versions, adds the faults to those that plans are drawn from, and labels the versions for the history.
+//!
+//! For a *real* system (third-party servers, defined by a *description* file), each option replaces programs or
+//! container images of the description. Only the *roles* (groups of like nodes) that use them are upgraded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -53,23 +59,31 @@ impl System {
         let old = real::chosen_files("--bin", described, command.files())?;
         let new = real::chosen_files("--upgrade-to", described, new_files(described, command))?;
         real::with_files(self.name, described, &new)?;
-        // The first file decides which programs come from beside it, and the last one with a name takes that place.
+
+        // The new files are listed twice: the first file decides from which folder sibling programs come, and the last
+        // one with a name wins.
         described.with_programs(&[&new[..], &old, &new].concat())
     }
 
     /// The faults for the planner: those that were chosen, and the upgrade of `command` if it has one.
     ///
     /// # Errors
-    /// Its nodes never restart, or the chosen faults upgrade a role that has no new program.
+    /// The system's nodes never restart, or the chosen faults upgrade a role that has no new program.
     pub(crate) fn with_upgrade(&self, chosen: &[String], command: Option<&NodeCommand>) -> Result<Vec<String>> {
         let Some(command) = command.filter(|command| command.upgrade_to.is_some()) else { return Ok(chosen.to_vec()) };
         self.check_restarts()?;
-        if let Some(action) = self.setting(Vec::new()).features.actions.iter().find(|it| names_upgrade(&it.name)) {
+        if let Some(action) =
+            self.setting(Vec::new()).features.actions.iter().find(|action| names_upgrade(&action.name))
+        {
             return Err(usage(format!("the action {} shadows the fault that upgrades need; rename it", action.name)));
         }
+
+        // Take out the version faults that the user named. They are added back below, once for each role.
         let mut faults = if chosen.is_empty() { self.nemesis() } else { chosen.to_vec() };
         let named: Vec<String> = faults.extract_if(.., |name| names_upgrade(name)).collect();
         faults.retain(|name| name.trim() != "none");
+
+        // `upgrade:ROLE` aims at one role, which must get a new program.
         let roles = self.upgraded_roles(command);
         let aimed: Vec<&str> = named.iter().filter_map(|name| Some(name.trim().split_once(':')?.1)).collect();
         if let Some(role) = aimed.iter().find(|role| !roles.is_empty() && !roles.contains(role)) {
@@ -77,9 +91,13 @@ impl System {
             return Err(usage(format!("an upgrade of {role} would change nothing: the new program is for {roles}")));
         }
         let roles = if aimed.is_empty() { roles } else { aimed };
-        let goes_back = named.iter().any(|name| name.trim().starts_with(DOWNGRADE));
-        for fault in [UPGRADE].into_iter().chain(goes_back.then_some(DOWNGRADE)) {
-            faults.extend(roles.is_empty().then(|| fault.to_owned()));
+
+        let has_downgrade = named.iter().any(|name| name.trim().starts_with(DOWNGRADE));
+        let kinds: &[&str] = if has_downgrade { &[UPGRADE, DOWNGRADE] } else { &[UPGRADE] };
+        for &fault in kinds {
+            if roles.is_empty() {
+                faults.push(fault.to_owned());
+            }
             faults.extend(roles.iter().map(|role| format!("{fault}:{role}")));
         }
         Ok(faults)
@@ -91,13 +109,15 @@ impl System {
         let files = new_files(described, command).into_iter().filter(|(_, value)| !described.takes_as_image(value));
         let mut roles: BTreeSet<&str> =
             files.filter_map(|(name, _)| name).flat_map(|name| described.roles_using(&name)).collect();
-        // The start of a run reports what is wrong with an image.
+
+        // An invalid image is ignored here, because the start of a run reports it.
         if let Ok(new) = real::with_images("--upgrade-to", described, &new_files(described, command)) {
             roles.extend(described.roles_with_other_images(&new));
         }
         roles.into_iter().collect()
     }
 
+    /// Checks that the system's fault model allows the restarts that an upgrade needs.
     fn check_restarts(&self) -> Result<()> {
         if restarts(self.model.crashes) {
             return Ok(());
@@ -110,60 +130,85 @@ impl System {
         Err(usage(format!("an upgrade restarts every node, which the model of {} rules out; {remedy}", self.name())))
     }
 
-    /// If its nodes never restart: a layer over which those of the same algorithm do.
+    /// If the system's nodes never restart: a lower layer (`--over`) with which the same algorithm allows restarts.
     pub(crate) fn restarting_layer(&self) -> Option<&'static str> {
-        let mut same = ALGORITHMS.iter().filter(|it| it.name == self.name && !restarts(self.model.crashes));
+        if restarts(self.model.crashes) {
+            return None;
+        }
+        let mut same = ALGORITHMS.iter().filter(|algorithm| algorithm.name == self.name);
         same.find(|algorithm| restarts(algorithm.model.crashes))?.over
     }
 
-    /// The same for nodes that may be upgraded. Those that echo have nothing to recover, so they can always restart.
+    /// Allows restarts in the model of echo nodes if `command` has an upgrade. They have nothing to recover.
     pub(crate) fn upgradable(mut self, command: Option<&NodeCommand>) -> Self {
-        if self.real().is_none() && self.asks() == Ask::Echo && command.is_some_and(|it| it.upgrade_to.is_some()) {
-            (self.model.crashes, self.model.faulty) = (Crashes::RecoverAfresh, Faulty::All);
+        if self.real().is_none()
+            && self.asks() == Ask::Echo
+            && command.is_some_and(|command| command.upgrade_to.is_some())
+        {
+            self.model.crashes = Crashes::RecoverAfresh;
+            self.model.faulty = Faulty::All;
         }
         self
     }
 }
 
 impl Launch {
-    /// This one, and that of the new version if there is one.
+    /// This launch, and that of the new version if there is one.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.upgrade.as_deref())
     }
 
-    /// The same for a plan: with a new version only if the plan needs it, on the same kind of machine.
+    /// The launch for a plan. It keeps the new version only if the plan or a script may upgrade, and runs it in the
+    /// same way as the old one.
     pub(crate) fn for_plan(&self, plan: &Plan) -> Self {
         let is_scripted = self.real.as_ref().is_some_and(|real| real.description.script.is_some());
-        let new = self.upgrade.as_deref().filter(|_| upgrades(plan) || is_scripted).cloned();
-        let new = new.map(|new| Box::new(Self { in_machines: self.in_machines, log_stderr: self.log_stderr, ..new }));
-        Self { upgrade: new, ..self.clone() }
+        let upgrade = match self.upgrade.as_deref() {
+            Some(new) if upgrades(plan) || is_scripted => {
+                Some(Box::new(Self { in_machines: self.in_machines, log_stderr: self.log_stderr, ..new.clone() }))
+            }
+            _ => None,
+        };
+        Self { upgrade, ..self.clone() }
     }
 
-    /// What the versions `old` and `new` are, for a history: what the system says of itself if that tells them apart, or else a file
-    /// that differs. Empty without an upgrade.
+    /// The labels of the versions `old` and `new`, for a history. Empty without an upgrade.
     pub(crate) fn version_texts(&self) -> Result<BTreeMap<String, String>> {
         let Some(new) = self.upgrade.as_deref() else { return Ok(BTreeMap::new()) };
-        let said = |launch: &Self| Some(launch.real.as_ref()?.identity()["version"].as_str()?.to_owned());
-        let lines = said(self).zip(said(new)).and_then(|(old, new)| first_difference(&old, &new));
-        let texts = match lines.or_else(|| other_images(self.real.as_ref()?, new.real.as_ref()?)) {
-            Some(lines) => lines,
-            None => {
-                let mut files = self.programs().into_iter().zip(new.programs());
-                let (old, new) =
-                    files.find(|(old, new)| old != new).unwrap_or((self.program.clone(), new.program.clone()));
-                [with_hash(old)?, with_hash(new)?]
-            }
-        };
+        let texts = self.distinguishing_labels(new)?;
         Ok(["old", "new"].map(str::to_owned).into_iter().zip(texts).collect())
     }
 
-    /// The digest of each of its images, by the name that the description or the user gave it.
+    /// Labels this version and `new` by the first thing that differs: the reported version, an image, or a program.
+    fn distinguishing_labels(&self, new: &Self) -> Result<[String; 2]> {
+        if let (Some(old), Some(new)) = (self.reported_version(), new.reported_version())
+            && let Some(lines) = first_difference(&old, &new)
+        {
+            return Ok(lines);
+        }
+        if let (Some(old), Some(new)) = (&self.real, &new.real)
+            && let Some(old_image) = image_only_in(old, new)
+            && let Some(new_image) = image_only_in(new, old)
+        {
+            return Ok([old_image, new_image]);
+        }
+
+        let mut files = self.programs().into_iter().zip(new.programs());
+        let (old, new) = files.find(|(old, new)| old != new).unwrap_or((self.program.clone(), new.program.clone()));
+        Ok([with_hash(old)?, with_hash(new)?])
+    }
+
+    /// The output of a real system's `version` command.
+    fn reported_version(&self) -> Option<String> {
+        Some(self.real.as_ref()?.identity()["version"].as_str()?.to_owned())
+    }
+
+    /// The digest of each container image, by the name that the description or the user gave it.
     pub(crate) fn images(&self) -> BTreeMap<String, String> {
         let all = self.real.iter().flat_map(|real| real.image_identities());
         all.filter_map(|(name, image)| Some((name, image["content"].as_str()?.to_owned()))).collect()
     }
 
-    /// The files of its programs.
+    /// The files of the programs that a node runs.
     pub(crate) fn programs(&self) -> Vec<PathBuf> {
         let Some(real) = &self.real else { return vec![self.program.clone()] };
         real.description.programs.iter().filter_map(|name| real.located(name)).collect()
@@ -182,21 +227,22 @@ pub(crate) fn names_upgrade(name: &str) -> bool {
 
 /// Checks that an executor can run the upgrade of `command`, if it has one.
 pub(crate) fn check_executor(command: Option<&NodeCommand>, executor: Executor) -> Result<()> {
-    match command.is_some_and(|command| command.upgrade_to.is_some()) && executor != Executor::Processes {
-        true => Err(usage(format!("an upgrade requires --executor processes, not {}", executor.name()))),
-        false => Ok(()),
+    if command.is_some_and(|command| command.upgrade_to.is_some()) && executor != Executor::Processes {
+        return Err(usage(format!("an upgrade requires --executor processes, not {}", executor.name())));
     }
+    Ok(())
 }
 
 /// Checks that there is a new version if a plan needs one.
 pub(crate) fn check_new_version(plan: &Plan, launch: &Launch) -> Result<()> {
-    match upgrades(plan) && launch.upgrade.is_none() {
-        true => Err(usage("the plan upgrades nodes; pass the new program with --upgrade-to".to_owned())),
-        false => Ok(()),
+    if upgrades(plan) && launch.upgrade.is_none() {
+        return Err(usage("the plan upgrades nodes; pass the new program with --upgrade-to".to_owned()));
     }
+    Ok(())
 }
 
-/// If `command` has a new version: checks that the plan from this file has an upgrade, and lets its run count only if one happens.
+/// If `command` has a new version: checks that the plan from this file has an upgrade, and lets its run count only if
+/// one happens.
 pub(crate) fn require_upgrade(plan: &mut Plan, path: &Path, command: Option<&NodeCommand>) -> Result<()> {
     if command.is_none_or(|command| command.upgrade_to.is_none()) {
         return Ok(());
@@ -215,24 +261,34 @@ fn restarts(crashes: Crashes) -> bool {
     matches!(crashes, Crashes::Recover | Crashes::RecoverAfresh)
 }
 
-/// The files of the new version, each with the name of the program that it replaces. A file of another name, such as `store-2.0`,
-/// replaces what `--bin` does.
+/// The files and images of the new version, each with the name of the program that it replaces.
 fn new_files(described: &Real, command: &NodeCommand) -> Vec<(Option<String>, PathBuf)> {
-    let is_listed = |file: &PathBuf| {
-        described.description.programs.iter().any(|program| file.file_name() == PathBuf::from(program).file_name())
-    };
-    let named = |(name, file): (Option<String>, PathBuf)| {
-        let own = |file: &PathBuf| Some(file.file_name()?.to_string_lossy().into_owned());
-        let name = name.or_else(|| match &command.files()[..] {
-            [(name, _)] if described.takes_as_image(&file) => name.clone(),
-            _ if described.takes_as_image(&file) => None,
-            [(_, old)] if described.takes_as_image(old) => own(&file),
-            [(name, old)] if !is_listed(&file) => name.clone().or_else(|| own(old)),
-            _ => own(&file),
-        });
-        (name, file)
-    };
-    command.new_version().iter().flat_map(NodeCommand::files).map(named).collect()
+    let mut files = command.new_version().map(|new| new.files()).unwrap_or_default();
+    for (name, file) in &mut files {
+        if name.is_none() {
+            *name = replaced_program(described, command, file);
+        }
+    }
+    files
+}
+
+/// Infers which program a new file or image replaces, if the user has not named one.
+fn replaced_program(described: &Real, command: &NodeCommand, new: &Path) -> Option<String> {
+    let is_image = described.takes_as_image(new);
+    let is_listed =
+        described.description.programs.iter().any(|program| new.file_name() == Path::new(program).file_name());
+
+    // An image, or a file with an unknown name such as `store-2.0`, replaces what a single `--bin` does.
+    match &command.files()[..] {
+        [(name, _)] if is_image => name.clone(),
+        _ if is_image => None,
+        [(name, old)] if !is_listed && !described.takes_as_image(old) => name.clone().or_else(|| file_name(old)),
+        _ => file_name(new),
+    }
+}
+
+fn file_name(file: &Path) -> Option<String> {
+    Some(file.file_name()?.to_string_lossy().into_owned())
 }
 
 /// A real system with the images of the new version, and with those of the old one that these leave alone.
@@ -248,18 +304,15 @@ fn first_difference(old: &str, new: &str) -> Option<[String; 2]> {
     old.split("; ").map(short).zip(new.split("; ").map(short)).find(|(old, new)| old != new).map(Into::into)
 }
 
-/// An image that only the old version has, and one that only the new one has, each with the beginning of its digest.
-fn other_images(old: &Real, new: &Real) -> Option<[String; 2]> {
-    let only = |ours: &Real, other: &Real| {
-        let others = other.image_identities();
-        let (name, image) = ours.image_identities().into_iter().find(|(name, _)| !others.contains_key(name))?;
-        let digest = image["content"].as_str()?.trim_start_matches("sha256:");
-        Some(format!("{} ({digest:.8})", abridged(name.rsplit('/').next()?, TEXT_MAX)))
-    };
-    Some([only(old, new)?, only(new, old)?])
+/// Labels an image that `ours` has and `other` lacks, by its name and the beginning of its digest.
+fn image_only_in(ours: &Real, other: &Real) -> Option<String> {
+    let others = other.image_identities();
+    let (name, image) = ours.image_identities().into_iter().find(|(name, _)| !others.contains_key(name))?;
+    let digest = image["content"].as_str()?.trim_start_matches("sha256:");
+    Some(format!("{} ({digest:.8})", abridged(name.rsplit('/').next()?, TEXT_MAX)))
 }
 
-/// `v2/store (5f3a90c1)`
+/// Labels a file by its path and the beginning of its hash: `v2/store (5f3a90c1)`.
 fn with_hash(file: PathBuf) -> Result<String> {
     let facts = info::program(&file)?;
     let here = std::env::current_dir().unwrap_or_default();
