@@ -1,7 +1,8 @@
-//! The buffer of a connection: the frames that wait for the receiver, in order, and those that a fault took out of this order.
+//! Holds the *frames* (whole messages) that wait on one connection of the proxy, and lets faults reorder them.
 //!
-//! A frame that a fault sets aside leaves the order: it only waits for its own time, and later frames pass it. It counts as
-//! overtaken once a later frame has left; only that is evidence of reordering.
+//! Most frames wait in a FIFO queue, each with a [`Label`] that says why. A reordering fault instead *sets a frame
+//! aside*: the frame waits only for its own due time, so later frames can pass it. It counts as *overtaken* once a
+//! later frame has left, since only that is evidence of reordering. Faults are identified by `u32` ids.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +11,17 @@ use super::queue::{After, Gate, Label, Queue};
 /// The frames that wait on one connection.
 #[derive(Debug, Default)]
 pub struct Buffer {
-    order: Queue,
-    /// Frames set aside, by their times, in ns, and their positions among all frames.
+    /// The frames that keep their order.
+    in_order: Queue,
+    /// The frames that are set aside, by their due times in ns and their sequence numbers.
     aside: BTreeMap<(u64, u64), Aside>,
-    /// The responsible faults, by the positions of the frames that no other has overtaken yet.
+    /// For each frame in `aside` that has not been overtaken yet: its sequence number, and the fault that put it there.
     not_overtaken: BTreeMap<u64, u32>,
     /// The size of the frames in `aside`, in bytes.
     aside_bytes: usize,
-    /// The number of runs so far, in order or set aside.
-    places: u64,
-    /// Frames that were set aside and are due.
+    /// The latest sequence number. Each batch of frames gets the next one, whether it is queued or set aside.
+    last_sequence: u64,
+    /// Frames that were set aside and are due. They are written before those of `in_order`.
     leaving: Queue,
     /// The fault of each overtaken frame that has not been reported yet.
     overtaken: Vec<u32>,
@@ -28,9 +30,9 @@ pub struct Buffer {
 /// When a frame that is set aside continues, and the responsible fault.
 #[derive(Clone, Copy, Debug)]
 pub struct Release {
-    /// The fault.
+    /// The id of the fault.
     pub by: u32,
-    /// The moment, ns.
+    /// The due time, in ns since the run began.
     pub due_ns: u64,
 }
 
@@ -42,90 +44,105 @@ struct Aside {
 }
 
 impl Buffer {
-    /// Whether it is empty.
+    /// Whether no frame waits.
     pub fn is_empty(&self) -> bool {
-        self.order.is_empty() && self.leaving.is_empty() && self.aside.is_empty()
+        self.in_order.is_empty() && self.leaving.is_empty() && self.aside.is_empty()
     }
 
     /// The size of the buffer, in bytes: the frames and their metadata.
     pub fn cost(&self) -> usize {
-        self.order.cost() + self.leaving.cost() + self.aside_bytes + self.aside.len() * size_of::<Aside>()
+        self.in_order.cost() + self.leaving.cost() + self.aside_bytes + self.aside.len() * size_of::<Aside>()
     }
 
-    /// Appends a run of whole frames.
-    pub fn push(&mut self, label: Label, run: &[u8]) {
-        self.places += 1;
-        self.order.push(self.places, label, run);
+    /// Appends whole frames to those that keep their order.
+    pub fn push(&mut self, label: Label, batch: &[u8]) {
+        self.last_sequence += 1;
+        self.in_order.push(self.last_sequence, label, batch);
     }
 
     /// Sets a frame aside until it is due.
     pub fn set_aside(&mut self, Release { by, due_ns }: Release, label: Label, frame: &[u8]) {
         let aside = Aside { label, frame: frame.into() };
         self.aside_bytes += frame.len();
-        self.places += 1;
-        self.aside.insert((due_ns, self.places), aside);
-        self.not_overtaken.insert(self.places, by);
+        self.last_sequence += 1;
+        self.aside.insert((due_ns, self.last_sequence), aside);
+        self.not_overtaken.insert(self.last_sequence, by);
     }
 
     /// The bytes to write now; only a part if there are many.
     pub fn due(&mut self, now_ns: u64) -> &[u8] {
-        // A partly written frame is completed first; until then, frames set aside may still be overtaken.
-        let until_ns = if self.order.is_begun() { None } else { Some(now_ns) };
-        while let Some(first) = self.aside.first_entry().filter(|first| Some(first.key().0) <= until_ns) {
-            let place = first.key().1;
-            let Aside { label, frame } = first.remove();
-            self.not_overtaken.remove(&place);
-            self.aside_bytes -= frame.len();
-            self.leaving.push(place, Label { gate: Gate::Open, ..label }, &frame);
-            self.pass(place);
+        // A partly written frame must be completed first. Until then, frames stay aside and may still be overtaken.
+        if !self.in_order.is_mid_write() {
+            self.release_due_frames(now_ns);
         }
-        self.turn().due(now_ns)
+        self.current_queue().due(now_ns)
+    }
+
+    /// Moves the frames whose time has come from `aside` to `leaving`.
+    fn release_due_frames(&mut self, now_ns: u64) {
+        while let Some(first) = self.aside.first_entry() {
+            let (due_ns, sequence) = *first.key();
+            if due_ns > now_ns {
+                break;
+            }
+
+            let Aside { label, frame } = first.remove();
+            self.not_overtaken.remove(&sequence);
+            self.aside_bytes -= frame.len();
+            self.leaving.push(sequence, Label { gate: Gate::Open, ..label }, &frame);
+            self.record_overtaking(sequence);
+        }
     }
 
     /// When the next frame is due, in ns; `None` if there is none or the time is unknown.
     pub fn next_due_ns(&self) -> Option<u64> {
         let aside = self.aside.keys().next().map(|(due_ns, _)| *due_ns);
-        let in_order = [self.order.next_due_ns(), self.leaving.next_due_ns()];
+        let in_order = [self.in_order.next_due_ns(), self.leaving.next_due_ns()];
         in_order.into_iter().chain([aside]).flatten().min()
     }
 
-    /// Records that this many bytes of [`Buffer::due`] were written, and calls `left` for all complete frames. Returns the
-    /// fault of each frame that was overtaken.
-    pub fn advance(&mut self, count: usize, left: impl FnMut(&Label, &[u8])) -> Vec<u32> {
-        self.turn().advance(count, left);
-        self.pass(self.order.left());
+    /// Records that `count` bytes of [`Buffer::due`] were written, and calls `on_written` with the completed batches.
+    /// Returns the fault of each frame that has been overtaken since the last call.
+    pub fn advance(&mut self, count: usize, on_written: impl FnMut(&Label, &[u8])) -> Vec<u32> {
+        self.current_queue().advance(count, on_written);
+        self.record_overtaking(self.in_order.last_written());
         std::mem::take(&mut self.overtaken)
     }
 
-    /// Applies a change of faults: `judge` decides about all frames that a fault delays. Frames set aside can only continue.
-    pub fn reconsider(&mut self, mut judge: impl FnMut(&Label, &[u8]) -> After) {
-        self.order.reconsider(&mut judge);
+    /// Asks `decide` what becomes of each delayed frame, now that a fault has begun or ended. A frame that is set aside
+    /// can only become due at once, or keep waiting.
+    pub fn reconsider(&mut self, mut decide: impl FnMut(&Label, &[u8]) -> After) {
+        self.in_order.reconsider(&mut decide);
+
         let waiting = std::mem::take(&mut self.aside);
-        for ((due_ns, place), aside) in waiting {
-            let due_ns = if judge(&aside.label, &aside.frame) == After::Go { 0 } else { due_ns };
-            self.aside.insert((due_ns, place), aside);
+        for ((due_ns, sequence), aside) in waiting {
+            let due_ns = if decide(&aside.label, &aside.frame) == After::Go { 0 } else { due_ns };
+            self.aside.insert((due_ns, sequence), aside);
         }
     }
 
-    /// Empties the buffer after the connection broke: `left` gets the frames that were written before, `lost` all others.
-    pub fn abandon(&mut self, mut left: impl FnMut(&Label, &[u8]), mut lost: impl FnMut(&Label, &[u8])) {
-        self.leaving.abandon(&mut left, &mut lost);
-        self.order.abandon(&mut left, &mut lost);
+    /// Empties the buffer of a broken connection: `on_written` gets the frames already written, `on_lost` all others.
+    pub fn abandon(&mut self, mut on_written: impl FnMut(&Label, &[u8]), mut on_lost: impl FnMut(&Label, &[u8])) {
+        self.leaving.abandon(&mut on_written, &mut on_lost);
+        self.in_order.abandon(&mut on_written, &mut on_lost);
+
         self.aside_bytes = 0;
         self.not_overtaken.clear();
-        std::mem::take(&mut self.aside).into_values().for_each(|aside| lost(&aside.label, &aside.frame));
+        for aside in std::mem::take(&mut self.aside).into_values() {
+            on_lost(&aside.label, &aside.frame);
+        }
     }
 
-    /// The frame at this position leaves before all frames that are still set aside.
-    fn pass(&mut self, passing: u64) {
+    /// Records that the frame numbered `passing` leaves, and so overtakes all earlier frames that are still set aside.
+    fn record_overtaking(&mut self, passing: u64) {
         while let Some(first) = self.not_overtaken.first_entry().filter(|first| *first.key() < passing) {
             self.overtaken.push(first.remove());
         }
     }
 
-    /// The next source to write from.
-    fn turn(&mut self) -> &mut Queue {
-        if self.leaving.is_empty() { &mut self.order } else { &mut self.leaving }
+    /// The queue to write from next.
+    fn current_queue(&mut self) -> &mut Queue {
+        if self.leaving.is_empty() { &mut self.in_order } else { &mut self.leaving }
     }
 }
 
@@ -153,8 +170,8 @@ mod tests {
         Release { by: 7, due_ns }
     }
 
-    /// Writes everything that is due at this time, `most` bytes at a time. Returns the bytes, and the faults of overtaken
-    /// frames.
+    /// Writes everything that is due at this time, `most` bytes at a time. Returns the bytes, and the faults of
+    /// overtaken frames.
     fn written(buffer: &mut Buffer, now_ns: u64, most: usize) -> (String, Vec<u32>) {
         let (mut bytes, mut overtaken) = (Vec::new(), Vec::new());
         loop {

@@ -1,11 +1,14 @@
-//! A connection: one task that moves frames from the sender's connection to another one to the receiver.
+//! Accepts the proxy's connections, and runs the task that moves each one's *frames* (whole messages).
 //!
-//! The task is a single hand-written future. Whenever something wakes it (bytes, room, a timer, the notifier), it writes frames
-//! that are due, reads new ones, and sleeps again. So a frame needs no task, channel or system call of its own. A sender may
-//! open several connections; each has its own queue and its own order.
+//! A *link* is one ordered pair of nodes, with its faults and counters. For each connection that the sender opens on
+//! it, the proxy dials the receiver. The [`Inlet`] is the sender's socket. The [`Outlet`] is the receiver's, with a
+//! queue of waiting frames. The [`Notifier`] wakes the task when the link's faults change.
 //!
-//! With HTTP, a connection carries requests in one direction and responses in the other, each under the faults of its own link.
-//! In this file, these are two connections on the same two sockets; if one breaks, so does the other.
+//! The task is a single hand-written future. Whenever it wakes, it writes the frames that are due, reads new ones, and
+//! sleeps again. So a frame needs no task, channel or system call of its own.
+//!
+//! With HTTP, responses return on the same two sockets, under the faults of the opposite link. Each direction is then
+//! a [`Connection`] of its own; if one breaks, so does the other.
 
 use std::future::poll_fn;
 use std::os::fd::AsFd as _;
@@ -18,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, Sleep};
 
-use super::half_open::drift;
+use super::half_open::discard_until_break;
 use super::inlet::Inlet;
 use super::link::ProxyLink;
 use super::notifier::{BreakCause, Notifier};
@@ -33,12 +36,15 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     loop {
-        let (network, has_room) = (&link.network, link.network.room.has_more(connections.len()));
+        let network = &link.network;
+        // A link that has used up its share of file descriptors leaves new connections in the listener's backlog.
+        let has_room = network.room.has_more(connections.len());
+
         tokio::select! {
             accepted = listener.accept(), if has_room => match accepted {
                 Ok((stream, _)) => {
                     network.room.take();
-                    // This task limits its own turns; tokio's limit would look like a receiver that does not read.
+                    // That task limits its own turns; tokio's limit would look like a receiver that does not read.
                     connections.spawn_local(tokio::task::unconstrained(carry(Rc::clone(&link), stream)));
                 }
                 Err(_) => {
@@ -46,7 +52,7 @@ pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             },
-            // Other connections may have ended.
+            // Look again soon, since connections on other links may have ended.
             () = tokio::time::sleep(ACCEPT_PAUSE), if !has_room => {}
             Some(ended) = connections.join_next() => {
                 network.room.give_back();
@@ -58,153 +64,174 @@ pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
     }
 }
 
-/// Carries frames from one accepted connection until it ends.
+/// Dials the receiver for an accepted connection, and carries its frames until it ends.
 async fn carry(link: Rc<ProxyLink>, stream: TcpStream) {
     link.count(|tally| tally.connections += 1);
-    let place = Place { notifier: link.enter(), link };
+    let registration = Registration::new(link);
+
+    // Dialling waits until the receiver's address is known, and a fault may break the connection meanwhile.
     let dialled = tokio::select! {
         biased;
-        cause = place.notifier.doomed() => Err(cause),
+        cause = registration.notifier.wait_for_break() => Err(cause),
         // A refused connection is mirrored as a reset.
-        dialled = place.link.target.dial() => dialled.map_err(|_| BreakCause::Down),
+        dialled = registration.link.target.dial() => dialled.map_err(|_| BreakCause::Down),
     };
-    let framing = place.link.network.framing;
-    match (dialled, place.link.back.get().and_then(Weak::upgrade)) {
-        (Err(cause), _) => end(place, Inlet::new(stream, framing), cause).await,
+
+    let framing = registration.link.network.framing;
+    let reverse_link = registration.link.back.get().and_then(Weak::upgrade);
+    match (dialled, reverse_link) {
+        (Err(cause), _) => close_sender(registration, Inlet::new(stream, framing), cause).await,
         (Ok(dialled), None) => {
-            Connection::new(place, Inlet::new(stream, framing), Outlet::new(dialled)).run().await;
+            Connection::new(registration, Inlet::new(stream, framing), Outlet::new(dialled)).run().await;
         }
-        (Ok(dialled), Some(back)) => match (twin(&stream), twin(&dialled)) {
-            (Ok(returning), Ok(answering)) => {
-                let back = Place { notifier: back.enter(), link: back };
-                place.notifier.pair(&back.notifier);
-                let forth = Connection::new(place, Inlet::new(stream, framing), Outlet::one_way(dialled));
-                let back = Connection::new(back, Inlet::new(answering, framing), Outlet::one_way(returning));
-                tokio::join!(forth.run(), back.run());
+        (Ok(dialled), Some(reverse_link)) => match (duplicate(&stream), duplicate(&dialled)) {
+            (Ok(to_sender), Ok(from_receiver)) => {
+                let reverse = Registration::new(reverse_link);
+                registration.notifier.pair(&reverse.notifier);
+
+                let requests = Connection::new(registration, Inlet::new(stream, framing), Outlet::one_way(dialled));
+                let responses =
+                    Connection::new(reverse, Inlet::new(from_receiver, framing), Outlet::one_way(to_sender));
+                tokio::join!(requests.run(), responses.run());
             }
             // Out of descriptors.
-            _ => end(place, Inlet::new(stream, framing), BreakCause::Down).await,
+            _ => close_sender(registration, Inlet::new(stream, framing), BreakCause::Down).await,
         },
     }
 }
 
-/// A second handle of a socket, for the direction back.
-fn twin(stream: &TcpStream) -> std::io::Result<TcpStream> {
-    let twin = std::net::TcpStream::from(stream.as_fd().try_clone_to_owned()?);
-    TcpStream::from_std(twin)
+/// Opens a second handle of a socket, for the opposite direction.
+fn duplicate(stream: &TcpStream) -> std::io::Result<TcpStream> {
+    let descriptor = stream.as_fd().try_clone_to_owned()?;
+    TcpStream::from_std(descriptor.into())
 }
 
-/// Handles a sender's connection without a connection to the receiver.
-async fn end(place: Place, mut inlet: Inlet, cause: BreakCause) {
+/// Resets the sender's socket, once there is no connection to the receiver. A half-open fault hides the break: the
+/// reset comes only when the fault ends, unless the sender has closed its socket by then.
+async fn close_sender(registration: Registration, mut inlet: Inlet, cause: BreakCause) {
     let cause = match cause {
-        BreakCause::HalfOpen(_) => drift(&place, &mut inlet).await,
+        BreakCause::HalfOpen(_) => discard_until_break(&registration, &mut inlet).await,
         cause => Some(cause),
     };
     if let Some(cause) = cause {
-        inlet.reset(&place.link, cause);
+        inlet.reset(&registration.link, cause);
     }
-    place.link.call_watchers();
+    registration.link.call_watchers();
 }
 
-/// A connection's place on its link, released when it ends for any reason.
-pub(super) struct Place {
+/// A connection's entry in its link's list, through which faults reach it. Dropping this removes the entry.
+pub(super) struct Registration {
     pub link: Rc<ProxyLink>,
     pub notifier: Rc<Notifier>,
 }
 
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.link.leave(&self.notifier);
+impl Registration {
+    fn new(link: Rc<ProxyLink>) -> Self {
+        Self { notifier: link.register(), link }
     }
 }
 
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.link.unregister(&self.notifier);
+    }
+}
+
+/// One direction of an established connection.
 struct Connection {
-    place: Place,
+    registration: Registration,
     inlet: Inlet,
     outlet: Outlet,
     timer: Timer,
-    /// Whether the sender must wait.
-    is_pressed: bool,
+    /// Whether reading has paused because the outlet's queue is full.
+    has_back_pressure: bool,
 }
 
 impl Connection {
-    fn new(place: Place, inlet: Inlet, outlet: Outlet) -> Self {
-        Self { place, inlet, outlet, timer: Timer::default(), is_pressed: false }
+    fn new(registration: Registration, inlet: Inlet, outlet: Outlet) -> Self {
+        Self { registration, inlet, outlet, timer: Timer::default(), has_back_pressure: false }
     }
 
+    /// Moves frames until both sides have closed, or the connection breaks.
     async fn run(mut self) {
         let ended = poll_fn(|cx| {
             let polled = self.turn(cx);
-            self.place.link.call_watchers();
+            // Callbacks that waited for a frame may begin a fault, so they run here, where nothing is borrowed.
+            self.registration.link.call_watchers();
             polled
         });
+
         if let Err(cause) = ended.await {
-            self.place.notifier.doom_other();
-            // Waiting frames came before those that have not been read yet.
-            self.outlet.reset(&self.place.link, cause);
-            end(self.place, self.inlet, cause).await;
+            self.registration.notifier.break_other_direction();
+            // Reset the outlet first, so that the losses are recorded in order: its frames precede the unread ones.
+            self.outlet.reset(&self.registration.link, cause);
+            close_sender(self.registration, self.inlet, cause).await;
         }
     }
 
-    /// Does everything that is possible now.
+    /// Does all the work that is possible without blocking. Ready once the connection has closed or must break.
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
-        self.place.notifier.listen(cx);
-        self.heed()?;
-        self.outlet.flush(cx, &self.place.link)?;
+        self.registration.notifier.listen(cx);
+        self.apply_fault_changes()?;
+        self.outlet.flush(cx, &self.registration.link)?;
+
         let mut reads = 0;
         while self.may_read() && self.read(cx)?.is_ready() {
-            self.outlet.flush(cx, &self.place.link)?;
+            self.outlet.flush(cx, &self.registration.link)?;
             reads += 1;
             if reads == TURN_READS {
                 cx.waker().wake_by_ref();
                 break;
             }
         }
+
         self.poll_ends(cx)?;
-        self.timer.set(cx, &self.place.link, self.outlet.next_due_ns());
+        self.timer.set(cx, &self.registration.link, self.outlet.next_due_ns());
         if self.outlet.is_over() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
-    /// Applies changes from control.
-    fn heed(&mut self) -> Result<(), BreakCause> {
-        if !self.place.notifier.take_notification() {
+    /// If the link's faults have changed, releases the frames of those that ended. Fails if the connection must break.
+    fn apply_fault_changes(&mut self) -> Result<(), BreakCause> {
+        if !self.registration.notifier.take_notification() {
             return Ok(());
         }
-        self.outlet.reconsider(&self.place.link);
-        self.place.notifier.cause().map_or(Ok(()), Err)
+        self.outlet.reconsider(&self.registration.link);
+        self.registration.notifier.cause().map_or(Ok(()), Err)
     }
 
-    /// Whether to continue reading. Frames that will be lost take no room, so a full queue does not protect frames from a
-    /// partition.
+    /// Whether to continue reading; also counts each pause. Frames that will be lost take no room, so reading goes on
+    /// while the link drops everything. Otherwise a full queue would protect unread frames from a partition.
     fn may_read(&mut self) -> bool {
-        let link = &self.place.link;
-        let may = self.outlet.has_room(link) || link.loses_all();
-        if !may && !self.is_pressed {
+        let link = &self.registration.link;
+        let has_room = self.outlet.has_room(link) || link.loses_all();
+        if !has_room && !self.has_back_pressure {
             link.count(|tally| tally.back_pressure += 1);
         }
-        self.is_pressed = !may;
-        may && !self.inlet.has_ended()
+        self.has_back_pressure = !has_room;
+        has_room && !self.inlet.has_ended()
     }
 
-    /// Reads once; pending if there is no data.
+    /// Reads once, and hands the completed frames to the outlet. Pending if there is no data.
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
-        let (link, outlet) = (&*self.place.link, &mut self.outlet);
+        let link = &*self.registration.link;
         let mut scratch = link.network.scratch.borrow_mut();
         let count = ready!(self.inlet.poll_read(cx, link, &mut scratch));
-        let mut taken = Ok(());
-        let fed = self.inlet.feed(link, &scratch[..count], |run| {
-            taken = taken.and(outlet.take(cx, link, run));
+
+        // Every batch reaches the outlet, even after an error, so that no frame goes uncounted. The first error wins.
+        let mut forwarded = Ok(());
+        let split = self.inlet.feed(link, &scratch[..count], |batch| {
+            forwarded = forwarded.and(self.outlet.forward(cx, link, batch));
         });
-        Poll::Ready(taken.and(fed))
+        Poll::Ready(forwarded.and(split))
     }
 
-    /// Forwards the end of each side to the other.
+    /// Forwards each side's EOF to the other side.
     fn poll_ends(&mut self, cx: &mut Context<'_>) -> Result<(), BreakCause> {
         if self.inlet.has_ended() {
             self.outlet.shut_when_empty(cx);
         }
         if !self.outlet.has_ended()
-            && let Poll::Ready(ended) = self.outlet.poll_end(cx, &self.place.link)
+            && let Poll::Ready(ended) = self.outlet.poll_end(cx, &self.registration.link)
         {
             ended?;
             self.inlet.close_backward(cx);
@@ -217,6 +244,7 @@ impl Connection {
 #[derive(Default)]
 struct Timer {
     sleep: Option<Pin<Box<Sleep>>>,
+    /// The time for which `sleep` is set, in ns.
     due_ns: u64,
 }
 
@@ -230,6 +258,7 @@ impl Timer {
             sleep.as_mut().reset(at);
             self.due_ns = due_ns;
         }
+
         if sleep.as_mut().poll(cx).is_ready() {
             // It became due after the flush, so flush again.
             cx.waker().wake_by_ref();

@@ -1,6 +1,7 @@
-//! Counters for the frames of a link and their fates.
+//! Counts what the proxy did with the *frames* (whole messages) on each *link* (ordered pair of nodes).
 //!
-//! Always, `frames_in + doubled = frames_out + dropped + down + reset +` the waiting frames.
+//! The sum over all links goes into `run.json`. Every frame is accounted for:
+//! `frames_in + doubled = frames_out + dropped + down + reset + waiting`, where `waiting` frames are still queued.
 
 use serde::Serialize;
 
@@ -9,15 +10,15 @@ use super::residence::{Residence, ResidenceSummary};
 /// The counters of one link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkCounters {
-    /// In numbers.
+    /// The counts of connections, frames and bytes.
     pub tally: LinkTotals,
-    /// The delay of frames that neither a fault nor the receiver delayed: the proxy's own slowness.
+    /// A histogram of the delay of frames that neither a fault nor the receiver delayed: the proxy's own slowness.
     pub own: Residence,
     /// The delay of frames that a fault delayed, and of those behind them.
     pub kept: Residence,
 }
 
-/// Numbers of one link. Bytes count LFs.
+/// The counts of one link. Sizes include the LF that ends a frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LinkTotals {
     /// Connections that the sender opened.
@@ -26,19 +27,19 @@ pub struct LinkTotals {
     pub resets: u64,
     /// Whole frames from the sender.
     pub frames_in: u64,
-    /// Their bytes.
+    /// The size of `frames_in`, in bytes.
     pub bytes_in: u64,
     /// Frames written to the receiver, second copies included.
     pub frames_out: u64,
-    /// Their bytes.
+    /// The size of `frames_out`, in bytes.
     pub bytes_out: u64,
     /// Frames lost by a fault.
     pub dropped: u64,
-    /// Frames that a fault held.
+    /// Frames that a partition held back, to release them when it ends.
     pub held: u64,
     /// Frames that a fault delayed.
     pub delayed: u64,
-    /// Second copies.
+    /// Second copies of frames, made by a fault.
     pub doubled: u64,
     /// Frames that a fault set aside and a later frame overtook.
     pub overtaken: u64,
@@ -65,7 +66,7 @@ pub struct LinkTotals {
 pub struct NetworkTotals {
     /// How many links there are.
     pub links: usize,
-    /// The sum of their numbers.
+    /// The sum of all links' counts.
     pub totals: LinkTotals,
     /// The delay of frames that neither a fault nor a receiver delayed.
     pub residence: ResidenceSummary,
@@ -74,43 +75,39 @@ pub struct NetworkTotals {
 }
 
 impl LinkCounters {
-    /// Sums up.
+    /// Adds the counters of another link.
     pub fn merge(&mut self, other: &Self) {
         self.tally.merge(&other.tally);
         self.own.merge(&other.own);
         self.kept.merge(&other.kept);
     }
 
-    /// The summary for `links` links.
+    /// Summarizes these counters, which are the sum over `links` links.
     pub fn facts(&self, links: usize) -> NetworkTotals {
-        let (residence, residence_kept) = (self.own.summary(), self.kept.summary());
-        NetworkTotals { links, totals: self.tally, residence, residence_kept }
+        NetworkTotals { links, totals: self.tally, residence: self.own.summary(), residence_kept: self.kept.summary() }
     }
 }
 
 impl LinkTotals {
     fn merge(&mut self, other: &Self) {
-        let mine = [
-            (&mut self.connections, other.connections),
-            (&mut self.resets, other.resets),
-            (&mut self.frames_in, other.frames_in),
-            (&mut self.bytes_in, other.bytes_in),
-            (&mut self.frames_out, other.frames_out),
-            (&mut self.bytes_out, other.bytes_out),
-            (&mut self.dropped, other.dropped),
-            (&mut self.held, other.held),
-            (&mut self.delayed, other.delayed),
-            (&mut self.doubled, other.doubled),
-            (&mut self.overtaken, other.overtaken),
-            (&mut self.down, other.down),
-            (&mut self.reset, other.reset),
-            (&mut self.torn, other.torn),
-            (&mut self.oversized, other.oversized),
-            (&mut self.stalled, other.stalled),
-            (&mut self.back_pressure, other.back_pressure),
-            (&mut self.backward_bytes, other.backward_bytes),
-            (&mut self.accept_errors, other.accept_errors),
-        ];
-        mine.into_iter().for_each(|(mine, other)| *mine += other);
+        self.connections += other.connections;
+        self.resets += other.resets;
+        self.frames_in += other.frames_in;
+        self.bytes_in += other.bytes_in;
+        self.frames_out += other.frames_out;
+        self.bytes_out += other.bytes_out;
+        self.dropped += other.dropped;
+        self.held += other.held;
+        self.delayed += other.delayed;
+        self.doubled += other.doubled;
+        self.overtaken += other.overtaken;
+        self.down += other.down;
+        self.reset += other.reset;
+        self.torn += other.torn;
+        self.oversized += other.oversized;
+        self.stalled += other.stalled;
+        self.back_pressure += other.back_pressure;
+        self.backward_bytes += other.backward_bytes;
+        self.accept_errors += other.accept_errors;
     }
 }

@@ -1,8 +1,11 @@
-//! Frames: splits a stream of bytes into whole frames, and finds the key that names a frame's protocol step.
+//! Splits a TCP stream into *frames*, the whole messages on which the proxy's faults act, and finds their keys.
 //!
-//! TCP delivers bytes in arbitrary pieces. Regardless of the pieces, the runs of whole frames together are the stream up to the
-//! end of its last frame; the rest waits. Nothing here parses JSON: in a JSON string, a newline is `\n` and a quote is `\"`, so
-//! simple byte searches are reliable.
+//! A frame is a line or an HTTP message, and a *batch* is a slice of consecutive whole frames. However TCP cuts the
+//! stream, the batches add up to the stream up to the end of its last frame; the rest waits.
+//!
+//! A frame usually holds a JSON *envelope* that ends like `"key":"relay/17","body":{...}}`. The *key* names a step of
+//! the nodes' protocol, so that plans and traces can refer to it. Nothing here parses JSON: in a JSON string, a
+//! newline is `\n` and a quote is `\"`, so simple byte searches are reliable.
 
 use std::sync::LazyLock;
 
@@ -16,13 +19,14 @@ pub const LINE_MAX: usize = 16 << 20;
 /// The memory that a splitter keeps between frames, in bytes.
 const PARTIAL_KEPT: usize = 64 << 10;
 
-/// Created once, because creating it takes longer than a search.
+/// Finds an envelope's body. Created once, because creating it takes longer than a search.
 static BODY: LazyLock<memmem::Finder<'static>> = LazyLock::new(|| memmem::Finder::new(b"\"body\":"));
 
 /// Splits one stream into frames, and keeps the beginning of an incomplete one.
 #[derive(Debug, Default)]
 pub struct Splitter {
     framing: FrameFormat,
+    /// The bytes since the end of the last whole frame.
     partial: Vec<u8>,
 }
 
@@ -36,25 +40,29 @@ impl Splitter {
         Self { framing, partial: Vec::new() }
     }
 
-    /// Takes the next bytes of the stream and calls `each` with every run of complete frames: at most one for a frame that
-    /// began earlier, and one for the rest.
+    /// Consumes the next bytes of the stream, and calls `each` with up to two batches: one for a frame that began
+    /// earlier, and one for the other frames that are complete.
     pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), Oversized> {
         if self.framing == FrameFormat::Http {
             return self.feed_http(bytes, each);
         }
+
+        // Complete the line that an earlier call began.
         if !self.partial.is_empty() {
-            let Some(end) = memchr(b'\n', bytes) else { return self.keep(bytes) };
+            let Some(end) = memchr(b'\n', bytes) else { return self.extend_partial(bytes) };
             let (last, rest) = bytes.split_at(end + 1);
-            self.keep(last)?;
+            self.extend_partial(last)?;
             each(&self.partial);
-            self.forget();
+            self.clear_partial();
             bytes = rest;
         }
+
+        // Whole lines are passed on without a copy.
         let whole = memrchr(b'\n', bytes).map_or(0, |end| end + 1);
         if whole > 0 {
             each(&bytes[..whole]);
         }
-        self.keep(&bytes[whole..])
+        self.extend_partial(&bytes[whole..])
     }
 
     /// Whether the stream is in the middle of a frame.
@@ -62,6 +70,7 @@ impl Splitter {
         !self.partial.is_empty()
     }
 
+    /// Implements [`Self::feed`] for HTTP. The messages before a malformed one are still passed on.
     fn feed_http(&mut self, bytes: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), Oversized> {
         self.partial.extend_from_slice(bytes);
         let mut whole = 0;
@@ -72,6 +81,7 @@ impl Splitter {
                 Err(Malformed) => break Err(Oversized),
             }
         };
+
         if whole > 0 {
             each(&self.partial[..whole]);
             self.partial.drain(..whole);
@@ -80,7 +90,7 @@ impl Splitter {
         checked
     }
 
-    fn keep(&mut self, bytes: &[u8]) -> Result<(), Oversized> {
+    fn extend_partial(&mut self, bytes: &[u8]) -> Result<(), Oversized> {
         if self.partial.len() + bytes.len() > LINE_MAX {
             return Err(Oversized);
         }
@@ -88,21 +98,23 @@ impl Splitter {
         Ok(())
     }
 
-    fn forget(&mut self) {
+    fn clear_partial(&mut self) {
         self.partial.clear();
         self.partial.shrink_to(PARTIAL_KEPT);
     }
 }
 
-/// The frames in a run, each with its LF if it is a line.
-pub fn each(framing: FrameFormat, run: &[u8]) -> impl Iterator<Item = &[u8]> {
+/// The frames in a batch, each with its LF if it is a line.
+pub fn each(framing: FrameFormat, batch: &[u8]) -> impl Iterator<Item = &[u8]> {
     assert!(
-        framing == FrameFormat::Http || run.last().is_none_or(|last| *last == b'\n'),
+        framing == FrameFormat::Http || batch.last().is_none_or(|last| *last == b'\n'),
         "a run ends with a whole frame"
     );
-    let (mut begin, mut ends) = (0, memchr_iter(b'\n', run));
+    let mut begin = 0;
+    let mut ends = memchr_iter(b'\n', batch);
+
     std::iter::from_fn(move || {
-        let rest = &run[begin..];
+        let rest = &batch[begin..];
         let length = match framing {
             FrameFormat::Lines => ends.next()? + 1 - begin,
             FrameFormat::Http if rest.is_empty() => return None,
@@ -113,19 +125,19 @@ pub fn each(framing: FrameFormat, run: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// The number of frames in a run.
-pub fn count(framing: FrameFormat, run: &[u8]) -> u64 {
+/// The number of frames in a batch.
+pub fn count(framing: FrameFormat, batch: &[u8]) -> u64 {
     match framing {
-        FrameFormat::Lines => memchr_iter(b'\n', run).count() as u64,
-        FrameFormat::Http => each(framing, run).count() as u64,
+        FrameFormat::Lines => memchr_iter(b'\n', batch).count() as u64,
+        FrameFormat::Http => each(framing, batch).count() as u64,
     }
 }
 
-/// The frame's key: the one directly before the envelope's body (`"key":"relay/17","body":`), otherwise the hash of its body,
-/// written in hex into `hex`. For an HTTP message, the envelope is its body.
+/// The frame's key: the one directly before the envelope's body (`"key":"relay/17","body":`), or else the hash of the
+/// body, which is written into `hex`. In an HTTP message, the envelope is the HTTP body.
 pub fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
     let body = BODY.find(frame);
-    if let Some(own) = body.and_then(|at| own_key(&frame[..at])) {
+    if let Some(own) = body.and_then(|at| explicit_key(&frame[..at])) {
         return own;
     }
     write_hex(of_bytes(body_of(frame, body)), hex);
@@ -142,18 +154,24 @@ pub fn body(frame: &[u8]) -> &[u8] {
     BODY.find(frame).map_or(&[], |at| body_of(frame, Some(at)).trim_ascii())
 }
 
-/// The key at the end of `head`, the part before the body; spaces are allowed. Keys with characters that JSON escapes are not
-/// accepted, because they would have two spellings.
-fn own_key(head: &[u8]) -> Option<&[u8]> {
+/// The key at the end of `head`, the part of an envelope before the body. Keys with characters that JSON escapes are
+/// not accepted, because they would have two spellings.
+fn explicit_key(head: &[u8]) -> Option<&[u8]> {
+    // Match `"key": "VALUE",` from right to left, with optional spaces.
     let text = head.trim_ascii_end().strip_suffix(b",")?.trim_ascii_end().strip_suffix(b"\"")?;
     let begin = memrchr(b'"', text)?;
     let name = text[..begin].trim_ascii_end().strip_suffix(b":")?.trim_ascii_end();
-    let key = name.ends_with(b"\"key\"").then_some(&text[begin + 1..])?;
+    if !name.ends_with(b"\"key\"") {
+        return None;
+    }
+
+    let key = &text[begin + 1..];
     let plain = key.iter().all(|byte| *byte >= b' ' && *byte != b'\\' && *byte != 0x7F);
     (plain && std::str::from_utf8(key).is_ok()).then_some(key)
 }
 
 /// The bytes of the body, up to the envelope's closing brace; the whole line if it is not an envelope.
+/// `body` is the offset of `"body":` in the frame.
 fn body_of(frame: &[u8], body: Option<usize>) -> &[u8] {
     let line = frame.trim_ascii_end();
     match body {
@@ -192,9 +210,9 @@ mod tests {
                     break;
                 }
                 let (piece, behind) = rest.split_at((*cut).min(rest.len()));
-                splitter.feed(piece, |run| {
-                    assert_eq!(each(Lines, run).count() as u64, count(Lines, run));
-                    frames.extend(each(Lines, run).map(<[u8]>::to_vec));
+                splitter.feed(piece, |batch| {
+                    assert_eq!(each(Lines, batch).count() as u64, count(Lines, batch));
+                    frames.extend(each(Lines, batch).map(<[u8]>::to_vec));
                 }).unwrap();
                 rest = behind;
             }
@@ -223,9 +241,9 @@ mod tests {
         for piece in 1..stream.len() {
             let (mut splitter, mut frames) = (Splitter::new(Http), Vec::new());
             for bytes in stream.as_bytes().chunks(piece) {
-                let taken = splitter.feed(bytes, |run| {
-                    assert_eq!(each(Http, run).count() as u64, count(Http, run));
-                    frames.extend(each(Http, run).map(|frame| String::from_utf8(frame.to_vec()).unwrap()));
+                let taken = splitter.feed(bytes, |batch| {
+                    assert_eq!(each(Http, batch).count() as u64, count(Http, batch));
+                    frames.extend(each(Http, batch).map(|frame| String::from_utf8(frame.to_vec()).unwrap()));
                 });
                 taken.unwrap();
             }
@@ -238,7 +256,7 @@ mod tests {
     #[test]
     fn what_is_no_http_is_refused_behind_the_messages_in_front_of_it() {
         let (mut splitter, mut seen) = (Splitter::new(Http), 0);
-        let fed = splitter.feed(b"GET / HTTP/1.1\r\n\r\n{\"src\":1}\n", |run| seen += count(Http, run));
+        let fed = splitter.feed(b"GET / HTTP/1.1\r\n\r\n{\"src\":1}\n", |batch| seen += count(Http, batch));
         assert_eq!((fed, seen), (Err(Oversized), 1));
     }
 

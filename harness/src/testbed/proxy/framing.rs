@@ -1,7 +1,7 @@
-//! Framing: how to split the bytes of a connection into frames.
+//! Defines a *frame*, the unit that the proxy forwards, drops or delays, and finds where an HTTP frame ends.
 //!
-//! Normally a frame is a line. With HTTP, it is one whole request or response (RFC 9112), so a fault never separates a head
-//! from its body, and a client gets nothing of a lost response.
+//! Normally a frame is a line. With HTTP, it is one whole request or response (RFC 9112), so a fault never separates
+//! a head from its body, and a client gets nothing of a lost response.
 
 use super::frames::LINE_MAX;
 
@@ -14,7 +14,8 @@ pub enum FrameFormat {
     /// A line with its LF; a connection has one direction.
     #[default]
     Lines,
-    /// An HTTP/1.1 request or response with a `Content-Length`; responses come back on the connection of their requests.
+    /// An HTTP/1.1 request or response with a `Content-Length`; responses come back on the connection of their
+    /// requests.
     Http,
 }
 
@@ -25,10 +26,10 @@ pub struct Malformed;
 /// The length of the HTTP message at the beginning of `bytes`; `None` if it is incomplete.
 ///
 /// # Errors
-/// It is neither a request nor a response, is longer than a frame may be, or does not say how long it is: `chunked`, or a
-/// response that ends with its connection.
+/// The message is neither a request nor a response, is longer than a frame may be, or does not state its length: it is
+/// `chunked`, or a response that ends with its connection.
 pub fn http_message(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
-    let Some(head) = head(bytes)? else {
+    let Some(head) = parse_head(bytes)? else {
         return if bytes.len() > LINE_MAX { Err(Malformed) } else { Ok(None) };
     };
     let length = head.length.checked_add(head.body).filter(|length| *length <= LINE_MAX).ok_or(Malformed)?;
@@ -41,29 +42,37 @@ struct Head {
     body: usize,
 }
 
-fn head(bytes: &[u8]) -> Result<Option<Head>, Malformed> {
+/// Parses the start line and header fields at the beginning of `bytes`; `None` if they are incomplete.
+fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Malformed> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
+    // Fewer than five bytes may have arrived.
     let is_response = bytes.starts_with(&b"HTTP/"[..bytes.len().min(5)]);
-    let (parsed, bodiless) = if is_response {
+    let (parsed, may_omit_length) = if is_response {
         let mut response = httparse::Response::new(&mut fields);
         let parsed = response.parse(bytes).map_err(|_| Malformed)?;
+        // Responses with these codes never have a body.
         (parsed, response.code.is_some_and(|code| code < 200 || code == 204 || code == 304))
     } else {
         // A request without a length has no body.
         (httparse::Request::new(&mut fields).parse(bytes).map_err(|_| Malformed)?, true)
     };
     let httparse::Status::Complete(length) = parsed else { return Ok(None) };
-    let (mut body, mut chunked) = (None, false);
+
+    let mut body = None;
+    let mut chunked = false;
     for field in fields.iter().take_while(|field| **field != httparse::EMPTY_HEADER) {
         chunked |= field.name.eq_ignore_ascii_case("transfer-encoding");
         if field.name.eq_ignore_ascii_case("content-length") {
             body = Some(std::str::from_utf8(field.value).ok().and_then(|text| text.parse().ok()).ok_or(Malformed)?);
         }
     }
+
+    if chunked {
+        return Err(Malformed);
+    }
     match body {
-        _ if chunked => Err(Malformed),
         Some(body) => Ok(Some(Head { length, body })),
-        None if bodiless => Ok(Some(Head { length, body: 0 })),
+        None if may_omit_length => Ok(Some(Head { length, body: 0 })),
         None => Err(Malformed),
     }
 }

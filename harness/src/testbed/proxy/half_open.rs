@@ -1,43 +1,53 @@
-//! Half-open connections. The proxy has closed the receiver's side; the sender's side stays open, but everything that it sends
-//! is lost. When the fault ends, the sender sees a reset, as from a host that has forgotten the connection.
+//! Runs a connection of the proxy that a fault has left half open.
+//!
+//! The proxy has closed the receiver's socket. The sender's socket, the [`Inlet`], stays open, but every *frame* (whole
+//! message) from it is lost. When the fault ends, the sender sees a reset, as from a host that has forgotten the
+//! connection. The [`Registration`] has the *link* (pair of nodes) that counts the losses, and the notifier that
+//! reports the end of the fault.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-use super::connection::Place;
+use super::connection::Registration;
 use super::inlet::Inlet;
 use super::notifier::BreakCause;
 
 /// The number of reads before other tasks get their turn.
 const TURN_READS: usize = 16;
 
-/// Discards what the sender writes, until the connection breaks (returns the cause) or the sender closes it (`None`).
-pub async fn drift(place: &Place, inlet: &mut Inlet) -> Option<BreakCause> {
+/// Discards what the sender writes. Returns why the caller must reset the connection; `None` if the sender closed it.
+pub async fn discard_until_break(registration: &Registration, inlet: &mut Inlet) -> Option<BreakCause> {
     poll_fn(|cx| {
-        place.notifier.listen(cx);
-        let polled = turn(place, inlet, cx);
-        place.link.call_watchers();
+        registration.notifier.listen(cx);
+        let polled = turn(registration, inlet, cx);
+        // A plan may wait for a certain frame to be sent, even if that frame is lost.
+        registration.link.call_watchers();
         polled
     })
     .await
 }
 
-fn turn(place: &Place, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<BreakCause>> {
-    let link = &*place.link;
+/// Reads and discards the available frames, with at most [`TURN_READS`] reads.
+fn turn(registration: &Registration, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<BreakCause>> {
+    let link = &*registration.link;
     for _ in 0..TURN_READS {
-        if let Some(cause) = place.notifier.doom_cause() {
+        if let Some(cause) = registration.notifier.break_cause() {
             return Poll::Ready(Some(cause));
         }
+
         let mut scratch = link.network.scratch.borrow_mut();
         let Poll::Ready(count) = inlet.poll_read(cx, link, &mut scratch) else { return Poll::Pending };
         if inlet.has_ended() {
             return Poll::Ready(None);
         }
-        let Some(fault) = place.notifier.half_open() else { return Poll::Ready(Some(BreakCause::Down)) };
-        if let Err(cause) = inlet.feed(link, &scratch[..count], |run| link.forget(run, fault)) {
+
+        let Some(fault) = registration.notifier.half_open() else { return Poll::Ready(Some(BreakCause::Down)) };
+        if let Err(cause) = inlet.feed(link, &scratch[..count], |batch| link.drop_half_open(batch, fault)) {
             return Poll::Ready(Some(cause));
         }
     }
+
+    // There may be more to read: yield to the other tasks, and come back.
     cx.waker().wake_by_ref();
     Poll::Pending
 }

@@ -1,4 +1,8 @@
-//! The inlet: the sender's side of a connection.
+//! The inlet: the socket from which the proxy reads what a node sends on one connection.
+//!
+//! The inlet splits the bytes into *frames* (whole messages), and reports them to the *link*, which keeps the faults
+//! and counters of this sender and receiver. A frame that the end of the connection cuts short is counted as *torn*,
+//! and is never forwarded.
 
 use std::os::fd::AsRawFd as _;
 use std::pin::Pin;
@@ -18,7 +22,7 @@ pub const READ_MAX: usize = 64 << 10;
 /// The number of reads from a broken connection. temblor does not wait for a sender that writes faster.
 const LAST_READS: usize = 256;
 
-/// The sender's side.
+/// The sender's socket, with the incomplete frame that was last read from it.
 #[derive(Debug)]
 pub struct Inlet {
     stream: TcpStream,
@@ -51,7 +55,7 @@ impl Inlet {
         Poll::Ready(count)
     }
 
-    /// Takes the next bytes, and calls `each` with every run of complete frames.
+    /// Splits bytes that were just read into frames, counts them, and calls `each` with every batch of whole frames.
     pub fn feed(
         &mut self,
         link: &ProxyLink,
@@ -69,45 +73,50 @@ impl Inlet {
         })
     }
 
-    /// The receiver has closed its side, and the sender must see the same.
+    /// Sends EOF to the sender, to pass on that the receiver has closed its side.
     pub fn close_backward(&mut self, cx: &mut Context<'_>) {
         // Shutting down a socket never blocks, and errors of a broken one show up elsewhere.
         let _ = Pin::new(&mut self.stream).poll_shutdown(cx);
     }
 
-    /// The connection breaks: everything that the sender has written is lost, and it sees a reset.
+    /// Breaks the connection: the unread frames are recorded as lost, and the sender sees a reset.
     pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
+        // An oversized frame has been counted already, and the stream can't be split beyond it.
         if cause != BreakCause::Oversized {
-            self.lose_the_rest(link, cause);
+            self.lose_unread_frames(link, cause);
+            self.count_torn_frame(link);
         }
-        link.count(|tally| {
-            tally.resets += 1;
-            tally.torn += u64::from(self.splitter.is_inside_a_frame() && cause != BreakCause::Oversized);
-        });
-        // An error means that the connection is already closed.
+        link.count(|tally| tally.resets += 1);
+
+        // With zero linger, closing the socket sends RST. An error means that the connection is already closed.
         let _ = self.stream.set_zero_linger();
     }
 
-    /// Reads directly from the kernel, because tokio's information may be older than the bytes.
-    fn lose_the_rest(&mut self, link: &ProxyLink, cause: BreakCause) {
+    /// Records the frames that are still in the socket as lost. This reads directly from the kernel, because tokio may
+    /// not know yet that the socket is readable.
+    fn lose_unread_frames(&mut self, link: &ProxyLink, cause: BreakCause) {
         let mut scratch = link.network.scratch.borrow_mut();
         for _ in 0..LAST_READS {
             let count = match recv(self.stream.as_raw_fd(), &mut scratch, MsgFlags::MSG_DONTWAIT) {
                 Ok(0) | Err(_) => return,
                 Ok(count) => count,
             };
-            let lost = |run: FrameBatch<'_>| link.lose(run, cause);
-            if self.feed(link, &scratch[..count], lost).is_err() {
+            if self.feed(link, &scratch[..count], |batch| link.lose(batch, cause)).is_err() {
                 return;
             }
         }
     }
 
+    /// Handles the sender's EOF. An incomplete frame is discarded, so that a later reset does not count it again.
     fn end(&mut self, link: &ProxyLink) {
         self.has_ended = true;
+        self.count_torn_frame(link);
+        self.splitter = Splitter::new(link.network.framing);
+    }
+
+    fn count_torn_frame(&self, link: &ProxyLink) {
         if self.splitter.is_inside_a_frame() {
             link.count(|tally| tally.torn += 1);
         }
-        self.splitter = Splitter::new(link.network.framing);
     }
 }

@@ -1,8 +1,12 @@
-//! A link: one ordered pair of nodes. It decides the fate of frames and counts them.
+//! A *link* of the proxy: one ordered pair of nodes. It applies faults to *frames* (whole messages) and counts them.
 //!
-//! Control and connections meet here. Control changes the state in one step and notifies it the notifiers of the connections; a
-//! connection asks about each frame that it reads. Neither ever waits for the other, so a heal can't hang because of a paused
-//! receiver, and the state is never borrowed across an `await`.
+//! The executor begins and ends faults, which are identified by `u32` ids. Each such call changes the link's state in
+//! one step, and wakes the link's connections through their [`Notifier`]s. A connection asks the link about each frame
+//! that it reads. Neither side waits for the other, so a heal can't hang because of a paused receiver, and the state
+//! is never borrowed across an `await`.
+//!
+//! A frame's outcome is recorded in three places: the link's counters, the *trace* (a log with a line for each frame),
+//! and the *hits* of the responsible fault, which show that the fault had an effect.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
@@ -29,7 +33,7 @@ pub struct SharedState {
     pub seed: u64,
     /// The run's clock.
     pub clock: RunClock,
-    /// The trace.
+    /// The log of all frames.
     pub trace: Trace,
     /// The buffer for every read; its content is processed before anything else runs.
     pub scratch: RefCell<Vec<u8>>,
@@ -39,13 +43,13 @@ pub struct SharedState {
     pub panicked: Cell<bool>,
     /// The format of a frame.
     pub framing: FrameFormat,
-    /// The number of connections on all links.
+    /// The number of connections on all links, and its limit.
     pub room: Room,
 }
 
 impl SharedState {
-    fn count(&self, run: &[u8]) -> u64 {
-        frames::count(self.framing, run)
+    fn count_frames(&self, batch: &[u8]) -> u64 {
+        frames::count(self.framing, batch)
     }
 }
 
@@ -58,7 +62,7 @@ pub struct FrameBatch<'r> {
     pub in_ns: u64,
 }
 
-/// How frames left.
+/// When and how frames were written to the receiver.
 #[derive(Clone, Copy, Debug)]
 pub struct Departure {
     /// When they were written, in ns.
@@ -72,7 +76,7 @@ pub struct Departure {
 pub struct LinkEnd<'n> {
     /// The node's position.
     pub at: usize,
-    /// Its name.
+    /// The node's name.
     pub name: &'n str,
 }
 
@@ -88,10 +92,13 @@ pub struct ProxyLink {
     pub network: Rc<SharedState>,
     /// The opposite link, if a connection carries frames in both directions.
     pub back: OnceCell<Weak<ProxyLink>>,
+    /// The two nodes' names, formatted for a line of the trace.
     ends: Box<[u8]>,
     state: RefCell<State>,
+    /// One notifier for each open connection.
     notifiers: RefCell<Vec<Rc<Notifier>>>,
-    seen: RefCell<Vec<FrameCallback>>,
+    /// The callbacks whose frames have arrived, until [`Self::call_watchers`] runs them.
+    due_callbacks: RefCell<Vec<FrameCallback>>,
 }
 
 /// The function to call when a watched frame arrives.
@@ -99,12 +106,13 @@ pub type FrameCallback = Box<dyn FnOnce()>;
 
 #[derive(Default)]
 struct State {
+    /// The faults in force, with the effects that each has had.
     policy: Policy,
     watches: Vec<Watch>,
     counters: LinkCounters,
 }
 
-/// A frame anchor.
+/// A callback that waits for a frame with a certain *key*, the name of a protocol step such as `relay/17`.
 struct Watch {
     key: Box<[u8]>,
     /// The number of frames with this key that must still arrive.
@@ -115,36 +123,54 @@ struct Watch {
 impl ProxyLink {
     /// A link without faults; `target` is the receiver's address.
     pub fn new(from: LinkEnd<'_>, to: LinkEnd<'_>, network: Rc<SharedState>, target: Rc<Target>) -> Self {
-        let ends = ends(from.name, to.name);
-        let (state, notifiers, seen) = (RefCell::default(), RefCell::default(), RefCell::default());
-        Self { from: from.at, to: to.at, target, network, back: OnceCell::new(), ends, state, notifiers, seen }
-    }
-
-    /// Begins a fault. If it resets connections, the open ones break; if it leaves them half open, the receivers' sides close.
-    pub fn apply(&self, fault: ActiveFault) {
-        let (id, effect) = (fault.id, fault.effect);
-        self.state.borrow_mut().policy.add(fault);
-        match effect {
-            FaultEffect::Cut(PartitionMode::Reset) => {
-                let broken = self.break_connections(BreakCause::Fault(id));
-                self.state.borrow_mut().policy.close(id, broken);
-            }
-            FaultEffect::HalfOpen => {
-                let notifiers = self.notifiers.borrow();
-                let open = notifiers.iter().filter(|notifier| notifier.cause().is_none());
-                let closed = open.map(|notifier| notifier.set_half_open(id)).count() as u64;
-                self.state.borrow_mut().policy.close(id, closed);
-            }
-            _ => self.notify(),
+        Self {
+            from: from.at,
+            to: to.at,
+            target,
+            network,
+            back: OnceCell::new(),
+            ends: ends(from.name, to.name),
+            state: RefCell::default(),
+            notifiers: RefCell::default(),
+            due_callbacks: RefCell::default(),
         }
     }
 
-    /// Ends a fault. Returns its effects, or `None` if it did not affect this link. Connections release its frames, and senders
-    /// learn that their connections are gone.
+    /// Begins a fault, and applies it to the connections that are open.
+    pub fn apply(&self, fault: ActiveFault) {
+        let ActiveFault { id, effect, .. } = fault;
+        self.state.borrow_mut().policy.add(fault);
+
+        let closed = match effect {
+            FaultEffect::Cut(PartitionMode::Reset) => self.break_connections(BreakCause::Fault(id)),
+            FaultEffect::HalfOpen => self.make_half_open(id),
+            _ => return self.notify(),
+        };
+        self.state.borrow_mut().policy.close(id, closed);
+    }
+
+    /// Closes the receiver's side of each intact connection, unknown to the sender. Returns their number.
+    fn make_half_open(&self, fault: u32) -> u64 {
+        let mut closed = 0;
+        for notifier in &*self.notifiers.borrow() {
+            if notifier.cause().is_none() {
+                notifier.set_half_open(fault);
+                closed += 1;
+            }
+        }
+        closed
+    }
+
+    /// Ends a fault: connections release the frames that it delayed, and those that it left half open are reset.
+    /// Returns the fault's effects, or `None` if it was not in force on this link.
     pub fn lift(&self, id: u32) -> Option<Marks> {
         let marks = self.state.borrow_mut().policy.remove(id)?;
         for notifier in &*self.notifiers.borrow() {
-            if notifier.half_open() == Some(id) { notifier.doom(BreakCause::Fault(id)) } else { notifier.notify() }
+            if notifier.half_open() == Some(id) {
+                notifier.request_break(BreakCause::Fault(id))
+            } else {
+                notifier.notify()
+            }
         }
         Some(marks)
     }
@@ -163,7 +189,9 @@ impl ProxyLink {
     /// Breaks every open connection. Returns their number.
     pub fn break_connections(&self, cause: BreakCause) -> u64 {
         let notifiers = self.notifiers.borrow();
-        notifiers.iter().for_each(|notifier| notifier.doom(cause));
+        for notifier in notifiers.iter() {
+            notifier.request_break(cause);
+        }
         notifiers.len() as u64
     }
 
@@ -177,17 +205,19 @@ impl ProxyLink {
         count(&mut self.state.borrow_mut().counters.tally);
     }
 
-    /// Registers a new connection. Returns its notifier.
-    pub fn enter(&self) -> Rc<Notifier> {
+    /// Registers a new connection, which is half open from the start during such a fault. Returns its notifier.
+    pub fn register(&self) -> Rc<Notifier> {
         let notifier = Rc::new(Notifier::default());
         let half_open = self.state.borrow().policy.half_open();
-        half_open.into_iter().for_each(|fault| notifier.set_half_open(fault));
+        if let Some(fault) = half_open {
+            notifier.set_half_open(fault);
+        }
         self.notifiers.borrow_mut().push(Rc::clone(&notifier));
         notifier
     }
 
     /// Removes a connection.
-    pub fn leave(&self, notifier: &Rc<Notifier>) {
+    pub fn unregister(&self, notifier: &Rc<Notifier>) {
         self.notifiers.borrow_mut().retain(|other| !Rc::ptr_eq(other, notifier));
     }
 
@@ -201,129 +231,144 @@ impl ProxyLink {
         self.state.borrow().policy.loses_all()
     }
 
-    /// Counts complete frames that were read, whatever their fate.
-    pub fn arrived(&self, run: &[u8]) {
+    /// Counts frames that were read, and matches them against the watches, before any fault acts on them.
+    pub fn arrived(&self, batch: &[u8]) {
         let state = &mut *self.state.borrow_mut();
-        state.counters.tally.frames_in += self.network.count(run);
-        state.counters.tally.bytes_in += run.len() as u64;
+        state.counters.tally.frames_in += self.network.count_frames(batch);
+        state.counters.tally.bytes_in += batch.len() as u64;
         if !state.watches.is_empty() {
-            let calls = sniff(&mut state.watches, self.network.framing, run);
-            self.seen.borrow_mut().extend(calls);
+            let calls = match_watches(&mut state.watches, self.network.framing, batch);
+            self.due_callbacks.borrow_mut().extend(calls);
         }
     }
 
-    /// Calls the functions that waited for these frames. The caller must not borrow anything of the network, because they may
-    /// begin a fault.
+    /// Runs the callbacks whose frames have arrived. The caller must not borrow anything of the network, because a
+    /// callback may begin a fault.
     pub fn call_watchers(&self) {
-        let calls = std::mem::take(&mut *self.seen.borrow_mut());
-        calls.into_iter().for_each(|call| call());
+        let calls = std::mem::take(&mut *self.due_callbacks.borrow_mut());
+        for call in calls {
+            call();
+        }
     }
 
-    /// Decides the fate of complete frames, and queues those that continue or wait. Returns why the connection must break, if
-    /// it must.
-    pub fn admit(&self, run: FrameBatch<'_>, buffer: &mut Buffer) -> Result<(), BreakCause> {
+    /// Applies the faults to new frames, and puts those that are not lost into the connection's buffer. Fails if a
+    /// frame meets a partition that resets connections.
+    pub fn admit(&self, batch: FrameBatch<'_>, buffer: &mut Buffer) -> Result<(), BreakCause> {
         let mut outcome = Ok(());
-        self.decide(run, |frame, decision| {
+        self.decide(batch, |frame, decision| {
             if let Some((id, PartitionMode::Reset)) = decision.blocked {
                 outcome = outcome.and(Err(BreakCause::Fault(id)));
             }
-            self.obey(decision, frame, buffer);
+            self.apply_decision(decision, frame, buffer);
         });
         outcome
     }
 
-    /// Handles frames on a connection that this fault left half open: they are lost, but the current faults see them.
-    pub fn forget(&self, run: FrameBatch<'_>, fault: u32) {
-        self.decide(run, |_, _| {});
-        self.write_off(run, fault, PartitionMode::Drop);
+    /// Drops frames on a connection that `fault` left half open. The faults in force still see them and count hits.
+    pub fn drop_half_open(&self, batch: FrameBatch<'_>, fault: u32) {
+        self.decide(batch, |_, _| {});
+        self.record_dropped(batch, fault, PartitionMode::Drop);
     }
 
-    /// Decides the effect of the current faults on each frame.
-    fn decide(&self, run: FrameBatch<'_>, mut each: impl FnMut(FrameBatch<'_>, Decision)) {
+    /// Calls `each` with every frame and what the faults in force do to it. The policy counts their hits as it decides.
+    fn decide(&self, batch: FrameBatch<'_>, mut each: impl FnMut(FrameBatch<'_>, Decision)) {
         let mut hex = [0; 16];
         let keyed = self.state.borrow().policy.needs_key();
-        for frame in frames::each(self.network.framing, run.frames) {
+        for frame in frames::each(self.network.framing, batch.frames) {
             let key = if keyed { frames::key(frame, &mut hex) } else { b"" };
             let bytes = frame.len() as u64;
-            let frame_on_link = Frame { from: self.from, to: self.to, key, bytes, at_ns: run.in_ns };
+            let frame_on_link = Frame { from: self.from, to: self.to, key, bytes, at_ns: batch.in_ns };
             let decision = self.state.borrow_mut().policy.decide(self.network.seed, frame_on_link);
-            each(FrameBatch { frames: frame, ..run }, decision);
+            each(FrameBatch { frames: frame, ..batch }, decision);
         }
     }
 
     /// Records frames that were written, after a queue or immediately.
-    pub fn left(&self, label: &Label, run: &[u8], Departure { out_ns, stalled }: Departure) {
-        let (frames, stay_ns) = (self.network.count(run), out_ns.saturating_sub(label.in_ns));
-        {
-            let State { policy, counters, .. } = &mut *self.state.borrow_mut();
-            if let (Some(id), true) = (label.fault, label.kept) {
+    pub fn record_written(&self, label: &Label, batch: &[u8], Departure { out_ns, stalled }: Departure) {
+        let frames = self.network.count_frames(batch);
+        let stay_ns = out_ns.saturating_sub(label.in_ns);
+
+        let State { policy, counters, .. } = &mut *self.state.borrow_mut();
+        counters.tally.frames_out += frames;
+        counters.tally.bytes_out += batch.len() as u64;
+
+        // Attribute the time in the proxy to a fault, to a slow receiver, or else to the proxy itself.
+        let waited_for_fault = label.kept;
+        if waited_for_fault {
+            counters.kept.add(stay_ns, frames);
+            if let Some(id) = label.fault {
                 policy.kept(id, stay_ns, frames);
             }
-            counters.tally.frames_out += frames;
-            counters.tally.bytes_out += run.len() as u64;
-            match (label.kept, stalled) {
-                (true, _) => counters.kept.add(stay_ns, frames),
-                (false, true) => counters.tally.stalled += frames,
-                (false, false) => counters.own.add(stay_ns, frames),
-            }
+        } else if stalled {
+            counters.tally.stalled += frames;
+        } else {
+            counters.own.add(stay_ns, frames);
         }
-        self.write_down(label, Some(out_ns), run);
+
+        self.trace(label, Some(out_ns), batch);
     }
 
-    /// Records frames that were set aside and overtaken, by their faults.
+    /// Records that later frames have overtaken some that a reordering fault delayed. `faults` has an id for each one.
     pub fn overtaken(&self, faults: &[u32]) {
         let State { policy, counters, .. } = &mut *self.state.borrow_mut();
         counters.tally.overtaken += faults.len() as u64;
-        faults.iter().for_each(|id| policy.bite(*id, 1));
+        for id in faults {
+            policy.bite(*id, 1);
+        }
     }
 
     /// Records frames that were lost with their connection.
-    pub fn lose(&self, FrameBatch { frames: run, in_ns }: FrameBatch<'_>, cause: BreakCause) {
-        let frames = self.network.count(run);
+    pub fn lose(&self, FrameBatch { frames: batch, in_ns }: FrameBatch<'_>, cause: BreakCause) {
+        let frames = self.network.count_frames(batch);
         let (what, fault) = match cause {
             BreakCause::Down => (FrameFate::Down, None),
             BreakCause::Oversized => (FrameFate::Reset, None),
             BreakCause::Fault(id) => (FrameFate::Reset, Some(id)),
             BreakCause::HalfOpen(id) => (FrameFate::Dropped, Some(id)),
         };
-        {
-            let State { policy, counters, .. } = &mut *self.state.borrow_mut();
-            let lost = match what {
-                FrameFate::Down => &mut counters.tally.down,
-                FrameFate::Dropped => &mut counters.tally.dropped,
-                _ => &mut counters.tally.reset,
-            };
-            *lost += frames;
-            fault.into_iter().for_each(|id| policy.bite(id, frames));
+
+        let State { policy, counters, .. } = &mut *self.state.borrow_mut();
+        let lost = match what {
+            FrameFate::Down => &mut counters.tally.down,
+            FrameFate::Dropped => &mut counters.tally.dropped,
+            _ => &mut counters.tally.reset,
+        };
+        *lost += frames;
+        if let Some(id) = fault {
+            policy.bite(id, frames);
         }
-        self.write_down(&Label { in_ns, gate: Gate::Open, what, fault, kept: false }, None, run);
+
+        self.trace(&Label { in_ns, gate: Gate::Open, what, fault, kept: false }, None, batch);
     }
 
-    /// Releases the frames of faults that have ended.
+    /// Releases the frames of faults that have ended. If a partition held them and another one is still in force, that
+    /// one holds or drops them, which counts among its hits.
     pub fn reconsider(&self, buffer: &mut Buffer) {
-        buffer.reconsider(|label, run| {
-            let (after, cut) = {
-                let policy = &self.state.borrow().policy;
-                (policy.after(label.gate), policy.cut())
-            };
-            match (after, cut) {
-                (After::Held(id), _) => self.state.borrow_mut().policy.bite(id, self.network.count(run)),
-                (After::Lost, Some((id, mode))) => self.take(FrameBatch { frames: run, in_ns: label.in_ns }, id, mode),
+        buffer.reconsider(|label, batch| {
+            let after = self.state.borrow().policy.after(label.gate);
+            let partition = self.state.borrow().policy.cut();
+            match (after, partition) {
+                (After::Held(id), _) => self.count_hits(id, batch),
+                (After::Lost, Some((id, mode))) => {
+                    self.count_hits(id, batch);
+                    self.record_dropped(FrameBatch { frames: batch, in_ns: label.in_ns }, id, mode);
+                }
                 _ => {}
             }
             after
         });
     }
 
-    /// Applies the decision for one frame.
-    fn obey(&self, decision: Decision, frame: FrameBatch<'_>, buffer: &mut Buffer) {
+    /// Drops one frame or puts it into the buffer, as the faults have decided.
+    fn apply_decision(&self, decision: Decision, frame: FrameBatch<'_>, buffer: &mut Buffer) {
         let in_ns = frame.in_ns;
+        // The label's gate is what the frame waits for: the end of a fault (`Lift`), or a time (`Until`).
         let label = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
                 self.count(|tally| tally.held += 1);
                 Label { in_ns, gate: Gate::Lift(id), what: FrameFate::Held, fault: Some(id), kept: true }
             }
-            (Some((id, mode)), _) => return self.write_off(frame, id, mode),
+            (Some((id, mode)), _) => return self.record_dropped(frame, id, mode),
             (None, Some(id)) => {
                 self.count(|tally| tally.delayed += 1);
                 let gate = Gate::Until(id, in_ns.saturating_add(decision.delay_ns));
@@ -331,51 +376,66 @@ impl ProxyLink {
             }
             (None, None) => Label::passing(in_ns),
         };
-        let mut wait = |label: Label| match (label.gate, decision.set_aside_by) {
-            (Gate::Until(_, due_ns), Some(by)) => buffer.set_aside(Release { by, due_ns }, label, frame.frames),
-            _ => buffer.push(label, frame.frames),
-        };
-        wait(label);
+        enqueue(buffer, label, frame.frames, decision.set_aside_by);
+
+        // A duplicate waits as long as its original. Held frames are not duplicated.
         if let (None, Some(id)) = (decision.blocked, decision.doubled_by) {
             self.count(|tally| tally.doubled += 1);
-            wait(Label { what: FrameFate::Doubled, fault: Some(id), ..label });
+            let duplicate = Label { what: FrameFate::Doubled, fault: Some(id), ..label };
+            enqueue(buffer, duplicate, frame.frames, decision.set_aside_by);
         }
     }
 
-    /// Records that another fault drops frames that were held.
-    fn take(&self, run: FrameBatch<'_>, id: u32, mode: PartitionMode) {
-        self.state.borrow_mut().policy.bite(id, self.network.count(run.frames));
-        self.write_off(run, id, mode);
+    /// Counts each of these frames as a hit of the fault `id`.
+    fn count_hits(&self, id: u32, batch: &[u8]) {
+        self.state.borrow_mut().policy.bite(id, self.network.count_frames(batch));
     }
 
-    /// Counts frames that a fault has dropped, without the evidence.
-    fn write_off(&self, FrameBatch { frames: run, in_ns }: FrameBatch<'_>, id: u32, mode: PartitionMode) {
-        let frames = self.network.count(run);
-        let resets = mode == PartitionMode::Reset;
-        self.count(|tally| *if resets { &mut tally.reset } else { &mut tally.dropped } += frames);
-        let what = if resets { FrameFate::Reset } else { FrameFate::Dropped };
-        self.write_down(&Label { in_ns, gate: Gate::Open, what, fault: Some(id), kept: false }, None, run);
+    /// Counts and traces frames that the fault `id` has dropped. The fault's hits are counted separately.
+    fn record_dropped(&self, FrameBatch { frames: batch, in_ns }: FrameBatch<'_>, id: u32, mode: PartitionMode) {
+        let frames = self.network.count_frames(batch);
+        let what = if mode == PartitionMode::Reset {
+            self.count(|tally| tally.reset += frames);
+            FrameFate::Reset
+        } else {
+            self.count(|tally| tally.dropped += frames);
+            FrameFate::Dropped
+        };
+        self.trace(&Label { in_ns, gate: Gate::Open, what, fault: Some(id), kept: false }, None, batch);
     }
 
-    fn write_down(&self, label: &Label, out_ns: Option<u64>, run: &[u8]) {
+    /// Adds frames to the trace. `out_ns` is when they were written, or `None` if they were lost.
+    fn trace(&self, label: &Label, out_ns: Option<u64>, batch: &[u8]) {
         let Label { in_ns, what, fault, .. } = *label;
-        self.network
-            .trace
-            .add(&TraceEntry { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing }, run);
+        let entry = TraceEntry { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing };
+        self.network.trace.add(&entry, batch);
     }
 
     fn notify(&self) {
-        self.notifiers.borrow().iter().for_each(|notifier| notifier.notify());
+        for notifier in &*self.notifiers.borrow() {
+            notifier.notify();
+        }
+    }
+}
+
+/// Puts a frame into the buffer. If a reordering fault delays it, it waits aside, where later frames can overtake it.
+fn enqueue(buffer: &mut Buffer, label: Label, frame: &[u8], reordered_by: Option<u32>) {
+    match (label.gate, reordered_by) {
+        (Gate::Until(_, due_ns), Some(by)) => buffer.set_aside(Release { by, due_ns }, label, frame),
+        _ => buffer.push(label, frame),
     }
 }
 
 /// Counts watched frames. Returns the calls that are due, in the order of the frames, and removes them.
-fn sniff(watches: &mut Vec<Watch>, framing: FrameFormat, run: &[u8]) -> Vec<FrameCallback> {
-    let (mut calls, mut hex) = (Vec::new(), [0; 16]);
-    for frame in frames::each(framing, run) {
+fn match_watches(watches: &mut Vec<Watch>, framing: FrameFormat, batch: &[u8]) -> Vec<FrameCallback> {
+    let mut calls = Vec::new();
+    let mut hex = [0; 16];
+    for frame in frames::each(framing, batch) {
         let key = frames::key(frame, &mut hex);
         let due = watches.extract_if(.., |watch| {
-            watch.missing -= u64::from(*watch.key == *key);
+            if *watch.key == *key {
+                watch.missing -= 1;
+            }
             watch.missing == 0
         });
         calls.extend(due.map(|watch| watch.call));

@@ -1,12 +1,14 @@
-//! The proxy: the network between real nodes.
+//! The proxy: the network between nodes that run as processes, and the place where network faults are injected.
 //!
-//! Every ordered pair of nodes has its own listener, so a cut from a to b does not affect b to a, and a node's own outgoing
-//! connections can't bypass it (etcd's proxy, with one listener per target, has that flaw). Faults affect whole frames: a
-//! stream never loses bytes from its middle. [`temblor_workloads::link::decide`] decides the fate of each frame, as in all
-//! executors.
+//! A *link* is an ordered pair of nodes. Each link has its own listener, so a cut from a to b does not affect b to a,
+//! and a node's outgoing connections can't bypass it (etcd's proxy, with one listener per target, has that flaw).
+//! Nodes are identified by their positions in the plan.
 //!
-//! Control (a fault, a heal) changes the state and returns; it never waits for a connection that can't write. A frame that has
-//! been forwarded is out of reach: a later fault does not affect it.
+//! Faults affect whole messages, called *frames*, so a stream never loses bytes from its middle.
+//! [`temblor_workloads::link::decide`] decides what happens to each frame, here as in the simulator.
+//!
+//! Beginning or ending a fault changes the state and returns; it never waits for a connection that can't write. A
+//! frame that has been forwarded is out of reach: a later fault does not affect it.
 //!
 //! | part | what it is |
 //! | --- | --- |
@@ -15,9 +17,9 @@
 //! | `queue`, `buffer` | frames that wait, in their order and out of it |
 //! | `link` | one ordered pair: decides and counts |
 //! | `connection` | the task that moves frames, with its `inlet` and `outlet`; `half_open`: one that is half open |
-//! | `notifier` | how control reaches a connection |
-//! | `target` | where a node listens |
-//! | `trace`, `counters`, `residence` | what is known afterwards |
+//! | `notifier` | how a change of faults reaches a connection |
+//! | `target`, `room` | where a node listens; how many connections may be open |
+//! | `trace`, `counters`, `residence` | the log of all frames, their counts, and their delays |
 
 mod buffer;
 mod connection;
@@ -62,10 +64,12 @@ use trace::Trace;
 
 /// The backlog of each listener. All nodes start at once, and connections beyond this limit would be lost silently.
 const BACKLOG: u32 = 4_096;
-/// The total capacity of all queues, with one connection per link, in bytes ...
+/// The total capacity of all queues, with one connection per link, in bytes.
 const QUEUES_MAX: usize = 512 << 20;
-/// ... and the smallest and greatest capacity of one.
-const QUEUE_MAX: (usize, usize) = (256 << 10, 16 << 20);
+/// The smallest capacity of one connection's queue, in bytes.
+const QUEUE_MIN: usize = 256 << 10;
+/// The greatest capacity of one connection's queue, in bytes.
+const QUEUE_MAX: usize = 16 << 20;
 
 /// The settings of a network.
 pub struct ProxySettings {
@@ -73,22 +77,22 @@ pub struct ProxySettings {
     pub nodes: Vec<String>,
     /// The seed of all random decisions.
     pub seed: u64,
-    /// The file for the trace, empty and open for writing.
+    /// The file for the trace, which has a line for each frame. It must be empty and open for writing.
     pub trace: File,
     /// The run's clock.
     pub clock: RunClock,
-    /// The nodes' framing.
+    /// Whether the nodes send lines or HTTP messages.
     pub framing: FrameFormat,
 }
 
-/// A frame that triggers something.
+/// The frame for which [`Proxy::watch`] waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Awaited<'k> {
     /// The sender's position among the nodes.
     pub from: usize,
     /// The receiver's position.
     pub to: usize,
-    /// The frame's key.
+    /// The frame's key, which names a step of the nodes' protocol, such as `relay/17`.
     pub key: &'k str,
     /// The number of the frame with this key, counted from 1 from now on.
     pub nth: u64,
@@ -104,11 +108,11 @@ pub struct FaultImpact {
     pub from: usize,
     /// The receiver's position.
     pub to: usize,
-    /// The number of frames that it dropped, delayed, duplicated or reordered.
+    /// The number of frames that the fault dropped, delayed, duplicated or reordered.
     pub frames: u64,
-    /// The number of connections that it closed.
+    /// The number of connections that the fault closed.
     pub connections: u64,
-    /// How long it delayed frames.
+    /// How long the fault delayed frames.
     pub residence: ResidenceSummary,
 }
 
@@ -129,9 +133,13 @@ pub struct Proxy {
 struct Inner {
     names: Vec<String>,
     network: Rc<SharedState>,
+    /// Where each node listens.
     targets: Vec<Rc<Target>>,
-    /// By sender, then by receiver, without the sender itself.
-    links: Vec<(Rc<ProxyLink>, SocketAddr)>,
+    /// All links, in the order of [`ordered_pairs`].
+    links: Vec<Rc<ProxyLink>>,
+    /// The address of each link's listener, in the same order.
+    addresses: Vec<SocketAddr>,
+    /// The tasks that accept connections, and the one that flushes the trace.
     tasks: Vec<AbortHandle>,
 }
 
@@ -140,35 +148,49 @@ impl Proxy {
     /// runtime, in a `LocalSet`.
     pub fn bind(settings: ProxySettings) -> io::Result<Self> {
         let ProxySettings { nodes, seed, trace, clock, framing } = settings;
-        let (panicked, pairs) = (Cell::new(false), nodes.len() * nodes.len().saturating_sub(1));
-        let queue_max = (QUEUES_MAX / pairs.max(1)).clamp(QUEUE_MAX.0, QUEUE_MAX.1);
-        let scratch = RefCell::new(vec![0; inlet::READ_MAX]);
-        let trace = Trace::new(trace);
-        let room = Room::new(nodes.len(), framing);
-        let network = Rc::new(SharedState { seed, clock, trace, scratch, queue_max, panicked, framing, room });
+        let pairs = nodes.len() * nodes.len().saturating_sub(1);
+        let network = Rc::new(SharedState {
+            seed,
+            clock,
+            trace: Trace::new(trace),
+            scratch: RefCell::new(vec![0; inlet::READ_MAX]),
+            queue_max: (QUEUES_MAX / pairs.max(1)).clamp(QUEUE_MIN, QUEUE_MAX),
+            panicked: Cell::new(false),
+            framing,
+            room: Room::new(nodes.len(), framing),
+        });
         let targets: Vec<Rc<Target>> = nodes.iter().map(|_| Rc::default()).collect();
-        let (mut links, mut tasks) = (Vec::with_capacity(pairs), Vec::with_capacity(pairs + 1));
+
+        let mut links = Vec::with_capacity(pairs);
+        let mut addresses = Vec::with_capacity(pairs);
+        let mut tasks = Vec::with_capacity(pairs + 1);
         for (from, to) in ordered_pairs(nodes.len()) {
             let listener = listen()?;
-            let address = listener.local_addr()?;
-            let [sender, receiver] = [from, to].map(|at| LinkEnd { at, name: &nodes[at] });
+            addresses.push(listener.local_addr()?);
+
+            let sender = LinkEnd { at: from, name: &nodes[from] };
+            let receiver = LinkEnd { at: to, name: &nodes[to] };
             let link = Rc::new(ProxyLink::new(sender, receiver, Rc::clone(&network), Rc::clone(&targets[to])));
             let accept = connection::accept(Rc::clone(&link), listener);
             tasks.push(tokio::task::spawn_local(accept).abort_handle());
-            links.push((link, address));
+            links.push(link);
         }
+
+        // An HTTP response returns on the connection of its request, but under the faults of the opposite link.
         if framing == FrameFormat::Http {
-            pair(&links);
+            pair_opposite_links(&links);
         }
+
         let flushed = Rc::clone(&network);
         let flush = async move { flushed.trace.flush_in_time().await };
         tasks.push(tokio::task::spawn_local(flush).abort_handle());
-        Ok(Self { inner: Rc::new(Inner { names: nodes, network, targets, links, tasks }) })
+
+        Ok(Self { inner: Rc::new(Inner { names: nodes, network, targets, links, addresses, tasks }) })
     }
 
     /// The address where `from` reaches `to`.
     pub fn address(&self, from: usize, to: usize) -> SocketAddr {
-        self.inner.entry(from, to).1
+        self.inner.addresses[self.inner.link_index(from, to)]
     }
 
     /// Sets the address of `node`, and connects everything that waited for it.
@@ -176,14 +198,13 @@ impl Proxy {
         self.inner.targets[node].set(AddressState::At(listen));
     }
 
-    /// Records that `node` has crashed. Old and new connections to it are reset, and frames on their way to it are lost. Frames
-    /// that it had sent still arrive.
+    /// Records that `node` has crashed. Old and new connections to it are reset, and frames on their way to it are
+    /// lost. Frames that it had sent still arrive.
     pub fn down(&self, node: usize) {
         self.inner.targets[node].set(AddressState::Down);
-        let to_node = self.inner.links.iter().filter(|(link, _)| link.to == node);
-        to_node.for_each(|(link, _)| {
+        for link in self.inner.links.iter().filter(|link| link.to == node) {
             link.break_connections(BreakCause::Down);
-        });
+        }
     }
 
     /// Begins the link fault `id` immediately. `kind` must affect frames; `links` are the affected pairs.
@@ -192,47 +213,55 @@ impl Proxy {
         for (from, to) in links {
             let fault = ActiveFault::on_link(id, kind, (&names[*from], &names[*to]));
             let fault = fault.expect("a fault of processes is none of the network's");
-            self.inner.entry(*from, *to).0.apply(fault);
+            self.inner.link(*from, *to).apply(fault);
         }
     }
 
     /// Ends the fault `id`. Its delayed frames continue in their order. Returns its effects on each link.
     pub fn lift(&self, id: u32) -> Bites {
-        let lifted = |link: &ProxyLink| link.lift(id).map(|marks| FaultImpact::new((link.from, link.to), &marks));
-        self.inner.links.iter().filter_map(|(link, _)| lifted(link)).collect()
+        let mut impacts = Vec::new();
+        for link in &self.inner.links {
+            if let Some(effects) = link.lift(id) {
+                impacts.push(FaultImpact::new((link.from, link.to), &effects));
+            }
+        }
+        impacts
     }
 
     /// Resets every open connection on these links for the fault `id`. Returns its effects on each link.
     pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> Bites {
-        let reset = |(from, to): &(usize, usize)| {
-            let connections = self.inner.entry(*from, *to).0.break_connections(BreakCause::Fault(id));
-            FaultImpact::new((*from, *to), &Marks { connections, ..Marks::default() })
-        };
-        links.iter().map(reset).collect()
+        let mut impacts = Vec::with_capacity(links.len());
+        for &(from, to) in links {
+            let connections = self.inner.link(from, to).break_connections(BreakCause::Fault(id));
+            impacts.push(FaultImpact::new((from, to), &Marks { connections, ..Marks::default() }));
+        }
+        impacts
     }
 
     /// Ends all faults. Returns the effects of each, by its id.
     pub fn heal(&self) -> Vec<(u32, Bites)> {
-        let mut ids: Vec<u32> = self.inner.links.iter().flat_map(|(link, _)| link.faults()).collect();
+        let mut ids: Vec<u32> = self.inner.links.iter().flat_map(|link| link.faults()).collect();
         ids.sort_unstable();
         ids.dedup();
         ids.into_iter().map(|id| (id, self.lift(id))).collect()
     }
 
-    /// Calls `call` once, when this frame has been read, whatever its fate. This costs nothing for frames on other links.
+    /// Calls `call` once, when this frame has been read, even if it is then lost. Other links are not slowed down.
     pub fn watch(&self, frame: Awaited<'_>, call: impl FnOnce() + 'static) {
-        self.inner.entry(frame.from, frame.to).0.watch(frame.key, frame.nth, Box::new(call));
+        self.inner.link(frame.from, frame.to).watch(frame.key, frame.nth, Box::new(call));
     }
 
     /// The counters of each link, by sender and receiver.
     pub fn counters(&self) -> Vec<(usize, usize, LinkCounters)> {
-        self.inner.links.iter().map(|(link, _)| (link.from, link.to, link.counters())).collect()
+        self.inner.links.iter().map(|link| (link.from, link.to, link.counters())).collect()
     }
 
     /// The counters of the network, for `run.json`.
     pub fn facts(&self) -> Value {
         let mut sum = LinkCounters::default();
-        self.inner.links.iter().for_each(|(link, _)| sum.merge(&link.counters()));
+        for link in &self.inner.links {
+            sum.merge(&link.counters());
+        }
         json!(sum.facts(self.inner.links.len()))
     }
 
@@ -241,26 +270,34 @@ impl Proxy {
         self.inner.network.trace.failure()
     }
 
-    /// Whether a task of the proxy has panicked. That is a bug in temblor, and later events on the network say nothing about
-    /// the nodes.
+    /// Whether a task of the proxy has panicked. That is a bug in temblor, and later events on the network say nothing
+    /// about the nodes.
     pub fn has_panicked(&self) -> bool {
         self.inner.network.panicked.get()
     }
 
     /// Closes all connections and writes the rest of the trace.
     pub fn shutdown(&self) {
-        self.inner.end();
+        self.inner.shutdown();
     }
 }
 
 impl Inner {
-    fn entry(&self, from: usize, to: usize) -> &(Rc<ProxyLink>, SocketAddr) {
-        let nodes = self.names.len();
-        assert!(from != to && from < nodes && to < nodes, "there is no link {from} to {to}");
-        &self.links[from * (nodes - 1) + to - usize::from(to > from)]
+    fn link(&self, from: usize, to: usize) -> &ProxyLink {
+        &self.links[self.link_index(from, to)]
     }
 
-    fn end(&self) {
+    /// The position of a link in `links` and `addresses`.
+    fn link_index(&self, from: usize, to: usize) -> usize {
+        let nodes = self.names.len();
+        assert!(from != to && from < nodes && to < nodes, "there is no link {from} to {to}");
+
+        // Each sender has a row of links, which skips the sender itself.
+        let column = if to > from { to - 1 } else { to };
+        from * (nodes - 1) + column
+    }
+
+    fn shutdown(&self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         self.network.trace.flush();
     }
@@ -268,26 +305,26 @@ impl Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.end();
+        self.shutdown();
     }
 }
 
 /// Connects each link with its opposite one.
-fn pair(links: &[(Rc<ProxyLink>, SocketAddr)]) {
-    for (link, _) in links {
-        let back = links.iter().find(|(other, _)| (other.from, other.to) == (link.to, link.from));
-        let back = Rc::downgrade(&back.expect("every link has one that leads back").0);
+fn pair_opposite_links(links: &[Rc<ProxyLink>]) {
+    for link in links {
+        let back = links.iter().find(|other| other.from == link.to && other.to == link.from);
+        let back = Rc::downgrade(back.expect("every link has one that leads back"));
         link.back.set(back).expect("links are paired once");
     }
 }
 
-/// In the order that [`Inner::entry`] expects.
+/// All pairs of different nodes, by sender and then by receiver, as [`Inner::link_index`] expects.
 fn ordered_pairs(nodes: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..nodes).flat_map(move |from| (0..nodes).filter(move |to| from != *to).map(move |to| (from, to)))
 }
 
-/// Binds without `TcpListener::bind`, which sets `SO_REUSEADDR`; with that option, thousands of binds to port 0 take many
-/// seconds.
+/// Binds without `TcpListener::bind`, which sets `SO_REUSEADDR`; with that option, thousands of binds to port 0 take
+/// many seconds.
 fn listen() -> io::Result<TcpListener> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;

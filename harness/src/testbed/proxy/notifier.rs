@@ -1,7 +1,8 @@
-//! The notifier: control uses it to reach a connection without waiting for it.
+//! Lets a change of faults reach a connection of the proxy, without waiting for the connection's task.
 //!
-//! Control changes the state of a link and notifies it; the connection's task reads the state when it runs next. The notifier itself
-//! keeps the one thing that must not be lost if more changes follow: that the connection must break.
+//! Whoever begins or ends a fault changes the shared state and notifies each affected connection, whose task reads the
+//! state when it next runs. By then the fault may be over, so the notifier itself remembers what must not be missed:
+//! that the connection must break, or is half open. Faults are identified by `u32` ids.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -26,14 +27,16 @@ pub enum BreakCause {
 pub struct Notifier {
     waker: RefCell<Option<Waker>>,
     is_notified: Cell<bool>,
-    doom: Cell<Option<BreakCause>>,
+    /// Why both sockets of the connection must be reset, if they must.
+    break_cause: Cell<Option<BreakCause>>,
+    /// The fault that closes only the receiver's socket, if any.
     half_open: Cell<Option<u32>>,
     /// The notifier of the other direction, if one connection carries both. If one breaks, so does the other.
     other: RefCell<Weak<Notifier>>,
 }
 
 impl Notifier {
-    /// Something has changed.
+    /// Wakes the connection's task, so that it looks at the faults again.
     pub fn notify(&self) {
         self.is_notified.set(true);
         if let Some(waker) = &*self.waker.borrow() {
@@ -41,13 +44,15 @@ impl Notifier {
         }
     }
 
-    /// Breaks the connection; the first cause counts.
-    pub fn doom(&self, cause: BreakCause) {
-        self.doom.set(self.doom.get().or(Some(cause)));
+    /// Asks the connection to break, in both directions if it has two. The first cause counts.
+    pub fn request_break(&self, cause: BreakCause) {
+        self.break_cause.set(self.break_cause.get().or(Some(cause)));
         self.notify();
+
+        // Taking the reference keeps the two directions from calling each other forever.
         let other = std::mem::take(&mut *self.other.borrow_mut());
         if let Some(other) = other.upgrade() {
-            other.doom(BreakCause::Down);
+            other.request_break(BreakCause::Down);
         }
     }
 
@@ -57,10 +62,12 @@ impl Notifier {
         *other.other.borrow_mut() = Rc::downgrade(self);
     }
 
-    /// The other direction of the connection breaks.
-    pub fn doom_other(&self) {
+    /// Asks the other direction of the connection to break, if there is one.
+    pub fn break_other_direction(&self) {
         let other = self.other.borrow().upgrade();
-        other.into_iter().for_each(|other| other.doom(BreakCause::Down));
+        if let Some(other) = other {
+            other.request_break(BreakCause::Down);
+        }
     }
 
     /// Leaves the connection half open because of this fault; the first one counts.
@@ -69,7 +76,7 @@ impl Notifier {
         self.notify();
     }
 
-    /// The fault that left it half open, if any.
+    /// The fault that left the connection half open, if any.
     pub fn half_open(&self) -> Option<u32> {
         self.half_open.get()
     }
@@ -82,23 +89,23 @@ impl Notifier {
         }
     }
 
-    /// Whether it has rung since the last call.
+    /// Whether there was a notification since the last call.
     pub fn take_notification(&self) -> bool {
         self.is_notified.replace(false)
     }
 
     /// Why the connection must break, if it must.
-    pub fn doom_cause(&self) -> Option<BreakCause> {
-        self.doom.get()
+    pub fn break_cause(&self) -> Option<BreakCause> {
+        self.break_cause.get()
     }
 
-    /// Why the connection to the receiver has ended, if it has.
+    /// Why the receiver's socket must close, if it must: the connection breaks, or else it is half open.
     pub fn cause(&self) -> Option<BreakCause> {
-        self.doom.get().or(self.half_open.get().map(BreakCause::HalfOpen))
+        self.break_cause.get().or(self.half_open.get().map(BreakCause::HalfOpen))
     }
 
-    /// Waits until the connection to the receiver ends.
-    pub async fn doomed(&self) -> BreakCause {
+    /// Waits until the receiver's socket must close, and returns why.
+    pub async fn wait_for_break(&self) -> BreakCause {
         poll_fn(|cx| {
             self.listen(cx);
             self.cause().map_or(Poll::Pending, Poll::Ready)

@@ -1,4 +1,8 @@
-//! The outlet: the receiver's side of a connection, and the frames that wait for it.
+//! The outlet: the socket on which the proxy writes to the receiver, and the *frames* (messages) that wait for it.
+//!
+//! Frames wait in a [`Buffer`] while a fault delays them, or while the receiver does not read. The *link*, which has
+//! the faults and counters of this sender and receiver, decides what is delayed or dropped. The outlet reports each
+//! frame that it writes or loses back to the link.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -11,24 +15,27 @@ use super::link::{Departure, FrameBatch, ProxyLink};
 use super::notifier::BreakCause;
 use super::queue::Label;
 
-/// The most bytes that may wait for a receiver that does not read. This is less than a fault may delay, because a slow receiver
-/// must slow down its sender, as without a proxy.
+/// The most bytes that may wait for a receiver that does not read. This is less than a fault may delay, because a slow
+/// receiver must slow down its sender, as without a proxy.
 const STALLED_MAX: usize = 256 << 10;
 
-/// The receiver's side.
+/// The receiver's side of a connection.
 #[derive(Debug)]
 pub struct Outlet {
     stream: TcpStream,
     buffer: Buffer,
-    /// Whether the receiver does not read its data.
+    /// Whether the socket is full, because the receiver does not read.
     is_stalled: bool,
+    /// Whether the proxy has sent EOF to the receiver.
     is_shut: bool,
+    /// Whether the receiver has sent EOF, or this outlet does not wait for that.
     has_ended: bool,
 }
 
 /// The result of a series of writes.
 struct Written {
     bytes: usize,
+    /// Why writing stopped: everything was written, the socket broke, or (pending) it is full.
     end: Poll<Result<(), BreakCause>>,
 }
 
@@ -43,12 +50,13 @@ impl Outlet {
         Self { has_ended: true, ..Self::new(stream) }
     }
 
-    /// Takes complete frames from the sender, which continue or wait.
-    pub fn take(&mut self, cx: &mut Context<'_>, link: &ProxyLink, run: FrameBatch<'_>) -> Result<(), BreakCause> {
+    /// Accepts frames from the sender. If no fault is in force and nothing waits, they are written at once. Otherwise
+    /// the link applies its faults, and buffers the surviving frames for [`Self::flush`].
+    pub fn forward(&mut self, cx: &mut Context<'_>, link: &ProxyLink, batch: FrameBatch<'_>) -> Result<(), BreakCause> {
         if self.buffer.is_empty() && link.is_clear() {
-            self.send_at_once(cx, link, run)
+            self.send_at_once(cx, link, batch)
         } else {
-            link.admit(run, &mut self.buffer)
+            link.admit(batch, &mut self.buffer)
         }
     }
 
@@ -60,12 +68,16 @@ impl Outlet {
                 self.is_stalled = false;
                 return Ok(());
             }
+
             let written = write(&mut self.stream, cx, due);
-            let when = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
-            let overtaken = self.buffer.advance(written.bytes, |label, run| link.left(label, run, when));
+            let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
+            let overtaken =
+                self.buffer.advance(written.bytes, |label, batch| link.record_written(label, batch, departure));
+            // A reordering fault has had an effect only once a later frame has passed the one that it delayed.
             if !overtaken.is_empty() {
                 link.overtaken(&overtaken);
             }
+
             match written.end {
                 Poll::Ready(outcome) => outcome?,
                 Poll::Pending => {
@@ -74,6 +86,7 @@ impl Outlet {
                 }
             }
         }
+
         self.is_stalled = false;
         Ok(())
     }
@@ -94,7 +107,7 @@ impl Outlet {
         link.reconsider(&mut self.buffer);
     }
 
-    /// The sender has closed its side; the proxy does the same once all frames have left.
+    /// Passes the sender's EOF on to the receiver, unless frames still wait.
     pub fn shut_when_empty(&mut self, cx: &mut Context<'_>) {
         if self.buffer.is_empty() && !self.is_shut {
             // Shutting down a socket never blocks, and errors of a broken one show up elsewhere.
@@ -130,30 +143,39 @@ impl Outlet {
         self.is_shut && self.has_ended
     }
 
-    /// The connection breaks: waiting frames are lost, and the receiver sees a reset, or a normal end if the sender must not
-    /// notice.
+    /// Breaks the connection, and records the waiting frames as lost. The receiver sees a reset, or a normal EOF if the
+    /// connection is left half open.
     pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
-        let when = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
-        let left = |label: &Label, run: &[u8]| link.left(label, run, when);
-        self.buffer.abandon(left, |label, run| link.lose(FrameBatch { frames: run, in_ns: label.in_ns }, cause));
+        let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
+        self.buffer.abandon(
+            |label, frames| link.record_written(label, frames, departure),
+            |label, frames| link.lose(FrameBatch { frames, in_ns: label.in_ns }, cause),
+        );
+
         if !matches!(cause, BreakCause::HalfOpen(_)) {
-            // An error means that the connection is already closed.
+            // With zero linger, closing the socket sends RST. An error means that the connection is already closed.
             let _ = self.stream.set_zero_linger();
         }
     }
 
-    /// Frames without delay are written directly from the read buffer; only the part that the receiver does not accept is
-    /// copied.
-    fn send_at_once(&mut self, cx: &mut Context<'_>, link: &ProxyLink, run: FrameBatch<'_>) -> Result<(), BreakCause> {
-        let FrameBatch { frames: run, in_ns } = run;
-        let written = write(&mut self.stream, cx, run);
-        if written.bytes == run.len() {
-            let when = Departure { out_ns: link.network.clock.now_ns(), stalled: false };
-            link.left(&Label::passing(in_ns), run, when);
+    /// Writes frames directly from the read buffer. They are copied only if the receiver does not accept them all.
+    fn send_at_once(
+        &mut self,
+        cx: &mut Context<'_>,
+        link: &ProxyLink,
+        batch: FrameBatch<'_>,
+    ) -> Result<(), BreakCause> {
+        let FrameBatch { frames: batch, in_ns } = batch;
+        let written = write(&mut self.stream, cx, batch);
+        if written.bytes == batch.len() {
+            let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: false };
+            link.record_written(&Label::passing(in_ns), batch, departure);
             return Ok(());
         }
+
+        // The write may have ended within a frame, so buffer the whole batch and mark its beginning as written.
         self.is_stalled = true;
-        self.buffer.push(Label::passing(in_ns), run);
+        self.buffer.push(Label::passing(in_ns), batch);
         self.buffer.advance(written.bytes, |_, _| unreachable!("the run has not left as a whole"));
         match written.end {
             Poll::Ready(outcome) => outcome,

@@ -1,7 +1,10 @@
-//! The policy of a link: all its current faults, and how often each has had an effect.
+//! The faults in force on one *link* (ordered pair of nodes), and the effects that each has had.
 //!
-//! [`temblor_workloads::link::decide`] decides the fate of a frame, as in all executors. This module adds what only a network
-//! in real time needs: evidence, and the fate of delayed frames after a fault has ended.
+//! [`temblor_workloads::link::decide`] decides what happens to a new *frame* (a message or packet). This module adds
+//! the counts that show whether a fault did anything, and decides about waiting frames once their fault has ended.
+//!
+//! A *cut* is a fault that blocks every frame: it holds them, drops them, or resets their connection. Between
+//! machines, whose packets are routed rather than proxied, a fault can be limited to some ports.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +16,8 @@ use super::residence::Residence;
 
 /// The ports of a packet's sender and receiver.
 pub(crate) type Ports = [u16; 2];
+/// Stands for traffic that only meets the faults that apply to all ports.
+const NO_PORTS: Ports = [0; 2];
 
 /// The faults in force on one link, in the order in which they began.
 #[derive(Debug, Default)]
@@ -20,18 +25,18 @@ pub struct Policy {
     active: Vec<ActiveFault>,
     /// The effects of each of `active`.
     marks: Vec<Marks>,
-    /// The ports of those that are limited to some, by their ids.
+    /// The ports of each fault that is limited to some, by the fault's id.
     ports: BTreeMap<u32, Vec<u16>>,
 }
 
 /// The effects of a fault on one link.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
-    /// The number of frames that it has dropped, delayed, duplicated or reordered.
+    /// The number of frames that the fault has dropped, delayed, duplicated or reordered.
     pub frames: u64,
-    /// The number of connections that it has closed.
+    /// The number of connections that the fault has closed.
     pub connections: u64,
-    /// How long it delayed frames that have left since.
+    /// A histogram of how long the fault delayed the frames that have left since.
     pub residence: Residence,
 }
 
@@ -56,21 +61,28 @@ impl Policy {
         self.ports.insert(id, ports.to_vec());
     }
 
-    /// The ports of a packet that some fault is limited to; 0 for any other.
+    /// Replaces each port that no fault names with 0. Packets with the same result meet the same faults.
     pub(crate) fn named(&self, ports: Ports) -> Ports {
         ports.map(|port| if self.ports.values().flatten().any(|named| *named == port) { port } else { 0 })
     }
 
-    fn meets(&self, id: u32, ports: Ports) -> bool {
+    /// Whether the fault `id` applies to a packet between these ports.
+    fn applies_to(&self, id: u32, ports: Ports) -> bool {
         self.ports.get(&id).is_none_or(|named| ports.iter().any(|port| named.contains(port)))
     }
 
-    /// Like [`Policy::decide`], by the faults that a packet between these ports meets.
+    /// Decides about a packet like [`Policy::decide`], but only with the faults that apply to its ports.
     pub(crate) fn decide_between(&mut self, seed: u64, frame: Frame<'_>, ports: Ports) -> Decision {
-        let others = Vec::from_iter((0..self.active.len()).filter(|at| !self.meets(self.active[*at].id, ports)));
-        let aside =
-            Vec::from_iter(others.iter().rev().map(|at| (*at, self.active.remove(*at), self.marks.remove(*at))));
+        // `decide` needs a slice, so take the other faults out. Going backwards keeps their positions valid.
+        let mut aside = Vec::new();
+        for at in (0..self.active.len()).rev() {
+            if !self.applies_to(self.active[at].id, ports) {
+                aside.push((at, self.active.remove(at), self.marks.remove(at)));
+            }
+        }
+
         let decision = self.decide(seed, frame);
+
         for (at, fault, marks) in aside.into_iter().rev() {
             self.active.insert(at, fault);
             self.marks.insert(at, marks);
@@ -88,7 +100,7 @@ impl Policy {
         self.active.is_empty()
     }
 
-    /// Whether a decision depends on the frame's key.
+    /// Whether a decision depends on the frame's key, the name of its protocol step. If not, callers need not find it.
     pub fn needs_key(&self) -> bool {
         self.active.iter().any(ActiveFault::needs_key)
     }
@@ -98,17 +110,19 @@ impl Policy {
         self.cut().is_some_and(|(_, mode)| mode != PartitionMode::Hold)
     }
 
-    /// Decides the fate of a frame, and counts the effect. A frame that is set aside only counts once it is overtaken.
+    /// Decides what happens to a frame, and counts a hit for each fault that affects it.
     pub fn decide(&mut self, seed: u64, frame: Frame<'_>) -> Decision {
         let decision = decide(seed, &mut self.active, frame);
         for (fault, marks) in self.active.iter().zip(&mut self.marks) {
-            let waits = matches!(fault.effect, FaultEffect::Reorder(..));
-            marks.frames += u64::from(fault.struck && !waits);
+            // `decide` has set `struck` on those faults. A reordering counts later, once the frame is overtaken.
+            if fault.struck && !matches!(fault.effect, FaultEffect::Reorder(..)) {
+                marks.frames += 1;
+            }
         }
         decision
     }
 
-    /// Counts frames that a fault has dropped, unless it has ended.
+    /// Counts frames that a fault has hit, unless the fault has ended.
     pub fn bite(&mut self, id: u32, frames: u64) {
         if let Some(at) = self.position(id) {
             self.marks[at].frames += frames;
@@ -134,13 +148,13 @@ impl Policy {
         self.active.iter().find(|fault| fault.effect == FaultEffect::HalfOpen).map(|fault| fault.id)
     }
 
-    /// The fate of frames behind this gate after a change of faults. When a delay ends, its frames continue. When a partition
-    /// ends, its frames meet the remaining cuts.
+    /// What becomes of waiting frames after a change of faults. When a delay (`Gate::Until`) ends, its frames continue.
+    /// When a cut that held frames (`Gate::Lift`) ends, they meet the remaining cuts.
     pub fn after(&self, gate: Gate) -> After {
-        self.after_between(gate, [0; 2])
+        self.after_between(gate, NO_PORTS)
     }
 
-    /// The same for packets between these ports.
+    /// What becomes of waiting packets between these ports, by the rules of [`Policy::after`].
     pub(crate) fn after_between(&self, gate: Gate, ports: Ports) -> After {
         match gate {
             Gate::Until(id, _) | Gate::Lift(id) if self.is_in_force(id) => After::Stay,
@@ -153,19 +167,19 @@ impl Policy {
         }
     }
 
-    /// The first cut, if the link is cut.
+    /// The id and mode of the oldest cut that applies to all ports, if any.
     pub fn cut(&self) -> Option<(u32, PartitionMode)> {
-        self.cut_between([0; 2])
+        self.cut_between(NO_PORTS)
     }
 
-    /// Whether it is cut for any packet.
+    /// Whether the link is cut for at least one port.
     pub(crate) fn cuts_any_port(&self) -> bool {
         self.ports.values().flatten().chain(&[0]).any(|port| self.cut_between([*port; 2]).is_some())
     }
 
     /// The first cut that a packet between these ports meets.
     pub(crate) fn cut_between(&self, ports: Ports) -> Option<(u32, PartitionMode)> {
-        self.active.iter().filter(|fault| self.meets(fault.id, ports)).find_map(|fault| match fault.effect {
+        self.active.iter().filter(|fault| self.applies_to(fault.id, ports)).find_map(|fault| match fault.effect {
             FaultEffect::Cut(mode) => Some((fault.id, mode)),
             FaultEffect::HalfOpen => Some((fault.id, PartitionMode::Drop)),
             _ => None,

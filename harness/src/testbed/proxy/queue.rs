@@ -1,11 +1,11 @@
-//! A queue: frames that must wait, in their order.
+//! A FIFO queue of the *frames* (whole messages) that wait on one connection of the proxy.
 //!
-//! A frame waits because a fault delays or holds it, because it is behind such a frame (a link keeps its order), or because the
-//! receiver does not read. Delays use timestamps, not a sleep between a read and a write. So they cost latency but no
-//! throughput: while one frame waits, the next ones are read.
+//! A frame waits because a fault delays or holds it, because it is behind such a frame, or because the receiver does
+//! not read. Delays use timestamps, not a sleep between a read and a write. So they cost latency but no throughput:
+//! while one frame waits, the next ones are read. Faults are identified by `u32` ids.
 //!
-//! Frames with the same metadata form a chunk. All bytes are in one buffer, so all frames that are due leave in one write,
-//! whatever the number of chunks.
+//! Consecutive frames with the same [`Label`] form a *chunk*. All bytes are in one buffer, so the frames that are due
+//! leave in one write, whatever the number of chunks.
 
 use std::collections::VecDeque;
 use std::mem::size_of;
@@ -21,26 +21,26 @@ const IDLE_MAX: usize = 16 << 10;
 /// The reason why frames wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gate {
-    /// Only the frames before them.
+    /// The frames wait only for those before them.
     Open,
-    /// This fault delays them until then, in ns.
+    /// This fault delays the frames until this time, in ns.
     Until(u32, u64),
-    /// This fault holds them until it ends.
+    /// This fault holds the frames until it ends.
     Lift(u32),
 }
 
 /// The metadata of some frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Label {
-    /// When they were read, in ns.
+    /// When the frames were read, in ns.
     pub in_ns: u64,
-    /// The reason why they wait.
+    /// What the frames wait for.
     pub gate: Gate,
-    /// Their fate in the trace.
+    /// The outcome that the trace, the log of all frames, will show.
     pub what: FrameFate,
-    /// Their fault in the trace.
+    /// The fault that the trace will name.
     pub fault: Option<u32>,
-    /// Whether a fault made them wait: their own, or that of frames before them. [`Queue::push`] sets the latter.
+    /// Whether a fault made the frames wait: their own, or that of earlier ones. [`Queue::push`] sets the latter.
     pub kept: bool,
 }
 
@@ -51,25 +51,26 @@ impl Label {
     }
 }
 
-/// The fate of waiting frames after a change of faults.
+/// What becomes of waiting frames after a fault has begun or ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum After {
-    /// Their fault is still in force.
+    /// The frames keep waiting, since their fault is still in force.
     Stay,
-    /// They may continue.
+    /// The frames may continue.
     Go,
-    /// Another fault holds them from now on.
+    /// This other fault holds the frames from now on.
     Held(u32),
-    /// Another fault drops them.
+    /// Another fault drops the frames.
     Lost,
 }
 
 #[derive(Debug)]
 struct Chunk {
     label: Label,
+    /// The size of the chunk's frames, in bytes.
     length: usize,
-    /// The position of its last frame among all frames of the connection.
-    place: u64,
+    /// The sequence number of the last batch in the chunk.
+    sequence: u64,
 }
 
 /// Frames that wait on one connection.
@@ -81,12 +82,12 @@ pub struct Queue {
     /// How much of the first chunk is written.
     written: usize,
     chunks: VecDeque<Chunk>,
-    /// The last position that has been at least partly written.
-    left: u64,
+    /// The highest sequence number of a chunk that has been written completely.
+    last_written: u64,
 }
 
 impl Queue {
-    /// Whether it is empty.
+    /// Whether no frame waits.
     pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }
@@ -97,23 +98,27 @@ impl Queue {
     }
 
     /// Whether a chunk is partly written, so that the rest must follow.
-    pub fn is_begun(&self) -> bool {
+    pub fn is_mid_write(&self) -> bool {
         self.written > 0
     }
 
-    /// The last position from [`Queue::push`] that has been at least partly written.
-    pub fn left(&self) -> u64 {
-        self.left
+    /// The highest sequence number of a chunk that has been written completely.
+    pub fn last_written(&self) -> u64 {
+        self.last_written
     }
 
-    /// Appends a run of complete frames, with its position among all frames.
-    pub fn push(&mut self, place: u64, mut label: Label, run: &[u8]) {
-        assert!(!run.is_empty(), "only whole frames wait");
+    /// Appends a batch of whole frames. The caller numbers its batches, to learn how far writing has come.
+    pub fn push(&mut self, sequence: u64, mut label: Label, batch: &[u8]) {
+        assert!(!batch.is_empty(), "only whole frames wait");
         label.kept |= self.chunks.back().is_some_and(|last| last.label.kept);
-        self.bytes.extend_from_slice(run);
+
+        self.bytes.extend_from_slice(batch);
         match self.chunks.back_mut() {
-            Some(last) if last.label == label => (last.length, last.place) = (last.length + run.len(), place),
-            _ => self.chunks.push_back(Chunk { label, length: run.len(), place }),
+            Some(last) if last.label == label => {
+                last.length += batch.len();
+                last.sequence = sequence;
+            }
+            _ => self.chunks.push_back(Chunk { label, length: batch.len(), sequence }),
         }
     }
 
@@ -126,6 +131,8 @@ impl Queue {
             }
             ready += chunk.length;
         }
+
+        // Skip the part of the first chunk that has been written already.
         let end = self.begin + ready.min(self.written + WRITE_MAX);
         &self.bytes[self.begin + self.written.min(ready)..end]
     }
@@ -139,58 +146,79 @@ impl Queue {
         }
     }
 
-    /// Records that this many bytes of [`Queue::due`] were written, and calls `left` for every complete chunk.
-    pub fn advance(&mut self, count: usize, mut left: impl FnMut(&Label, &[u8])) {
+    /// Records that `count` bytes of [`Queue::due`] were written, and calls `on_written` for every completed chunk.
+    pub fn advance(&mut self, count: usize, mut on_written: impl FnMut(&Label, &[u8])) {
         self.written += count;
         while let Some(first) = self.chunks.front().filter(|first| first.length <= self.written) {
-            left(&first.label, &self.bytes[self.begin..self.begin + first.length]);
+            on_written(&first.label, &self.bytes[self.begin..self.begin + first.length]);
             self.begin += first.length;
             self.written -= first.length;
-            self.left = self.left.max(first.place);
+            self.last_written = self.last_written.max(first.sequence);
             self.chunks.pop_front();
         }
+
         assert!(!self.is_empty() || self.written == 0, "more was written than waited");
-        self.tidy();
+        self.compact();
     }
 
-    /// Applies a change of faults: `judge` decides about each chunk that a fault delays.
-    pub fn reconsider(&mut self, mut judge: impl FnMut(&Label, &[u8]) -> After) {
-        let (mut lost, mut begin): (Vec<Range<usize>>, usize) = (Vec::new(), self.begin);
+    /// Asks `decide` what becomes of each chunk that waits for a fault, now that a fault has begun or ended.
+    pub fn reconsider(&mut self, mut decide: impl FnMut(&Label, &[u8]) -> After) {
+        let mut lost: Vec<Range<usize>> = Vec::new();
+        let mut begin = self.begin;
         self.chunks.retain_mut(|chunk| {
-            let place = begin..begin + chunk.length;
-            begin = place.end;
-            let stays = chunk.obey(|label| judge(label, &self.bytes[place.clone()]));
-            match lost.last_mut() {
-                _ if stays => {}
-                Some(last) if last.end == place.start => last.end = place.end,
-                _ => lost.push(place),
+            let range = begin..begin + chunk.length;
+            begin = range.end;
+            if chunk.label.gate == Gate::Open {
+                return true;
             }
-            stays
+
+            match decide(&chunk.label, &self.bytes[range.clone()]) {
+                After::Stay => {}
+                After::Go => chunk.label.gate = Gate::Open,
+                After::Held(fault) => {
+                    chunk.label.gate = Gate::Lift(fault);
+                    chunk.label.fault = Some(fault);
+                }
+                After::Lost => {
+                    push_merged(&mut lost, range);
+                    return false;
+                }
+            }
+            true
         });
-        for place in lost.into_iter().rev() {
-            self.bytes.drain(place);
+
+        // Remove the lost bytes from the back, so that the earlier ranges stay valid.
+        for range in lost.into_iter().rev() {
+            self.bytes.drain(range);
         }
-        self.tidy();
+        self.compact();
     }
 
-    /// Empties the buffer after the connection broke: `left` gets the frames that were written before, `lost` all others.
-    pub fn abandon(&mut self, mut left: impl FnMut(&Label, &[u8]), mut lost: impl FnMut(&Label, &[u8])) {
+    /// Empties the queue of a broken connection: `on_written` gets the frames already written, `on_lost` all others.
+    pub fn abandon(&mut self, mut on_written: impl FnMut(&Label, &[u8]), mut on_lost: impl FnMut(&Label, &[u8])) {
         for chunk in self.chunks.drain(..) {
-            let run = &self.bytes[self.begin..self.begin + chunk.length];
-            let whole = memchr::memrchr(b'\n', &run[..self.written]).map_or(0, |end| end + 1);
-            let (sent, unsent) = run.split_at(whole);
-            [sent].into_iter().filter(|run| !run.is_empty()).for_each(|run| left(&chunk.label, run));
-            [unsent].into_iter().filter(|run| !run.is_empty()).for_each(|run| lost(&chunk.label, run));
+            // Only the first chunk can be partly written. Its lines count as sent up to the last LF that was written.
+            let frames = &self.bytes[self.begin..self.begin + chunk.length];
+            let whole = memchr::memrchr(b'\n', &frames[..self.written]).map_or(0, |end| end + 1);
+            let (sent, unsent) = frames.split_at(whole);
+            if !sent.is_empty() {
+                on_written(&chunk.label, sent);
+            }
+            if !unsent.is_empty() {
+                on_lost(&chunk.label, unsent);
+            }
+
             self.begin += chunk.length;
             self.written = 0;
         }
-        self.tidy();
+        self.compact();
     }
 
     /// Frees unused memory. The bytes move to the front at most once per buffer length, which keeps that cheap.
-    fn tidy(&mut self) {
+    fn compact(&mut self) {
         if self.is_empty() {
-            (self.begin, self.written) = (0, 0);
+            self.begin = 0;
+            self.written = 0;
             self.bytes.clear();
             self.bytes.shrink_to(IDLE_MAX);
         } else if self.begin > self.bytes.len() / 2 {
@@ -210,19 +238,11 @@ impl Gate {
     }
 }
 
-impl Chunk {
-    /// Applies the decision of `judge`. Returns whether the chunk stays in the queue.
-    fn obey(&mut self, judge: impl FnOnce(&Label) -> After) -> bool {
-        if self.label.gate == Gate::Open {
-            return true;
-        }
-        match judge(&self.label) {
-            After::Stay => {}
-            After::Go => self.label.gate = Gate::Open,
-            After::Held(fault) => (self.label.gate, self.label.fault) = (Gate::Lift(fault), Some(fault)),
-            After::Lost => return false,
-        }
-        true
+/// Appends a range, or extends the last one if they are adjacent, so that both are removed in one move.
+fn push_merged(ranges: &mut Vec<Range<usize>>, range: Range<usize>) {
+    match ranges.last_mut() {
+        Some(last) if last.end == range.start => last.end = range.end,
+        _ => ranges.push(range),
     }
 }
 

@@ -1,11 +1,12 @@
-//! Residence: how long frames stayed in the proxy, from the read that completed them to the write that forwarded them.
+//! Measures *residence*: how long a *frame* (a message) stayed in the proxy, from the read that completed it to the
+//! write that forwarded it.
 //!
-//! This distinguishes a slow harness from a slow node. It is a histogram by powers of two: quantiles are exact to a factor of
-//! two, the maximum is exact, and adding is cheap.
+//! This distinguishes a slow harness from a slow node. The histogram has a bucket for each power of two: quantiles are
+//! exact to a factor of two, the maximum is exact, and adding is cheap.
 
 use serde::Serialize;
 
-/// The residence of a link's frames.
+/// A histogram of how long frames stayed in the proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Residence {
     /// `buckets[k]` counts stays from 2^(k-1) to 2^k ns.
@@ -36,32 +37,42 @@ impl Residence {
     /// Counts `frames` that stayed for `stay_ns`.
     pub fn add(&mut self, stay_ns: u64, frames: u64) {
         self.buckets[(u64::BITS - stay_ns.leading_zeros()) as usize] += frames;
-        self.max_ns = self.max_ns.max(if frames > 0 { stay_ns } else { 0 });
+        if frames > 0 {
+            self.max_ns = self.max_ns.max(stay_ns);
+        }
     }
 
     /// Adds the counts of another histogram.
     pub fn merge(&mut self, other: &Self) {
-        self.buckets.iter_mut().zip(other.buckets).for_each(|(mine, theirs)| *mine += theirs);
+        for (count, added) in self.buckets.iter_mut().zip(other.buckets) {
+            *count += added;
+        }
         self.max_ns = self.max_ns.max(other.max_ns);
     }
 
-    /// The summary.
+    /// The histogram's count, median, 99th percentile and maximum.
     pub fn summary(&self) -> ResidenceSummary {
         let frames: u64 = self.buckets.iter().sum();
-        let quantile = |percent: u64| self.at_rank((frames * percent).div_ceil(100));
-        ResidenceSummary { frames, p50_ns: quantile(50), p99_ns: quantile(99), max_ns: self.max_ns }
+        ResidenceSummary {
+            frames,
+            p50_ns: self.percentile_ns(50, frames),
+            p99_ns: self.percentile_ns(99, frames),
+            max_ns: self.max_ns,
+        }
     }
 
-    /// An upper bound of the stay with this rank, counted from 1.
-    fn at_rank(&self, rank: u64) -> u64 {
-        let mut below = 0;
-        let bucket = self.buckets.iter().position(|count| {
-            below += count;
-            below >= rank
-        });
-        let bound =
-            bucket.map_or(u64::MAX, |bits| (1_u64.checked_shl(bits as u32)).map_or(u64::MAX, |bound| bound - 1));
-        bound.min(self.max_ns)
+    /// An upper bound of a percentile: the end of its bucket, or the maximum if lower. `frames` is the total count.
+    fn percentile_ns(&self, percent: u64, frames: u64) -> u64 {
+        let rank = (frames * percent).div_ceil(100);
+        let mut counted = 0;
+        for (bits, count) in self.buckets.iter().enumerate() {
+            counted += count;
+            if counted >= rank {
+                let bucket_max_ns = 1_u64.checked_shl(bits as u32).map_or(u64::MAX, |bound| bound - 1);
+                return bucket_max_ns.min(self.max_ns);
+            }
+        }
+        self.max_ns
     }
 }
 

@@ -1,7 +1,7 @@
-//! Room for connections: each needs descriptors, which restarted nodes and the run's files need too.
+//! Limits the proxy's connections: each needs file descriptors, which restarted nodes and the run's files need too.
 //!
-//! A node that opens more and more connections must not take them from the others. So half of the room is for everybody, and
-//! the other half is divided evenly among the links.
+//! A node that opens more and more connections must not starve the others. So half of the capacity is first come,
+//! first served, and the other half is divided evenly among the *links*, the ordered pairs of nodes.
 
 use std::cell::Cell;
 
@@ -11,14 +11,16 @@ use super::framing::FrameFormat;
 
 /// The descriptors for a node's pipes and similar.
 const PER_NODE: u64 = 4;
-/// The reserve for everything else.
-const BESIDE: u64 = 32;
+/// The descriptors that are reserved for everything else.
+const RESERVE: u64 = 32;
 
 /// The current and the greatest number of connections.
 #[derive(Debug)]
 pub struct Room {
+    /// The connections that are open, on all links.
     open: Cell<u64>,
-    most: u64,
+    /// The number of connections for which there are descriptors.
+    capacity: u64,
     links: u64,
 }
 
@@ -29,17 +31,22 @@ impl Room {
         Self::under(allowed, nodes as u64, framing)
     }
 
+    /// The room under a limit of `allowed` descriptors.
     fn under(allowed: u64, nodes: u64, framing: FrameFormat) -> Self {
+        // Each link needs one descriptor for its listener.
         let links = (nodes * nodes.saturating_sub(1)).max(1);
-        let left = allowed.saturating_sub(links + PER_NODE * nodes + BESIDE);
-        // Both ends; if replies use the same connection, each end has a second handle.
-        let each = if framing == FrameFormat::Http { 4 } else { 2 };
-        Self { open: Cell::new(0), most: left / each, links }
+        let left = allowed.saturating_sub(links + PER_NODE * nodes + RESERVE);
+
+        // A connection has two sockets. HTTP responses return on the same ones, through a second handle of each.
+        let per_connection = if framing == FrameFormat::Http { 4 } else { 2 };
+        Self { open: Cell::new(0), capacity: left / per_connection, links }
     }
 
     /// Whether a link with this many connections may accept another one.
     pub fn has_more(&self, on_link: usize) -> bool {
-        self.open.get() < self.most / 2 || (on_link as u64) < (self.most / 2 / self.links).max(1)
+        let half = self.capacity / 2;
+        let share_of_link = (half / self.links).max(1);
+        self.open.get() < half || (on_link as u64) < share_of_link
     }
 
     /// Counts a new connection.

@@ -1,4 +1,4 @@
-//! The trace: `messages.jsonl`, one line per frame, in the order in which the frames left or were lost.
+//! Writes the *trace*, `messages.jsonl`: a line for each *frame* (message between nodes), as it leaves or is lost.
 //!
 //! ```json
 //! {"format":1,"f":"messages"}
@@ -6,10 +6,12 @@
 //! {"in":1300001,"out":null,"from":"n1","to":"n3","key":"relay/17","bytes":120,"what":"dropped","fault":1}
 //! ```
 //!
-//! `in` and `out` are ns since the run began; `out` is null for a frame that never left. `bytes` includes the LF. Lines are
-//! written in pieces of 64 KiB or after 5 ms, because a write for each line would cost more than the rest of the proxy.
+//! `in` and `out` are ns since the run began; `out` is null for a frame that never left. `bytes` includes the LF. Lines
+//! are written in pieces of 64 KiB or after 5 ms, because a write for each line would cost more than the rest of the
+//! proxy.
 //!
-//! If the node gave a frame no key, `key` is a hash, and `body` has the beginning of the frame's body as a string.
+//! `key` is the sender's name for a step of its protocol. If it gave none, `key` is a hash, and `body` has the
+//! beginning of the frame's body as a string. A *batch* is a slice of consecutive whole frames.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -22,42 +24,42 @@ use super::frames;
 use super::framing::FrameFormat;
 use crate::host::text::write_number;
 
-/// Lines are written once there are this many bytes ...
-const PIECE: usize = 64 << 10;
-/// ... or the first line is this old.
-const AGE: Duration = Duration::from_millis(5);
+/// Buffered lines are written once they have this many bytes.
+const FLUSH_BYTES: usize = 64 << 10;
+/// Buffered lines are also written once the first one is this old.
+const FLUSH_AGE: Duration = Duration::from_millis(5);
 /// The longest part of a body in a line, in bytes.
 const BODY_MAX: usize = 240;
 
-/// The fate of a frame.
+/// What happened to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameFate {
-    /// It went on.
+    /// The frame was forwarded normally.
     Passed,
-    /// A fault dropped it.
+    /// A fault dropped the frame.
     Dropped,
-    /// A fault held it until the fault ended.
+    /// A fault held the frame until the fault ended.
     Held,
-    /// A fault delayed it.
+    /// A fault delayed the frame.
     Delayed,
-    /// It is the second copy of the frame before it, made by a fault.
+    /// The frame is a copy of the one before it, made by a fault.
     Doubled,
-    /// It was lost because the receiver was down or had closed the connection.
+    /// The frame was lost because the receiver was down or had closed the connection.
     Down,
-    /// It was lost because the connection was reset, by a fault or for a frame that is too long.
+    /// The frame was lost because the connection was reset, by a fault or for a frame that is too long.
     Reset,
 }
 
 /// The common part of several frames' lines.
 #[derive(Clone, Copy, Debug)]
 pub struct TraceEntry<'a> {
-    /// From [`ends`].
+    /// The sender and the receiver, as [`ends`] formats them.
     pub ends: &'a [u8],
-    /// When they were read, in ns.
+    /// When the frames were read, in ns.
     pub in_ns: u64,
-    /// When they were written, in ns.
+    /// When the frames were written, in ns; `None` if they were lost.
     pub out_ns: Option<u64>,
-    /// Their fate.
+    /// What happened to the frames.
     pub what: FrameFate,
     /// The responsible fault.
     pub fault: Option<u32>,
@@ -69,60 +71,68 @@ pub struct TraceEntry<'a> {
 #[derive(Debug)]
 pub struct Trace {
     state: RefCell<State>,
-    begun: Notify,
+    /// Wakes [`Self::flush_in_time`] when an empty buffer gets its first line.
+    first_line: Notify,
 }
 
 #[derive(Debug)]
 struct State {
     file: File,
-    piece: Vec<u8>,
+    /// The lines that have not been written yet.
+    buffer: Vec<u8>,
     failure: Option<io::Error>,
 }
 
-/// The part of a line with the link, ready to copy.
+/// Formats the part of a line that names the sender and the receiver, up to the quote that opens the key.
 pub fn ends(from: &str, to: &str) -> Box<[u8]> {
-    let quoted = |name: &str| serde_json::to_string(name).expect("a string is always JSON");
     format!(",\"from\":{},\"to\":{},\"key\":\"", quoted(from), quoted(to)).into_bytes().into()
+}
+
+fn quoted(name: &str) -> String {
+    serde_json::to_string(name).expect("a string is always JSON")
 }
 
 impl Trace {
     /// Begins a trace in `file`, with a first line that names the format.
     pub fn new(file: File) -> Self {
-        let piece = b"{\"format\":1,\"f\":\"messages\"}\n".to_vec();
-        Self { state: RefCell::new(State { file, piece, failure: None }), begun: Notify::new() }
+        let buffer = b"{\"format\":1,\"f\":\"messages\"}\n".to_vec();
+        Self { state: RefCell::new(State { file, buffer, failure: None }), first_line: Notify::new() }
     }
 
-    /// Adds a line for each frame in a run.
-    pub fn add(&self, passage: &TraceEntry<'_>, run: &[u8]) {
+    /// Adds a line for each frame in a batch.
+    pub fn add(&self, entry: &TraceEntry<'_>, batch: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
         }
-        let was_empty = state.piece.is_empty();
-        write_lines(&mut state.piece, passage, run);
-        if state.piece.len() >= PIECE {
+
+        let was_empty = state.buffer.is_empty();
+        write_lines(&mut state.buffer, entry, batch);
+        if state.buffer.len() >= FLUSH_BYTES {
             state.flush();
         } else if was_empty {
-            self.begun.notify_one();
+            self.first_line.notify_one();
         }
     }
 
     /// Adds a line for one frame with a known key and length.
-    pub fn add_frame(&self, passage: &TraceEntry<'_>, key: &str, bytes: usize, body: &[u8]) {
+    pub fn add_frame(&self, entry: &TraceEntry<'_>, key: &str, bytes: usize, body: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
         }
-        let piece = &mut state.piece;
-        write_head(piece, passage);
-        piece.extend_from_slice(key.as_bytes());
-        piece.extend_from_slice(b"\",\"bytes\":");
-        write_number(piece, bytes as u64);
+
+        let buffer = &mut state.buffer;
+        write_head(buffer, entry);
+        buffer.extend_from_slice(key.as_bytes());
+        buffer.extend_from_slice(b"\",\"bytes\":");
+        write_number(buffer, bytes as u64);
         if frames::is_hash(key.as_bytes()) {
-            write_body(piece, body);
+            write_body(buffer, body);
         }
-        write_tail(piece, passage);
-        if piece.len() >= PIECE {
+        write_tail(buffer, entry);
+
+        if buffer.len() >= FLUSH_BYTES {
             state.flush();
         }
     }
@@ -135,8 +145,8 @@ impl Trace {
     /// Writes lines once they are 5 ms old, forever.
     pub async fn flush_in_time(&self) {
         loop {
-            self.begun.notified().await;
-            tokio::time::sleep(AGE).await;
+            self.first_line.notified().await;
+            tokio::time::sleep(FLUSH_AGE).await;
             self.flush();
         }
     }
@@ -150,14 +160,14 @@ impl Trace {
 impl State {
     fn flush(&mut self) {
         if self.failure.is_none() {
-            self.failure = self.file.write_all(&self.piece).err();
+            self.failure = self.file.write_all(&self.buffer).err();
         }
-        self.piece.clear();
+        self.buffer.clear();
     }
 }
 
 impl FrameFate {
-    /// The word for this fate.
+    /// The value of `what` in a line.
     fn word(self) -> &'static str {
         match self {
             FrameFate::Passed => "passed",
@@ -171,12 +181,15 @@ impl FrameFate {
     }
 }
 
-/// The lines of a run only differ in key and length, so the rest is formatted once.
-fn write_lines(out: &mut Vec<u8>, passage: &TraceEntry<'_>, run: &[u8]) {
-    let (mut head, mut tail, mut hex) = (Vec::with_capacity(96), Vec::with_capacity(48), [0; 16]);
-    write_head(&mut head, passage);
-    write_tail(&mut tail, passage);
-    for frame in frames::each(passage.framing, run) {
+/// Appends a line for each frame. The lines differ only in key, length and body, so the rest is formatted once.
+fn write_lines(out: &mut Vec<u8>, entry: &TraceEntry<'_>, batch: &[u8]) {
+    let mut head = Vec::with_capacity(96);
+    let mut tail = Vec::with_capacity(48);
+    write_head(&mut head, entry);
+    write_tail(&mut tail, entry);
+
+    let mut hex = [0; 16];
+    for frame in frames::each(entry.framing, batch) {
         out.extend_from_slice(&head);
         let key = frames::key(frame, &mut hex);
         out.extend_from_slice(key);
@@ -197,22 +210,24 @@ fn write_body(out: &mut Vec<u8>, body: &[u8]) {
     }
 }
 
-fn write_head(head: &mut Vec<u8>, passage: &TraceEntry<'_>) {
+/// Appends the part of a line before the key: the times and the nodes.
+fn write_head(head: &mut Vec<u8>, entry: &TraceEntry<'_>) {
     head.extend_from_slice(b"{\"in\":");
-    write_number(head, passage.in_ns);
+    write_number(head, entry.in_ns);
     head.extend_from_slice(b",\"out\":");
-    match passage.out_ns {
+    match entry.out_ns {
         Some(out_ns) => write_number(head, out_ns),
         None => head.extend_from_slice(b"null"),
     }
-    head.extend_from_slice(passage.ends);
+    head.extend_from_slice(entry.ends);
 }
 
-fn write_tail(tail: &mut Vec<u8>, passage: &TraceEntry<'_>) {
+/// Appends the end of a line: the outcome and the fault.
+fn write_tail(tail: &mut Vec<u8>, entry: &TraceEntry<'_>) {
     tail.extend_from_slice(b",\"what\":\"");
-    tail.extend_from_slice(passage.what.word().as_bytes());
+    tail.extend_from_slice(entry.what.word().as_bytes());
     tail.push(b'"');
-    if let Some(fault) = passage.fault {
+    if let Some(fault) = entry.fault {
         tail.extend_from_slice(b",\"fault\":");
         write_number(tail, u64::from(fault));
     }
