@@ -1,7 +1,11 @@
-//! Background requests: tests with `kinds`, whose replies nobody checks (`harness/docs/replicas.md`).
+//! Chooses a run's *background requests*: load whose replies nobody checks (`harness/docs/replicas.md`).
 //!
-//! A plan names the kinds that its run sends. A machine that only sends them is not in the plan, so no fault can be aimed at it: the
-//! run adds it when it begins.
+//! A *description* is the TOML file of a system under test. Each of its `[[test]]` commands that lists `kinds` of
+//! requests is a *background test*. A plan's [`Selection`] maps the test's name to a *choice*: a list of kinds such as
+//! `"get,scan"`, or `some`, `all` or `none`. A choice that the user made with `--variant` is *pinned*.
+//!
+//! A *role* is a kind of node. One that only sends background requests is left out of the plan, so that no fault can
+//! be aimed at it. The run adds it when it begins.
 
 use std::collections::BTreeSet;
 
@@ -35,25 +39,38 @@ impl Test {
 
     /// The kinds that a choice stands for, in the order of the description.
     fn kinds_for(&self, choice: &str, seed: u64) -> Vec<&str> {
-        let all = Vec::from_iter(self.all_kinds());
-        let chance =
-            |kind: &str| mix(seed, &[PURPOSE, of_bytes(self.name.get_ref().as_bytes()), of_bytes(kind.as_bytes())]);
-        // The least chance stands in, so that no draw is empty.
-        let least = all.iter().map(|kind| chance(kind)).min();
-        let is_chosen = |kind: &&str| match choice {
-            ALL => true,
-            SOME => chance(kind) < u64::MAX / 2 || Some(chance(kind)) == least,
-            list => list.split(',').any(|listed| listed == *kind),
-        };
-        all.iter().copied().filter(is_chosen).collect()
+        match choice {
+            ALL => self.all_kinds().collect(),
+            SOME => self.draw_kinds(seed),
+            list => self.all_kinds().filter(|kind| list.split(',').any(|listed| listed == *kind)).collect(),
+        }
     }
 
-    /// Checks a choice of its kinds.
+    /// Draws each kind with a chance of one half. The kind with the lowest hash is always drawn, so there is one.
+    fn draw_kinds(&self, seed: u64) -> Vec<&str> {
+        let lowest = self.all_kinds().map(|kind| self.hash_kind(kind, seed)).min();
+        self.all_kinds()
+            .filter(|kind| {
+                let hash = self.hash_kind(kind, seed);
+                hash < u64::MAX / 2 || Some(hash) == lowest
+            })
+            .collect()
+    }
+
+    fn hash_kind(&self, kind: &str, seed: u64) -> u64 {
+        mix(seed, &[PURPOSE, of_bytes(self.name.get_ref().as_bytes()), of_bytes(kind.as_bytes())])
+    }
+
+    /// Checks that a choice lists only kinds that this test has.
     pub(super) fn check_choice(&self, choice: &str) -> Result<(), String> {
-        let mut listed = choice.split(',').filter(|_| ![SOME, ALL, NONE].contains(&choice));
-        let Some(kind) = listed.find(|kind| !self.all_kinds().any(|known| known == *kind)) else { return Ok(()) };
-        let (meant, known) = (suggested(kind, self.all_kinds()), Vec::from_iter(self.all_kinds()).join(", "));
-        Err(format!("{} has no kind {kind:?}{meant} (it has {known})", self.name))
+        if [SOME, ALL, NONE].contains(&choice) {
+            return Ok(());
+        }
+        let known = Vec::from_iter(self.all_kinds());
+        let Some(kind) = choice.split(',').find(|kind| !known.contains(kind)) else { return Ok(()) };
+
+        let meant = suggested(kind, self.all_kinds());
+        Err(format!("{} has no kind {kind:?}{meant} (it has {})", self.name, known.join(", ")))
     }
 
     /// Checks the keys of background requests.
@@ -62,6 +79,7 @@ impl Test {
         let Some(kinds) = &self.kinds else {
             return if self.opt_in { refused("can have `opt-in` only with `kinds`") } else { Ok(()) };
         };
+
         if self.when != When::During {
             return refused("has `kinds`, so it needs when = \"during\"");
         }
@@ -71,6 +89,7 @@ impl Test {
         if !(1..=KINDS_MAX).contains(&kinds.len()) {
             return refused(&format!("needs 1 to {KINDS_MAX} kinds"));
         }
+
         let mut seen = BTreeSet::from([SOME, ALL, NONE]);
         for kind in kinds {
             if !seen.insert(check_name(kind)?) {
@@ -108,16 +127,19 @@ impl Description {
     }
 
     /// Whether only background requests use the system, so that a run without them would test nothing.
+    /// An adapter (the client for temblor's own workloads) or an ordinary test would be other load.
     fn has_only_background(&self) -> bool {
         self.adapters().next().is_none() && !self.has_tests()
     }
 
-    /// The selection for the random plan of a seed. Tests that the user has not pinned draw their kinds, unless they are opt-in.
+    /// The selection for the random plan of a seed. Tests that the user has not pinned draw their kinds, unless they
+    /// are opt-in.
     pub(crate) fn selection_of_seed(&self, seed: u64) -> Selection {
         self.with_listed_kinds(seed, |test| if test.opt_in { NONE } else { SOME })
     }
 
-    /// The selection for an item of a worklist. It has background requests only if they are pinned, or the only load.
+    /// The selection for an *item*, one of the targeted plans that a search works through. It has background requests
+    /// only if they are pinned, or the only load.
     pub(crate) fn selection_of_item(&self, seed: u64) -> Selection {
         self.with_listed_kinds(seed, |_| if self.has_only_background() { ALL } else { NONE })
     }
@@ -127,48 +149,67 @@ impl Description {
         self.with_listed_kinds(seed, |_| NONE)
     }
 
-    /// Its selection with the kinds written out, and without the choices that change nothing.
+    /// The description's selection with each choice resolved to a list of kinds. `unpinned` supplies missing choices.
     fn with_listed_kinds(&self, seed: u64, unpinned: impl Fn(&Test) -> &'static str) -> Selection {
+        // The selection also has the values of drawn variants (settings that a search varies). Omit their defaults.
         let mut choices = self.selection.choices.clone();
         choices.retain(|name, value| self.drawn.get(name).is_some_and(|variant| !variant.is_default(value)));
+
         for test in self.background_tests() {
             let name = test.name.get_ref();
-            let kinds = test.kinds_for(self.selection.choices.get(name).map_or(unpinned(test), String::as_str), seed);
-            choices.extend((!kinds.is_empty()).then(|| (name.clone(), kinds.join(","))));
+            let choice = self.selection.choices.get(name).map_or(unpinned(test), String::as_str);
+            let kinds = test.kinds_for(choice, seed);
+            if !kinds.is_empty() {
+                choices.insert(name.clone(), kinds.join(","));
+            }
         }
         self.selection.with_choices(choices)
     }
 
-    /// The background tests that its selection names, each with the kinds that it sends in a run with this seed.
+    /// The selected background tests, each with the kinds that it sends in a run with this seed.
     pub(crate) fn selected_background(&self, seed: u64) -> Vec<(&Test, Vec<&str>)> {
-        let choice = |test: &Test| self.selection.choices.get(test.name.get_ref()).map_or(NONE, String::as_str);
-        let all = self.background_tests().map(|test| (test, test.kinds_for(choice(test), seed)));
-        all.filter(|(_, kinds)| !kinds.is_empty()).collect()
+        let mut selected = Vec::new();
+        for test in self.background_tests() {
+            let choice = self.selection.choices.get(test.name.get_ref()).map_or(NONE, String::as_str);
+            let kinds = test.kinds_for(choice, seed);
+            if !kinds.is_empty() {
+                selected.push((test, kinds));
+            }
+        }
+        selected
     }
 
-    /// Sets the roles aside on which nothing but background tests runs.
+    /// Moves the roles that only send background requests from `roles` to `background_roles`, out of reach of faults.
     pub(super) fn set_background_roles_aside(&mut self) {
-        let is_spared = |position: usize, role: &Role| {
-            let is_here = |on| self.place_of_test(on).is_ok_and(|(at, _)| at == position);
-            let is_awaited = |other: &Role| other.after.contains(&role.name) || other.after_start.contains(&role.name);
-            position > 0
-                && role.adapter.is_none()
-                && self.processes_of(role).next().is_none()
-                && self.background_tests().any(|test| is_here(test.on.as_ref()))
-                && !self.places_of_tests().any(is_here)
-                && !self.setup.iter().any(|step| step.on.iter().chain(&step.awaits).any(|on| is_here(Some(on))))
-                && !self.action.iter().any(|action| action.role == role.name)
-                && !self.roles.iter().any(is_awaited)
-                && self.replicas_of(&role.name).is_none()
-        };
-        let spared = Vec::from_iter((0..self.roles.len()).filter(|at| is_spared(*at, &self.roles[*at])));
+        // The main role, at position 0, always stays.
+        let spared = Vec::from_iter((1..self.roles.len()).filter(|at| self.is_background_only(*at)));
         for position in spared.into_iter().rev() {
             let role = self.roles.remove(position);
             self.background_roles.insert(0, Role { is_spared: true, ..role });
         }
     }
 
-    /// Brings those roles back for a run that sends background requests. Returns the names of their nodes.
+    /// Whether a background test runs on the role at this position, and nothing else needs that role.
+    fn is_background_only(&self, position: usize) -> bool {
+        let role = &self.roles[position];
+        if role.adapter.is_some() || self.processes_of(role).next().is_some() {
+            return false;
+        }
+
+        // `on` is the key that places a test or a set-up step on a role.
+        let is_here = |on| self.place_of_test(on).is_ok_and(|(at, _)| at == position);
+        let has_background = self.background_tests().any(|test| is_here(test.on.as_ref()));
+        let has_other_tests = self.places_of_tests().any(is_here);
+        let is_in_setup = self.setup.iter().any(|step| step.on.iter().chain(&step.awaits).any(|on| is_here(Some(on))));
+        let has_commands =
+            self.action.iter().any(|action| action.role == role.name) || self.replicas_of(&role.name).is_some();
+        let is_awaited =
+            self.roles.iter().any(|other| other.after.contains(&role.name) || other.after_start.contains(&role.name));
+
+        has_background && !has_other_tests && !is_in_setup && !has_commands && !is_awaited
+    }
+
+    /// Moves `background_roles` back into `roles`, for a run that sends such requests. Returns their nodes' names.
     pub(crate) fn add_background_roles(&mut self) -> Vec<String> {
         let roles = std::mem::take(&mut self.background_roles);
         let names =

@@ -1,19 +1,20 @@
 //! The description of a real system, `NAME.toml`: how its nodes start, and what it promises.
 //!
-//! This file has the top-level keys and the entry point, [`Description::parse`], which runs the checks of the other files
-//! in this module and reports the first mistake. `harness/docs/descriptions.md` explains each key.
+//! This file has the TOML keys and the entry point, [`Description::parse`]. `harness/docs/descriptions.md` explains
+//! each key. Each node runs *daemons*, the system's own processes, on a *machine* (a set of Linux namespaces). Its
+//! *adapter* is the client, as in Jepsen. A *promise* is a property to check, a *role* is a kind of node, and a
+//! *variant* is a named set of changes to the description.
+
+mod checks;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
-use temblor_checkers::judge::Judge;
 use temblor_checkers::messaging::{Redelivery, Subscriptions};
-use temblor_checkers::options::{FifoGaps, Options};
+use temblor_checkers::options::FifoGaps;
 use temblor_node::model::{Crashes, Faulty};
-use temblor_workloads::draw::nearest;
 use temblor_workloads::plan::Selection;
 use temblor_workloads::setting;
-use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
 use super::antithesis::Antithesis;
@@ -22,10 +23,9 @@ use super::drawn::DrawnVariant;
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Lock, Majority};
 use super::localhost::LocalPort;
-use super::mistakes::{near, of_reader};
+use super::mistakes::of_reader;
 use super::nodes::ListedNode;
 pub use super::process::Process;
-use super::promises::LOGS;
 use super::ready::Ready;
 use super::replicas::Replicas;
 use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP, some_duration};
@@ -36,7 +36,6 @@ use super::workload::OwnWorkload;
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
 use crate::config::search::ExpectedFailure;
-use crate::store::history::unknown_property;
 
 /// The version of the format.
 const FORMAT: i64 = 1;
@@ -73,7 +72,8 @@ pub struct Description {
     pub(crate) min_nodes: Option<u16>,
     /// The largest supported number of nodes.
     pub(crate) max_nodes: Option<u16>,
-    /// Whether the system may need every node back before it serves again. If so, no plan leaves a minority down or cut off.
+    /// Whether the system may need every node back before it serves again. If so, no plan leaves a minority down or cut
+    /// off.
     #[serde(default)]
     pub(crate) needs_all_nodes: bool,
     /// Whether the first node is the primary, and no other one ever takes over.
@@ -89,7 +89,7 @@ pub struct Description {
     #[serde(default)]
     pub(crate) expected: Vec<Spanned<ExpectedFailure>>,
     /// The default faults.
-    #[serde(default = "all")]
+    #[serde(default = "default_nemesis")]
     pub nemesis: Vec<String>,
     /// The default number of requests a second.
     pub(crate) rate: Option<Spanned<Rate>>,
@@ -137,7 +137,7 @@ pub struct Description {
     pub(super) background_roles: Vec<Role>,
     /// The command that prints a node's own copy, as it was written at the top level.
     pub(super) replicas: Option<Replicas>,
-    /// That table and those of the roles.
+    /// The `[replicas]` tables of the top level and of all roles.
     #[serde(skip)]
     pub(super) replica_tables: Vec<Replicas>,
     /// Commands that run once, after the daemons have started.
@@ -155,7 +155,7 @@ pub struct Description {
     /// The rules and commands for changing the system's version.
     #[serde(default)]
     pub(crate) upgrade: Upgrade,
-    /// The system's model.
+    /// Which crashes the system tolerates, and how long it takes to react.
     #[serde(default)]
     pub model: Model,
     /// The disk and clock faults that the system claims to survive.
@@ -197,7 +197,7 @@ pub struct Description {
     /// Named sets of changes to this description, selected with `--variant`.
     #[serde(default)]
     pub variant: BTreeMap<String, Table>,
-    /// Those that a search draws.
+    /// The variants with `drawn = true`, which a search selects at random.
     #[serde(skip)]
     pub(super) drawn: BTreeMap<String, DrawnVariant>,
     /// The variant that has been applied, with the user's or a plan's choices.
@@ -211,7 +211,7 @@ pub struct Description {
 pub struct File {
     /// The path of the file.
     pub path: String,
-    /// Its content.
+    /// The file's content.
     #[serde(default)]
     pub text: String,
     /// More content for every node except the first.
@@ -219,7 +219,7 @@ pub struct File {
     pub others: String,
     /// A file or a folder of the host that is copied, in place of a text.
     pub(super) source: Option<String>,
-    /// Its permissions.
+    /// The file's permissions.
     #[serde(default, deserialize_with = "mode")]
     pub(crate) mode: Option<u32>,
     #[serde(skip, default = "top")]
@@ -258,7 +258,7 @@ pub struct Prepare {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Action {
-    /// Its name in plans and on the command line.
+    /// The action's name in plans and on the command line.
     pub name: Spanned<String>,
     /// The program and its arguments.
     pub command: Vec<String>,
@@ -284,14 +284,14 @@ pub struct Adapter {
     /// The supported workloads; the first one is the default.
     pub asks: Vec<Spanned<String>>,
     /// How long a node may take until it is ready, in us.
-    #[serde(default = "ready", deserialize_with = "duration")]
+    #[serde(default = "default_ready_us", deserialize_with = "duration")]
     pub ready: u64,
     /// Environment variables.
     #[serde(default)]
     pub(crate) environment: BTreeMap<String, String>,
     /// The virtual environment of Python in which it runs.
     pub(crate) venv: Option<String>,
-    /// Its optional abilities.
+    /// The adapter's optional abilities.
     #[serde(default)]
     pub(crate) supports: Vec<Support>,
     /// The texts in its log that show each named event.
@@ -350,7 +350,9 @@ impl Description {
         let plain = Self::read(text)?;
         plain.check_asked()?;
         plain.check_words(text)?;
+
         let mut description = plain.selected(text, variant)?;
+        // Roles that only send unchecked load stay out of plans, so that no fault is aimed at them.
         description.set_background_roles_aside();
         Ok(description)
     }
@@ -363,96 +365,13 @@ impl Description {
             let message = format!("unknown format {format}; this temblor reads format {FORMAT}");
             return Err(Mistake::at(&description.format, message));
         }
+
+        // Fill in the fields that serde skips, since the checks rely on them.
         description.gather_roles(text)?;
         description.gather_replicas()?;
         description.gather_drawn(text)?;
         description.check(text)?;
         Ok(description)
-    }
-
-    /// Runs all checks. Their order decides which mistake the user sees first.
-    fn check(&self, text: &str) -> Result<(), Mistake> {
-        self.check_basic_keys(text)?;
-        self.check_tests()?;
-        self.check_replicas()?;
-        self.check_texts(text)?;
-        self.check_nodes(text)?;
-        self.check_restarts(text)?;
-        self.check_commands(text)?;
-        self.check_containers(text)?;
-        self.check_localhost()?;
-        self.check_workloads()?;
-        self.check_workload_names()?;
-        self.check_promised_properties()?;
-        self.check_guarantees()?;
-        ExpectedFailure::check(&self.expected)?;
-        self.check_expected_variants()?;
-        self.check_features(text)
-    }
-
-    /// Checks `adapter.asks`, the bounds of nodes and versions, and `python-modules`.
-    fn check_basic_keys(&self, text: &str) -> Result<(), Mistake> {
-        let refused = |pattern: &str, message: &str| Err(near(text, pattern, message.to_owned()));
-        if self.adapter.asks.is_empty() {
-            return refused(r"asks\s*=", "adapter.asks must list at least one workload");
-        }
-        if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
-            return refused("min-nodes", "min-nodes is larger than max-nodes");
-        }
-        if self.version.is_empty() && (self.min_version.is_some() || self.max_version.is_some()) {
-            return refused("m(in|ax)-version", "this needs `version`, the command that prints the version");
-        }
-        let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        if let Some(module) = self.python_modules.iter().find(|module| !is_name(module.get_ref())) {
-            return Err(Mistake::at(module, "use the top-level module name, without dots"));
-        }
-        Ok(())
-    }
-
-    /// Checks that each bundled workload in `adapter.asks` or `[promises]` exists and has an entry in `[promises]`.
-    fn check_workload_names(&self) -> Result<(), Mistake> {
-        let promised = self.promises.keys().filter(|name| name.get_ref() != LOGS);
-        for asked in self.adapter.asks.iter().chain(promised) {
-            let name = asked.get_ref();
-            if self.own_workload(name).is_some() || self.is_of_tests(name) {
-                continue;
-            }
-            if workloads::find(name).is_none() {
-                return Err(Mistake::at(asked, self.unknown_workload_message(name)));
-            }
-            if !self.promises.keys().any(|workload| workload.get_ref() == name) {
-                return Err(Mistake::at(asked, format!("[promises] has no entry for {name}")));
-            }
-        }
-        Ok(())
-    }
-
-    fn unknown_workload_message(&self, asked: &str) -> String {
-        let own = self.workload.keys().map(|name| name.get_ref().as_str());
-        let known: Vec<&str> = own.chain(workloads::WORKLOADS.iter().map(|workload| workload.name)).collect();
-        match nearest(asked, known.iter().copied()) {
-            Some(meant) => format!("unknown workload {asked}; did you mean {meant}?"),
-            None => format!(
-                "unknown workload {asked}; the workloads are {}; add [workload.{asked}] to define your own",
-                known.join(", ")
-            ),
-        }
-    }
-
-    /// Checks that the judge knows each promised property, except for those of the description's own workloads.
-    fn check_promised_properties(&self) -> Result<(), Mistake> {
-        for (workload, properties) in &self.promises {
-            if self.own_workload(workload.get_ref()).is_some() {
-                continue;
-            }
-            for property in properties {
-                let options = Options { require: Some(vec![property.get_ref().clone()]), ..Options::default() };
-                if let Err(error) = Judge::new(None, &options) {
-                    return Err(Mistake::at(property, unknown_property(&error)));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// The properties to check for a workload.
@@ -465,7 +384,7 @@ impl Description {
 }
 
 /// The default of `nemesis`.
-fn all() -> Vec<String> {
+fn default_nemesis() -> Vec<String> {
     vec!["all".to_owned()]
 }
 
@@ -483,7 +402,7 @@ fn no_adapter() -> Adapter {
     Adapter {
         command: Vec::new(),
         asks: Vec::new(),
-        ready: ready(),
+        ready: default_ready_us(),
         environment: BTreeMap::new(),
         venv: None,
         supports: Vec::new(),
@@ -504,7 +423,7 @@ fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Er
 }
 
 /// The default of `adapter.ready`, in us.
-fn ready() -> u64 {
+fn default_ready_us() -> u64 {
     30_000_000
 }
 

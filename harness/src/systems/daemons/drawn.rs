@@ -1,4 +1,11 @@
-//! Drawn variants: the settings that a search varies, and the rules for which of them go together (`harness/docs/replicas.md`).
+//! Reads and draws *drawn variants*: the settings of a system that a search varies (`harness/docs/replicas.md`).
+//!
+//! A *variant* is a named set of changes to a *description*, the system's TOML file. With `drawn = true`, it has
+//! several values (`off` and `on`, unless it lists others), and rules for which other variants go with it.
+//!
+//! A run's [`Selection`] has at most one ordinary variant, its `base`, and the `choices` of values. A choice that the
+//! user made is *pinned*. Choices also name the kinds of unchecked requests that *background tests* send. A *role* is a
+//! kind of node, and `is_sized` always means that the user has chosen the number of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +26,8 @@ const OFF: &str = "off";
 pub(super) const ON: &str = "on";
 /// The keys of a variant that say how it is drawn.
 pub(super) const DRAW_KEYS: [&str; 5] = ["drawn", "values", "needs", "not-with", "retired"];
-/// What a drawn variant may change, at the top level or in a role. The other keys decide which faults and verdicts are fair.
+/// What a drawn variant may change, at the top level or in a role. The other keys decide which faults and verdicts are
+/// fair.
 const CHANGEABLE: [&str; 9] = ["about", "nodes", "each", "file", "prepare", "process", "node", "ready", "setup"];
 const CHANGEABLE_IN_ADAPTER: [&str; 2] = ["command", "environment"];
 /// The most drawn variants, and the most values of one.
@@ -36,12 +44,13 @@ pub(crate) type Choices = BTreeMap<String, String>;
 /// A variant with `drawn = true`.
 #[derive(Clone, Debug)]
 pub(super) struct DrawnVariant {
-    /// The first one is the default.
+    /// The possible values. The first one is the default.
     pub values: Vec<String>,
-    /// Whether it lists its values. Then it always applies, and its name is a placeholder.
+    /// Whether the variant lists its values. Then it always applies, and `{NAME}` stands for the chosen value.
     pub has_values: bool,
-    /// Each entry is a variant, perhaps with a value: `single`, `batch-limit=1`.
+    /// The variants that must be selected with this one, each perhaps with a value: `single`, `batch-limit=1`.
     needs: Vec<String>,
+    /// The variants that must not be selected with this one, written like `needs`.
     not_with: Vec<String>,
     /// Whether searches no longer draw it. Saved plans can still select it.
     is_retired: bool,
@@ -64,20 +73,10 @@ impl DrawnVariant {
         }
         check_name(&Spanned::new(0..0, name.to_owned())).map_err(|mistake| mistake.message)?;
         check_keys(table)?;
-        let (has_values, mut values) = (table.contains_key("values"), texts(table, "values")?);
-        if !has_values {
-            values = vec![OFF.to_owned(), ON.to_owned()];
-        }
-        if !(2..=VALUES_MAX).contains(&values.len()) || BTreeSet::from_iter(&values).len() < values.len() {
-            return Err(format!("`values` must list 2 to {VALUES_MAX} different values, the default first"));
-        }
-        if let Some(value) =
-            values.iter().find(|value| value.contains(|c: char| c == Selection::SEPARATOR || c.is_control()))
-        {
-            return Err(format!(
-                "the value {value:?} has a + or a control character; a + can stay in the command, as in \"-XX:+{{NAME}}\""
-            ));
-        }
+
+        let has_values = table.contains_key("values");
+        let values = if has_values { texts(table, "values")? } else { vec![OFF.to_owned(), ON.to_owned()] };
+        check_values(&values)?;
 
         let is_retired =
             table.get("retired").map_or(Some(false), Value::as_bool).ok_or("`retired` must be true or false")?;
@@ -91,18 +90,37 @@ impl DrawnVariant {
     }
 }
 
+/// Checks that a variant has enough distinct values, and that each can be written in `--variant a=1+b=2`.
+fn check_values(values: &[String]) -> Result<(), String> {
+    if !(2..=VALUES_MAX).contains(&values.len()) || BTreeSet::from_iter(values).len() < values.len() {
+        return Err(format!("`values` must list 2 to {VALUES_MAX} different values, the default first"));
+    }
+    if let Some(value) =
+        values.iter().find(|value| value.contains(|c: char| c == Selection::SEPARATOR || c.is_control()))
+    {
+        return Err(format!(
+            "the value {value:?} has a + or a control character; a + can stay in the command, as in \"-XX:+{{NAME}}\""
+        ));
+    }
+    Ok(())
+}
+
 /// The entries of a list of numbers, booleans and strings.
 fn texts(table: &Table, key: &str) -> Result<Vec<String>, String> {
-    let text = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => Some(value.to_string()),
-        _ => None,
-    };
     let Some(list) = table.get(key) else { return Ok(Vec::new()) };
-    let texts = list.as_array().and_then(|list| list.iter().map(text).collect());
+    let texts = list.as_array().and_then(|list| list.iter().map(scalar_text).collect());
     texts.ok_or_else(|| format!("`{key}` must be a list of strings or numbers"))
 }
 
+fn scalar_text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Integer(_) | Value::Float(_) | Value::Boolean(_) => Some(value.to_string()),
+        _ => None,
+    }
+}
+
+/// Checks that a drawn variant, or its table for one role, changes only the keys that it may change.
 fn check_keys(table: &Table) -> Result<(), String> {
     for (key, value) in table {
         let inner = value.as_table().into_iter().flatten();
@@ -131,21 +149,25 @@ impl Description {
         let located = |name: &str, message: String| within_variant(&Mistake { message, span: None }, "", name, text);
         for (name, table) in &self.variant {
             let variant = DrawnVariant::read(name, table).map_err(|message| located(name, message))?;
-            self.drawn.extend(variant.map(|variant| (name.clone(), variant)));
+            if let Some(variant) = variant {
+                self.drawn.insert(name.clone(), variant);
+            }
             if self.drawn.len() > VARIANTS_MAX {
                 return Err(located(name, format!("a description can have at most {VARIANTS_MAX} drawn variants")));
             }
         }
+
+        // Variants refer to each other, so these checks need all of them.
         for (name, variant) in &self.drawn {
-            let is_list = self.each.contains_key(name) || self.roles.iter().any(|role| role.each.contains_key(name));
-            if variant.has_values && (is_known(name) || is_list || ["kinds", "seed", "junit"].contains(&name.as_str()))
-            {
+            if variant.has_values && self.is_placeholder_taken(name) {
                 return Err(located(name, format!("{{{name}}} is already a placeholder; choose another name")));
             }
-            let mut conditions = variant.needs.iter().chain(&variant.not_with);
-            conditions.try_for_each(|condition| self.check_condition(condition)).map_err(|why| located(name, why))?;
+            for condition in variant.needs.iter().chain(&variant.not_with) {
+                self.check_condition(condition).map_err(|why| located(name, why))?;
+            }
         }
-        // A plan's `over` has to be readable without the description.
+
+        // A plan stores its selection as text, in which `name=value` must be recognizable without the description.
         let has_choices = !self.drawn.is_empty() || self.background_tests().next().is_some();
         match self.variant.keys().find(|name| has_choices && name.contains('=')) {
             Some(name) => {
@@ -153,6 +175,12 @@ impl Description {
             }
             None => Ok(()),
         }
+    }
+
+    /// Whether `{name}` already has a meaning: it is built in, a list from `[each]`, or filled in for tests.
+    fn is_placeholder_taken(&self, name: &str) -> bool {
+        let is_list = self.each.contains_key(name) || self.roles.iter().any(|role| role.each.contains_key(name));
+        is_known(name) || is_list || ["kinds", "seed", "junit"].contains(&name)
     }
 
     /// Checks an entry of `needs` or `not-with`.
@@ -167,7 +195,7 @@ impl Description {
         }
     }
 
-    /// Checks that a drawn variant has this value.
+    /// Checks that a drawn variant has this value. The variant for the number of nodes also accepts unlisted sizes.
     pub(super) fn check_value(&self, name: &str, value: &str) -> Result<(), String> {
         let values = &self.drawn[name].values;
         let is_size = self.size_variant() == Some(name) && value.parse::<u8>().is_ok_and(|size| size > 0);
@@ -212,42 +240,52 @@ impl Description {
 
     /// The drawn variant whose value is the size of the main role, if any.
     pub(crate) fn size_variant(&self) -> Option<&str> {
-        let is_size = |name: &&str| self.size_in(name).and_then(Value::as_str) == Some(&format!("{{{name}}}"));
-        self.drawn.keys().map(String::as_str).find(is_size)
+        // Such a variant has `nodes = "{NAME}"`, with its own name.
+        let mut names = self.drawn.keys().map(String::as_str);
+        names.find(|name| self.size_in(name).and_then(Value::as_str) == Some(&format!("{{{name}}}")))
     }
 
-    /// The drawn variants that are neither pinned nor retired. `is_sized`: the user has chosen the number of nodes.
-    fn open_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
+    /// The variants that a search may draw: not pinned, not retired, and not setting a size that is already chosen.
+    fn drawable_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
         let Selection { base, choices, .. } = &self.selection;
         let is_sized = is_sized || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
         let active = self.drawn.iter().filter(|(_, variant)| !variant.is_retired);
         active.filter(move |(name, _)| !(choices.contains_key(*name) || is_sized && self.sets_size(name)))
     }
 
-    /// Its pinned choices with one more, and with what that one needs; `None` if they don't go together.
-    fn adding(&self, choices: &Choices, (name, value): (&str, &str), is_sized: bool) -> Option<Choices> {
+    /// Returns `choices` with one more, and with all that it needs, transitively; `None` if they don't go together.
+    fn with_choice(&self, choices: &Choices, (name, value): (&str, &str), is_sized: bool) -> Option<Choices> {
         let mut choices = choices.clone();
         let mut missing = vec![(name, value)];
         while let Some((name, value)) = missing.pop() {
-            let (_, variant) = self.open_variants(is_sized).find(|(open, _)| *open == name)?;
+            let (_, variant) = self.drawable_variants(is_sized).find(|(open, _)| *open == name)?;
             if choices.insert(name.to_owned(), value.to_owned()).is_some() {
                 return None;
             }
+
             let selection = self.selection.with_choices(choices.clone());
             for needed in variant.needs.iter().filter(|needed| !self.is_selected(needed, &selection)) {
-                let first_other = || Some((needed.as_str(), self.drawn.get(needed)?.values[1].as_str()));
-                missing.push(needed.split_once('=').or_else(first_other)?);
+                let choice = match needed.split_once('=') {
+                    Some(choice) => choice,
+                    // Any value but the default will do, so use the first of them.
+                    None => (needed.as_str(), self.drawn.get(needed)?.values[1].as_str()),
+                };
+                missing.push(choice);
             }
         }
-        self.conflict(&self.selection.with_choices(choices.clone())).is_none().then_some(choices)
+
+        if self.conflict(&self.selection.with_choices(choices.clone())).is_some() {
+            return None;
+        }
+        Some(choices)
     }
 
     /// For each value that a search can draw, the choices that try it alone.
     pub(crate) fn single_values(&self, is_sized: bool) -> Vec<Choices> {
         let mut all = Vec::new();
-        for (name, variant) in self.open_variants(is_sized) {
+        for (name, variant) in self.drawable_variants(is_sized) {
             for value in &variant.values[1..] {
-                all.extend(self.adding(&self.selection.choices, (name, value), is_sized));
+                all.extend(self.with_choice(&self.selection.choices, (name, value), is_sized));
             }
         }
         all
@@ -255,17 +293,22 @@ impl Description {
 
     /// Draws the variants of a random plan in a search. No result is one that `is_avoided` rejects.
     pub(crate) fn draw_variants(&self, seed: u64, is_sized: bool, is_avoided: impl Fn(&Choices) -> bool) -> Choices {
+        // Each variant has three independent hashes: whether it is drawn (0), its turn (1), and its value (2).
         let chance = |name: &str, purpose: u64| mix(seed, &[PURPOSE, of_bytes(name.as_bytes()), purpose]);
         let mut drawn =
-            Vec::from_iter(self.open_variants(is_sized).filter(|(name, _)| chance(name, 0).is_multiple_of(ODDS)));
-        // Of two that exclude each other, either may win.
+            Vec::from_iter(self.drawable_variants(is_sized).filter(|(name, _)| chance(name, 0).is_multiple_of(ODDS)));
+        // Shuffle them, so that either of two variants that exclude each other may win.
         drawn.sort_by_key(|(name, _)| chance(name, 1));
+
         let mut choices = self.selection.choices.clone();
         for (name, variant) in drawn {
             let others = &variant.values[1..];
             let value = &others[(chance(name, 2) % others.len() as u64) as usize];
-            let more = self.adding(&choices, (name, value), is_sized).filter(|more| !is_avoided(more));
-            choices = more.unwrap_or(choices);
+            if let Some(extended) = self.with_choice(&choices, (name, value), is_sized)
+                && !is_avoided(&extended)
+            {
+                choices = extended;
+            }
         }
         choices
     }
@@ -283,7 +326,7 @@ impl Description {
         self.drawn.get(name).is_some_and(|variant| variant.is_default(value))
     }
 
-    /// Whether its selection has a drawn variant that is not at its default.
+    /// Whether the selection has a drawn variant that is not at its default.
     pub(super) fn has_drawn_values(&self) -> bool {
         let mut choices = self.selection.choices.iter();
         choices.any(|(name, value)| self.drawn.get(name).is_some_and(|variant| !variant.is_default(value)))

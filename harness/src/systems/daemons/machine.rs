@@ -1,7 +1,12 @@
-//! Turns a description into the machine of a node: its files, its daemons and its adapter.
+//! Turns a *description*, the TOML file of a real system, into the *machine* (set of namespaces) of one node.
 //!
-//! The result is a [`MachineSpec`], which the testbed starts. This file also builds what a run needs beside it: the commands
-//! of an operator, the environment of the programs, and the watchers of the node's logs.
+//! The result is a [`MachineSpec`], which the testbed starts: the node's preparations, its *daemons* (the system's
+//! processes) and its *adapter* (the client). This file also builds the commands of an operator, the environment of the
+//! programs, and the watchers of the node's logs ([`Claims`]).
+//!
+//! [`Real`] is the loaded description, and a *role* is a kind of node in it. A command as the user wrote it
+//! ([`Written`]) has placeholders such as `{name}`, whose values are [`Words`]. A [`Site`] has one node's values and
+//! folders, and turns such a command into a [`Program`]. [`seen_inside`] maps a host's path to the machine's.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -104,20 +109,24 @@ impl Real {
     ) -> io::Result<MachineSpec> {
         let Membership { names, node, is_new } = cluster;
         let role = self.role(&names[node]);
+        // `{here}` is the folder with the description's own files.
         let here = self.unpack(&logs)?;
         let is_first = self.members(role, names, view, node).first() == Some(&node);
         let words = self.words(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &here));
         let site = Site { real: self, node: &names[node], data: &data, logs: &logs, words: &words, is_first, is_new };
+
         if is_new {
+            // temblor writes the files from outside the machine, so their paths need the host's folders.
             let host_words = self.words(cluster, view, &data, &here);
             for file in self.files_on(names, node) {
                 // Daemons start in the data directory, so that is what a relative path means.
                 site.write(file, &data.join(host_words.fill(&file.path)))?;
             }
         }
+
         // This folder has links to the chosen programs that `PATH` would not lead to.
         let renamed = self.link_renamed(&logs)?.map(|folder| seen_inside(&logs, &folder));
-        let environment = || with_first(self.environment(), renamed.as_deref());
+        let environment = || prepend_to_path(self.environment(), renamed.as_deref());
 
         let processes = self.daemons_on(names, node);
         let mut daemons = Vec::new();
@@ -126,19 +135,23 @@ impl Real {
             daemons.push(self.daemon_program(&site, process, joined, environment())?);
         }
         daemons.extend(self.companion(&site, names)?);
+
+        // A first node that has lost its data is prepared as a joining member, with the placeholders of one.
         let first_daemon = processes.first().map_or("", |process| &process.name);
         let joining_words = self
             .view_for_rejoining(cluster, view)
             .map(|view| self.words(cluster, &view, &seen_inside(&logs, &data), &seen_inside(&logs, &here)));
         let joining_site = joining_words.as_ref().map(|words| Site { words, is_first: false, ..site });
         let preparations = self.preparations(&site, joining_site.as_ref(), first_daemon, &environment())?;
+
         let adapter =
-            self.adapter_program(&site, cluster, with_first(self.environment_of(role), renamed.as_deref()))?;
+            self.adapter_program(&site, cluster, prepend_to_path(self.environment_of(role), renamed.as_deref()))?;
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
         Ok(MachineSpec { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
     }
 
-    /// The view in which a wiped first node is prepared like the others. Its own preparation would found a second cluster.
+    /// The membership in which a role's first node, after its data was wiped, counts as newly joined. Its usual
+    /// preparation would found a second cluster. `None` if this is not such a node, or it has no way to join.
     fn view_for_rejoining(
         &self,
         Membership { names, node, .. }: Membership<'_>,
@@ -147,7 +160,7 @@ impl Real {
         let role = self.role(&names[node]);
         let members = self.members(role, names, view, node);
         let has_successor = members.len() > 1 && members[0] == node && !self.description.fixed_primary;
-        let can_join = self.description.prepare.iter().any(|of| of.role == role.name && !of.others.is_empty());
+        let can_join = self.description.prepare.iter().any(|step| step.role == role.name && !step.others.is_empty());
         if !view.wiped.contains(&node) || !has_successor || !can_join {
             return None;
         }
@@ -197,6 +210,7 @@ impl Real {
                 self.check_of(cluster.names, cluster.node).stand_in(site, environment)?
             }
         };
+
         if let Some(paths) = self.paths_of_tests() {
             program.environment.insert(PATHS.to_owned(), site.words.fill(&paths));
         }
@@ -225,7 +239,10 @@ impl Real {
         for (at, prepare) in preparations.enumerate() {
             let name = format!("prepare-{}", at + 1);
             for command in prepare.commands(joining.unwrap_or(site).is_first) {
-                let site = joining.filter(|_| *command == prepare.others).unwrap_or(site);
+                let site = match joining {
+                    Some(joining) if *command == prepare.others => joining,
+                    _ => site,
+                };
                 let written = Written {
                     name: &name,
                     command,
@@ -255,6 +272,7 @@ impl Real {
         let Some((command, placement)) = self.find_admin_command(which, role, &ready) else {
             return Err(io::Error::other(format!("the description has no command for {name}")));
         };
+
         let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
         let mut words = self
@@ -265,6 +283,8 @@ impl Real {
         if role.membership.is_some() {
             words = words.with("peer.generation", view.generation(peer).to_string());
         }
+
+        // The description's variables (`own`) override those that temblor provides (`base`).
         let mut base = self.client_environment(role, logs)?;
         let mut own = match &role.adapter {
             Some(adapter) if placement.is_on_host() => adapter.environment.clone(),
@@ -274,9 +294,12 @@ impl Real {
             base.extend(self.sdk_environment(logs, node, &name));
             own.extend(self.description.setup[*at].environment.clone());
         }
-        if let Some(table) = self.description.replicas_of(&role.name).filter(|_| *which == AdminCommand::PrintCopy) {
+        if *which == AdminCommand::PrintCopy
+            && let Some(table) = self.description.replicas_of(&role.name)
+        {
             own.extend(table.environment.clone());
         }
+
         let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
         let program = site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)?;
         if *which == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
@@ -316,7 +339,7 @@ impl Real {
     /// The environment of an operator or a test on a node of this role.
     pub(super) fn client_environment(&self, role: &Role, logs: &Path) -> io::Result<BTreeMap<String, String>> {
         let renamed = self.link_renamed(logs)?.map(|folder| seen_inside(logs, &folder));
-        Ok(with_first(self.environment_of(role), renamed.as_deref()))
+        Ok(prepend_to_path(self.environment_of(role), renamed.as_deref()))
     }
 
     /// Builds a program that runs among the host's files. The description's variables, `own`, override `environment`.
@@ -358,7 +381,7 @@ impl Real {
     /// The base environment, within the Python virtual environment of this role, if it has one.
     pub(super) fn environment_of(&self, role: &Role) -> BTreeMap<String, String> {
         let Some(venv) = self.venv(role) else { return self.environment() };
-        let mut environment = with_first(self.environment(), Some(&venv.join("bin")));
+        let mut environment = prepend_to_path(self.environment(), Some(&venv.join("bin")));
         environment.insert("VIRTUAL_ENV".to_owned(), venv.display().to_string());
         environment
     }
@@ -378,16 +401,19 @@ impl Real {
         }
     }
 
-    /// The user's variables that must not reach the programs: those in `unset`, and proxies, which no machine can reach.
+    /// The user's variables that must not reach the programs: those in `unset`, and proxies, which no machine can
+    /// reach.
     pub(crate) fn unset(&self) -> Vec<OsString> {
-        let is_unset = |name: &str| {
-            let matches = |text: &String| Wildcard::new(text).matches(name);
-            PROXIES.contains(&&*name.to_lowercase()) || self.description.unset.iter().any(matches)
-        };
-        env::vars_os().map(|(name, _)| name).filter(|name| is_unset(&name.to_string_lossy())).collect()
+        env::vars_os().map(|(name, _)| name).filter(|name| self.must_unset(&name.to_string_lossy())).collect()
     }
 
-    /// Watchers of the logs of a node's daemons, from now on. Of the placeholders in patterns, only `{name}` is filled in.
+    fn must_unset(&self, variable: &str) -> bool {
+        PROXIES.contains(&&*variable.to_lowercase())
+            || self.description.unset.iter().any(|pattern| Wildcard::new(pattern).matches(variable))
+    }
+
+    /// Watchers of the logs of a node's daemons, from now on. Of the placeholders in patterns, only `{name}` is filled
+    /// in.
     pub fn claims(&self, logs: &Path, node: &str) -> Vec<Claims> {
         let words = Words::default().with("name", node);
         let mut watchers = Vec::new();
@@ -397,8 +423,8 @@ impl Real {
         watchers
     }
 
-    /// Watchers of all logs of a node with this data directory, from now on. A daemon's logs come with the daemon's position
-    /// in the description. If the node has an adapter, its `stderr` comes last, without a position.
+    /// Watchers of all logs of a node with this data directory, from now on. A daemon's logs come with the daemon's
+    /// position in the description. If the node has an adapter, its `stderr` comes last, without a position.
     pub(crate) fn logs_of(
         &self,
         (cluster, view): (Membership<'_>, &MemberView),
@@ -410,20 +436,18 @@ impl Real {
         let logs = data.parent().unwrap_or(Path::new("/"));
         let here = self.folder.clone().unwrap_or_default();
         let words = self.words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &here));
+
         let adapter_watcher = self.role(node).adapter.as_ref().map(|adapter| {
             let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &words);
-            // After it reports that a daemon exited, the machine quotes that daemon's log, which is not the adapter's output.
+            // After it reports that a daemon exited, the machine quotes that daemon's log, which is not the adapter's
+            // output.
             Claims::new(stderr, Vec::new()).with_events(&adapter.events, &words).forbidding(forbidden).until(EXITED)
         });
+
         let mut watchers = Vec::new();
         for (at, daemon) in self.description.processes_of(self.role(node)) {
-            let watch = |path: PathBuf| Claims::of_daemon(path, daemon, &words);
             let log = logs.join(format!("{node}.{}.log", daemon.name));
-            // If stdout has a log of its own, the main log is stderr alone.
-            let stdout = daemon.has_ordered_events().then(|| watch(log.with_extension(STDOUT_LOG)));
-            let own_file = daemon.log_path(&words).map(|path| watch(data.join(&path)).on_disk(path));
-            let main = watch(log).unbuffered(stdout.is_some());
-            for watcher in [Some(main), stdout, own_file].into_iter().flatten() {
+            for watcher in daemon_log_watchers(daemon, log, &data, &words) {
                 watchers.push((Some(at), watcher));
             }
         }
@@ -434,8 +458,17 @@ impl Real {
     }
 }
 
+/// The watchers of a daemon's main `log` and, if it has them, of its separate stdout and its own log file in `data`.
+fn daemon_log_watchers(daemon: &Process, log: PathBuf, data: &Path, words: &Words) -> Vec<Claims> {
+    let stdout = daemon.has_ordered_events().then(|| Claims::of_daemon(log.with_extension(STDOUT_LOG), daemon, words));
+    let own_file = daemon.log_path(words).map(|path| Claims::of_daemon(data.join(&path), daemon, words).on_disk(path));
+    // If stdout has a log of its own, the main log is stderr alone.
+    let main = Claims::of_daemon(log, daemon, words).unbuffered(stdout.is_some());
+    [Some(main), stdout, own_file].into_iter().flatten().collect()
+}
+
 /// Puts a folder first in the `PATH` of an environment.
-fn with_first(mut environment: BTreeMap<String, String>, folder: Option<&Path>) -> BTreeMap<String, String> {
+fn prepend_to_path(mut environment: BTreeMap<String, String>, folder: Option<&Path>) -> BTreeMap<String, String> {
     if let Some((folder, path)) = folder.zip(environment.get_mut("PATH")) {
         *path = format!("{}:{path}", folder.display());
     }

@@ -1,42 +1,29 @@
 //! The roles of a description: kinds of nodes that run different programs (`harness/docs/clusters.md`).
 //!
-//! Each `[role.NAME]` table defines a role, and the keys at the top level define one more. When a description is read,
-//! [`Description::gather_roles`] validates them, turns them into [`Role`]s and finds the order in which they start. It
-//! moves each role's files, preparations, processes and actions into the description's own lists, tagged with the role.
+//! A *description* is the TOML file of a system under test. Each `[role.NAME]` table in it defines a role, and the keys
+//! at the top level define one more. A role's nodes run *daemons* (the system's processes), an *adapter* (the client),
+//! or both. This file has the types, names the nodes, and looks roles up. `gather` builds the roles from the tables.
 
-use std::cmp::Reverse;
+mod gather;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
 use temblor_node::model::Faulty;
-use temblor_workloads::draw::nearest;
-use temblor_workloads::workloads::TESTS;
 use toml::{Spanned, Value};
 
 use super::Description;
 use super::containers::Within;
 use super::description::{Action, Adapter, File, Prepare, Process, duration, faulty};
-use super::features::check_name;
-use super::mistakes::near;
 use super::nodes::ListedNode;
 use super::ready::Ready;
 use super::replicas::Replicas;
 use super::volumes::SharedVolume;
 use crate::config::diagnostic::Mistake;
-use crate::host::sort::SortCold;
 use crate::host::text::suggested;
 
 /// The role of the keys at the top level. Its nodes are n1, n2 and so on.
 pub(super) const TOP: &str = "node";
-/// The most nodes of one role.
-const NODES_MAX: u16 = 100;
-/// The most roles of one description.
-const ROLES_MAX: usize = 32;
-/// Names that no role can have, because they already mean something else, as in `{first.address}`.
-const RESERVED: [&str; 6] = ["first", "others", "all", "peer", "leader", "n"];
-
-/// The `[role.NAME]` tables of a description, by name.
-type RoleTables = BTreeMap<Spanned<String>, RoleTable>;
 
 /// A table `[role.NAME]`, as it was written.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -75,7 +62,7 @@ pub(crate) struct MemberCommands {
     #[serde(default)]
     pub promote: Vec<String>,
     /// The fewest members that the role needs.
-    #[serde(default = "two")]
+    #[serde(default = "default_min_members")]
     pub min_members: usize,
     /// The daemon in whose container the commands run.
     #[serde(rename = "in")]
@@ -121,6 +108,16 @@ pub(crate) enum Which {
 }
 
 impl Which {
+    /// Parses `first`, `others` or `all`.
+    fn parse(word: &str) -> Option<Self> {
+        match word {
+            "first" => Some(Which::First),
+            "others" => Some(Which::Others),
+            "all" => Some(Which::All),
+            _ => None,
+        }
+    }
+
     /// Whether the selection includes the node at this position within its role, counted from 0.
     pub fn has(self, nth: usize) -> bool {
         match self {
@@ -163,19 +160,6 @@ pub(crate) struct Role {
     pub is_spared: bool,
 }
 
-impl RoleTable {
-    /// Whether the table has keys of its own, so that it is not just the result of a misspelt `[[role.NAME.process]]`.
-    fn is_deliberate(&self) -> bool {
-        self.nodes.is_some()
-            || self.after.is_some()
-            || self.after_start.is_some()
-            || self.ready.is_some()
-            || self.faulty.is_some()
-            || self.min_nodes.is_some()
-            || !self.node.is_empty()
-    }
-}
-
 impl Role {
     /// The name of the role's node with this number.
     pub fn node(&self, number: u16) -> String {
@@ -212,8 +196,7 @@ impl Description {
         let prefix = node.trim_end_matches(|c: char| c.is_ascii_digit());
         let named = self.roles.iter().position(|role| prefix_of(&role.name) == prefix && prefix != node);
         // A plan may give its nodes any names. Such nodes belong to the top level, or to the only role.
-        let is_fallback = |role: &Role| role.name == TOP || self.roles.len() == 1;
-        named.or_else(|| self.roles.iter().position(is_fallback))
+        named.or_else(|| self.roles.iter().position(|role| role.name == TOP || self.roles.len() == 1))
     }
 
     /// Whether the description has any role besides the top level.
@@ -240,19 +223,14 @@ impl Description {
     /// Resolves a value of `on`, such as `db.first`, `db` or `all`. The defaults are the main role and its first node.
     pub(super) fn place(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
         let Some(on) = on else { return Ok((0, Which::First)) };
-        let which = |word: &str| match word {
-            "first" => Some(Which::First),
-            "others" => Some(Which::Others),
-            "all" => Some(Which::All),
-            _ => None,
-        };
         let (role, word) = match on.get_ref().split_once('.') {
             Some(parts) => parts,
-            None if which(on.get_ref()).is_some() => (&*self.roles[0].name, &**on.get_ref()),
+            None if Which::parse(on.get_ref()).is_some() => (&*self.roles[0].name, &**on.get_ref()),
             None => (&**on.get_ref(), "first"),
         };
+
         let position = self.find_role(role).map_err(|message| Mistake::at(on, message))?;
-        let nodes = which(word).ok_or_else(|| Mistake::at(on, format!("{word} is not first, others or all")))?;
+        let nodes = Which::parse(word).ok_or_else(|| Mistake::at(on, format!("{word} is not first, others or all")))?;
         Ok((position, nodes))
     }
 
@@ -263,274 +241,10 @@ impl Description {
             format!("unknown role {name}{} (known: {})", suggested(name, known.iter().copied()), known.join(", "))
         })
     }
-
-    /// Turns the top level and the `[role.NAME]` tables into `roles`, with the main role first.
-    pub(super) fn gather_roles(&mut self, text: &str) -> Result<(), Mistake> {
-        let tables = std::mem::take(&mut self.role);
-        if let Some(name) = tables.keys().nth(ROLES_MAX) {
-            return Err(Mistake::at(name, format!("a description can have at most {ROLES_MAX} roles")));
-        }
-        let top = self.take_top_level(!tables.is_empty(), text)?;
-        let has_top = top.is_some();
-        self.roles.extend(top);
-        for (name, table) in tables.clone() {
-            check_table(&name, &table, has_top, self.has_tests() || !self.test.is_empty())?;
-            check_spelling(&name, &table, &tables)?;
-            self.add_role(name.into_inner(), table);
-        }
-        // A test without `on` runs on a client machine, which is a node without daemons.
-        let has_clients = self.roles.iter().any(|role| self.processes_of(role).next().is_none());
-        let has_unplaced =
-            self.places_of_tests().any(|on| on.is_none()) || self.test.iter().any(|test| test.on.is_none());
-        if !has_clients && has_unplaced {
-            self.add_clients();
-        }
-        self.order_roles(&tables)?;
-        self.choose_main_adapter(&tables)?;
-        self.add_workload_of_tests();
-        self.setup.iter().try_for_each(|step| self.check_step(step))
-    }
-
-    /// Sets `adapter` to the first adapter of any role, and checks that all adapters support the same workloads.
-    fn choose_main_adapter(&mut self, tables: &RoleTables) -> Result<(), Mistake> {
-        let first = self.adapters().next().cloned();
-        if let Some(first) = first {
-            self.adapter = first;
-        } else if !self.has_tests() && self.process.is_empty() {
-            let message = "the description needs an [adapter], at the top level or in a role, or a [[test]]".to_owned();
-            return Err(Mistake { message, span: tables.keys().next().map(Spanned::span) });
-        }
-        let asks = |adapter: &Adapter| Vec::from_iter(adapter.asks.iter().map(|asked| asked.get_ref().clone()));
-        if let Some(other) = self.adapters().find(|other| asks(other) != asks(&self.adapter)) {
-            let message = format!("all adapters need the same `asks`; another one has {:?}", asks(&self.adapter));
-            return Err(Mistake { message, span: other.asks.first().map(Spanned::span) });
-        }
-        Ok(())
-    }
-
-    /// Checks that a set-up step doesn't await nodes that start only after it, which would be a deadlock.
-    fn check_step(&self, step: &SetupStep) -> Result<(), Mistake> {
-        let (own_position, _) = self.place_of(step)?;
-        let own = &self.roles[own_position].name;
-        // Collect the roles that wait for the step, directly or through others. Each round follows one more link.
-        let mut blocked: Vec<&String> = Vec::new();
-        for _ in 0..self.roles.len() {
-            let waits = |role: &&Role| role.after.contains(own) || role.earlier().any(|name| blocked.contains(&name));
-            blocked = self.roles.iter().filter(waits).map(|role| &role.name).collect();
-        }
-        for awaited in &step.awaits {
-            let (position, _) = self.place(Some(awaited))?;
-            let name = &self.roles[position].name;
-            if blocked.contains(&name) {
-                return Err(Mistake::at(awaited, format!("{name} starts only after this step")));
-            }
-        }
-        Ok(())
-    }
-
-    /// Moves the keys at the top level into a role. Returns `None` if only the `[role.NAME]` tables run anything.
-    fn take_top_level(&mut self, has_tables: bool, text: &str) -> Result<Option<Role>, Mistake> {
-        let adapter = if self.adapter.is_given { Some(self.adapter.clone()) } else { None };
-        if has_tables && adapter.is_none() && self.process.is_empty() {
-            // The top level has no nodes, so these keys would have no effect.
-            let stray = [
-                ("nodes", self.nodes.or(self.min_nodes).or(self.max_nodes).is_some()),
-                ("[[file]]", !self.file.is_empty()),
-                ("[[prepare]]", !self.prepare.is_empty()),
-                ("[[action]]", !self.action.is_empty()),
-                ("[membership]", self.membership.is_some()),
-                ("ready", self.ready.is_some()),
-                ("[[node]]", !self.node.is_empty()),
-                ("in-turn", self.in_turn),
-            ];
-            let Some((key, _)) = stray.iter().find(|(_, is_there)| *is_there) else { return Ok(None) };
-            let message = format!("{key} at the top level does not apply to any node; move it into a role");
-            return Err(near(text, &format!(r"(?m)^[\[ ]*(min-|max-)?{}\b", key.trim_matches(['[', ']'])), message));
-        }
-        check_ready(self.ready.as_ref(), adapter.is_some())?;
-        let listed = count_of(&self.node);
-        Ok(Some(Role {
-            name: TOP.to_owned(),
-            nodes: self.nodes.or(listed),
-            min_nodes: self.min_nodes.or(listed),
-            max_nodes: self.max_nodes.or(listed),
-            listed: std::mem::take(&mut self.node),
-            in_turn: self.in_turn,
-            faulty: self.model.faulty,
-            after: self.after.iter().flat_map(names).flatten().collect(),
-            after_start: Vec::new(),
-            each: std::mem::take(&mut self.each),
-            adapter,
-            ready: self.ready.take().map(Spanned::into_inner).unwrap_or_default(),
-            membership: self.membership.take().map(Spanned::into_inner),
-            depth: 0,
-            is_added: false,
-            is_spared: false,
-        }))
-    }
-
-    /// Adds the role of a table, and moves its files, preparations, processes and actions into the description's lists.
-    fn add_role(&mut self, name: String, table: RoleTable) {
-        let default_faulty = if table.process.is_empty() { Faulty::None } else { self.model.faulty };
-        self.file.extend(table.file.into_iter().map(|file| File { role: name.clone(), ..file }));
-        self.prepare.extend(table.prepare.into_iter().map(|prepare| Prepare { role: name.clone(), ..prepare }));
-        self.process.extend(table.process.into_iter().map(|process| Process { role: name.clone(), ..process }));
-        self.action.extend(table.action.into_iter().map(|action| Action { role: name.clone(), ..action }));
-        if let Some(replicas) = table.replicas {
-            self.add_replicas(&name, replicas);
-        }
-        let listed = count_of(&table.node);
-        self.roles.push(Role {
-            name,
-            nodes: table.nodes.map(Spanned::into_inner).or(listed).or(table.min_nodes).or(Some(1)),
-            min_nodes: table.min_nodes.or(listed),
-            max_nodes: table.max_nodes.or(listed),
-            listed: table.node,
-            in_turn: table.in_turn,
-            faulty: table.faulty.unwrap_or(default_faulty),
-            after: table.after.iter().flat_map(names).flatten().collect(),
-            after_start: table.after_start.iter().flat_map(names).flatten().collect(),
-            each: table.each,
-            adapter: table.adapter,
-            ready: table.ready.map(Spanned::into_inner).unwrap_or_default(),
-            membership: table.membership.map(Spanned::into_inner),
-            depth: 0,
-            is_added: false,
-            is_spared: false,
-        });
-    }
-
-    /// Adds a role with one client machine for tests, unless that has been done.
-    pub(super) fn add_clients(&mut self) {
-        if self.roles.iter().any(|role| role.is_added) {
-            return;
-        }
-        // Take the first free name of client, tester, testertester, and so on.
-        let mut names = ["client".to_owned()].into_iter().chain((1..).map(|count| "tester".repeat(count)));
-        let name = names.find(|name| self.find_role(name).is_err()).expect("there are few roles");
-        self.add_role(name, RoleTable::default());
-        self.roles.last_mut().expect("it has been added").is_added = true;
-    }
-
-    /// Adds the workload in which only the tests run to the supported workloads, if it applies and is missing.
-    pub(super) fn add_workload_of_tests(&mut self) {
-        if self.is_of_tests(TESTS) && self.adapter.asks.iter().all(|name| name.get_ref() != TESTS) {
-            self.adapter.asks.push(Spanned::new(0..0, TESTS.to_owned()));
-        }
-    }
-
-    /// Checks that every `after` and `after-start` names existing roles.
-    fn check_role_dependencies(&self, tables: &RoleTables) -> Result<(), Mistake> {
-        let of_tables = tables.values().flat_map(|table| table.after.iter().chain(&table.after_start));
-        for after in of_tables.chain(&self.after) {
-            let Some(earlier) = names(after) else {
-                return Err(Mistake::at(after, "expected a role name, or a list of role names"));
-            };
-            for name in &earlier {
-                self.find_role(name).map_err(|message| Mistake::at(after, message))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Computes the `depth` of each role, and puts the main role first: the top level, or else the servers that start last.
-    fn order_roles(&mut self, tables: &RoleTables) -> Result<(), Mistake> {
-        self.check_role_dependencies(tables)?;
-        let mut roles = self.roles.clone();
-        for _ in 0..roles.len() {
-            let depths: BTreeMap<String, usize> = roles.iter().map(|role| (role.name.clone(), role.depth)).collect();
-            for role in &mut roles {
-                role.depth = role.earlier().map(|name| depths[name] + 1).max().unwrap_or(0);
-            }
-        }
-        // Only a cycle makes a depth grow in every round.
-        if let Some(role) = roles.iter().find(|role| role.depth >= roles.len()) {
-            let after = match tables.get(&*role.name) {
-                Some(table) => table.after.as_ref().or(table.after_start.as_ref()),
-                None => self.after.as_ref(),
-            };
-            let message = format!("{} would never start, because the `after` dependencies form a cycle", role.name);
-            return Err(Mistake { message, span: after.map(Spanned::span) });
-        }
-        roles.sort_cold_by_key(|role| {
-            let has_daemons = self.processes_of(role).next().is_some();
-            Reverse((has_daemons, role.name == TOP, role.depth, role.adapter.is_some()))
-        });
-        self.roles = roles;
-        Ok(())
-    }
-}
-
-/// Rejects a role that is probably a typo: a misspelt header such as `[[role.stor.process]]` would add a machine.
-fn check_spelling(name: &Spanned<String>, table: &RoleTable, tables: &RoleTables) -> Result<(), Mistake> {
-    if table.is_deliberate() {
-        return Ok(());
-    }
-    let deliberate = tables.iter().filter(|(_, other)| other.is_deliberate()).map(|(name, _)| &**name.get_ref());
-    if let Some(meant) = nearest(name.get_ref(), deliberate)
-        && meant.bytes().next() == name.get_ref().bytes().next()
-    {
-        let message = format!("unknown role {name}; did you mean {meant}? To define a new role, give it `nodes = 1`");
-        return Err(Mistake::at(name, message));
-    }
-    Ok(())
-}
-
-/// Checks a role's name and size, and that something runs on it. `has_top` is whether the top level is a role too.
-fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tests: bool) -> Result<(), Mistake> {
-    let text = check_name(name)?;
-    let refused = |what: String| Err(Mistake::at(name, what));
-    if RESERVED.contains(&text) || text == TOP && has_top || text.len() > 48 || text.contains('_') {
-        let rule = "it is used in hostnames, so use at most 48 letters, digits and -";
-        return refused(format!(
-            "{text} is not a valid role name: {rule}; {}, {TOP} are reserved",
-            RESERVED.join(", ")
-        ));
-    }
-    if table.process.is_empty() && table.adapter.is_none() && !has_tests {
-        return refused(format!("nothing would run on {text}; give it a [[role.{text}.process]] or an adapter"));
-    }
-    let sizes = table.min_nodes.unwrap_or(1).max(1)..=table.max_nodes.unwrap_or(NODES_MAX).min(NODES_MAX);
-    if sizes.is_empty() {
-        return refused(format!("min-nodes of {text} is larger than its max-nodes, or than {NODES_MAX}"));
-    }
-    if let Some(nodes) = table.nodes.as_ref().filter(|nodes| !sizes.contains(nodes.get_ref())) {
-        return Err(Mistake::at(nodes, format!("{text} can have {} to {} nodes", sizes.start(), sizes.end())));
-    }
-    if table.node.len() > NODES_MAX.into() {
-        return refused(format!("{text} can have at most {NODES_MAX} nodes"));
-    }
-    check_ready(table.ready.as_ref(), table.adapter.is_some())
-}
-
-/// The size of a role with these `[[node]]` entries; `None` if there are none.
-fn count_of(listed: &[ListedNode]) -> Option<u16> {
-    if listed.is_empty() {
-        return None;
-    }
-    Some(u16::try_from(listed.len()).unwrap_or(u16::MAX))
-}
-
-/// Rejects `ready` in a role that has an adapter.
-fn check_ready(ready: Option<&Spanned<Ready>>, has_adapter: bool) -> Result<(), Mistake> {
-    match ready {
-        Some(ready) if has_adapter => {
-            Err(Mistake::at(ready, "these nodes are ready when their adapter answers `init`; remove `ready`"))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// The role names in a value of `after`; `None` if it is neither a string nor a list of strings.
-fn names(after: &Spanned<Value>) -> Option<Vec<String>> {
-    match after.get_ref() {
-        Value::Array(names) => names.iter().map(|name| name.as_str().map(str::to_owned)).collect(),
-        name => Some(vec![name.as_str()?.to_owned()]),
-    }
 }
 
 /// The default of `min-members`.
-fn two() -> usize {
+fn default_min_members() -> usize {
     2
 }
 

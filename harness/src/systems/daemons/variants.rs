@@ -1,6 +1,11 @@
 //! Variants, `[variant.NAME]`: the same system with other settings, selected with `--variant`.
 //!
-//! A variant is merged into the description's TOML. The result is then read and validated like any description.
+//! A variant is merged into the system's *description*, its TOML file. The result is then read and validated like any
+//! description.
+//!
+//! `--variant serializable+batch-limit=1` becomes a [`Selection`]: at most one *plain* variant, its `base`, and any
+//! number of `choices`. A choice gives a value to a *drawn* variant (a setting that searches vary, whose first value is
+//! the default), or names the kinds of requests of a *background test* (load whose replies are not checked).
 
 use std::collections::BTreeMap;
 
@@ -27,12 +32,12 @@ enum Environment {
 }
 
 impl Description {
-    /// Whether its plans can make choices.
+    /// Whether the description has any drawn variant or background test.
     pub(crate) fn has_choices(&self) -> bool {
         !self.drawn.is_empty() || self.background_tests().next().is_some()
     }
 
-    /// Each variant as `--variant` takes it. One with values appears once for each but its default.
+    /// Lists the variants as arguments of `--variant`. One with values appears once for each value but its default.
     pub(crate) fn listed_variants(&self) -> Vec<(String, &Table)> {
         let mut listed = Vec::new();
         for (name, table) in &self.variant {
@@ -44,7 +49,7 @@ impl Description {
         listed
     }
 
-    /// Whether a run of it may have this variant or choice: `serializable`, `batch-limit=1`.
+    /// Whether a run may have this variant or choice, such as `serializable` or `batch-limit=1`.
     pub(crate) fn may_select(&self, condition: &str) -> bool {
         let name = condition.split_once('=').map_or(condition, |(name, _)| name);
         self.selection.base.as_deref() == Some(condition) || self.is_choice(name)
@@ -55,19 +60,23 @@ impl Description {
         self.is_drawn(name) || self.background_test(name).is_some()
     }
 
-    /// Checks that each `variant` in `expected` exists.
+    /// Checks that each `variant` in `[[expected]]`, the list of known failures, exists.
     pub(super) fn check_expected_variants(&self) -> Result<(), Mistake> {
         for entry in &self.expected {
             let Some(condition) = &entry.get_ref().variant else { continue };
             let (name, value) = condition.split_once('=').unwrap_or((condition, SOME));
-            // A variant may add a background test, or kinds to one.
-            let is_added = |changes: &Table| changes.get("test").is_some_and(|tests| tests.to_string().contains(name));
-            match self.background_test(name) {
-                _ if self.variant.values().any(is_added) => Ok(()),
+
+            // A variant may add a background test, or kinds to one, so accept any name that a variant's tests mention.
+            let mut added_tests = self.variant.values().filter_map(|changes| changes.get("test"));
+            if added_tests.any(|tests| tests.to_string().contains(name)) {
+                continue;
+            }
+
+            let checked = match self.background_test(name) {
                 Some(test) => test.check_choice(value),
                 None => self.check_condition(condition),
-            }
-            .map_err(|why| Mistake::at(entry, why))?;
+            };
+            checked.map_err(|why| Mistake::at(entry, why))?;
         }
         Ok(())
     }
@@ -76,33 +85,46 @@ impl Description {
     pub(super) fn selected(self, text: &str, variant: Option<&str>) -> Result<Self, Mistake> {
         let without_span = |message| Mistake { message, span: None };
         let mut selection = self.split_selection(variant);
+
         let mut known = selection.clone();
         known.choices.retain(|name, _| self.is_drawn(name));
-        known.choices.iter().try_for_each(|(name, value)| self.check_value(name, value)).map_err(without_span)?;
-        self.conflict(&known).map_or(Ok(()), |why| Err(without_span(why)))?;
-        let mut varied = self.varied(text, &known)?;
+        for (name, value) in &known.choices {
+            self.check_value(name, value).map_err(without_span)?;
+        }
+        if let Some(why) = self.conflict(&known) {
+            return Err(without_span(why));
+        }
+        let mut varied = self.apply_variants(text, &known)?;
+
         // A variant may add background tests, so only the result knows them.
         for (name, value) in selection.choices.iter_mut().filter(|(name, _)| !known.choices.contains_key(*name)) {
             let test = varied.background_test(name).ok_or_else(|| without_span(varied.unknown_variant(name)))?;
+            // A test's bare name means a random subset of its kinds, unless one kind is called `on`.
             if value == ON && test.check_choice(ON).is_err() {
                 SOME.clone_into(value);
             }
             test.check_choice(value).map_err(without_span)?;
         }
+
         varied.selection = selection;
         Ok(varied)
     }
 
-    /// Splits the argument of `--variant`. A name without a value is turned on, and an exact name of a variant is never split.
+    /// Splits the argument of `--variant`. A name without a value is turned on, and an exact name of a variant is never
+    /// split.
     fn split_selection(&self, variant: Option<&str>) -> Selection {
         let mut selection = Selection::default();
         let parts = Vec::from_iter(variant.into_iter().flat_map(|text| text.split(Selection::SEPARATOR)));
-        let is_plain = |name: &str| self.variant.contains_key(name) && !self.is_drawn(name);
-        let length = (1..=parts.len()).rfind(|length| is_plain(&parts[..*length].join("+"))).unwrap_or(0);
-        selection.base = (length > 0).then(|| parts[..length].join("+"));
+
+        // A plain variant's name may contain a +, so look for the longest prefix that is such a name.
+        let length = (1..=parts.len()).rfind(|length| self.is_plain_variant(&parts[..*length].join("+"))).unwrap_or(0);
+        if length > 0 {
+            selection.base = Some(parts[..length].join("+"));
+        }
+
         for part in parts[length..].iter().filter(|part| **part != NO_VARIANT) {
             let (name, value) = part.split_once('=').unwrap_or((part, ON));
-            if selection.base.is_none() && is_plain(part) {
+            if selection.base.is_none() && self.is_plain_variant(part) {
                 selection.base = Some((*part).to_owned());
             } else {
                 selection.choices.insert(name.to_owned(), value.to_owned());
@@ -111,6 +133,11 @@ impl Description {
         selection
     }
 
+    fn is_plain_variant(&self, name: &str) -> bool {
+        self.variant.contains_key(name) && !self.is_drawn(name)
+    }
+
+    /// The error message for a choice that names neither a drawn variant nor a background test.
     fn unknown_variant(&self, name: &str) -> String {
         if self.variant.contains_key(name) {
             return format!(
@@ -124,8 +151,9 @@ impl Description {
         format!("unknown variant {name}{meant} ({known})")
     }
 
-    /// Applies the defaults of the variants with values, then the selected variant, and then the drawn ones that are chosen.
-    fn varied(self, text: &str, selection: &Selection) -> Result<Self, Mistake> {
+    /// Applies the defaults of the variants with values, then the selected variant, and then the drawn ones that are
+    /// chosen.
+    fn apply_variants(self, text: &str, selection: &Selection) -> Result<Self, Mistake> {
         let value_of = |name: &String| selection.choices.get(name).unwrap_or(&self.drawn[name].values[0]);
         let (defaults, chosen): (Vec<&String>, Vec<&String>) =
             self.drawn.keys().partition(|name| self.drawn[*name].is_default(value_of(name)));
@@ -136,50 +164,60 @@ impl Description {
         let mut table: Table = toml::from_str(text).expect("it has been read before");
         for name in &applied {
             let mut changes = self.variant[*name].clone();
+            // The keys that control drawing are not changes, and a drawn variant keeps the system's summary.
             changes.retain(|key, _| !DRAW_KEYS.contains(&key) && (key != "about" || !self.is_drawn(name)));
-            merge(
-                &mut table,
-                &changes,
-                if self.is_drawn(name) { Environment::Extended } else { Environment::Replaced },
-            );
+            let environment = if self.is_drawn(name) { Environment::Extended } else { Environment::Replaced };
+            merge(&mut table, &changes, environment);
         }
+
         let with_values = self.drawn.iter().filter(|(_, variant)| variant.has_values);
         fill_values(&mut table, &with_values.map(|(name, _)| (name.as_str(), value_of(name).as_str())).collect());
-        let failed = |error| Mistake { message: format!("variant {last}: {error}"), span: None };
-        let varied = toml::to_string(&table).map_err(failed)?;
+
+        let varied = toml::to_string(&table)
+            .map_err(|error| Mistake { message: format!("variant {last}: {error}"), span: None })?;
         Self::read(&varied).map_err(|mistake| {
-            // The mistake is most likely in the variant that has its word.
+            // The user never sees the merged text, so blame the last variant that contains the offending word.
             let word =
                 mistake.span.clone().and_then(|span| varied.get(span)).unwrap_or_default().trim_matches(['"', '\'']);
-            let has_word = |name: &&&String| !word.is_empty() && self.variant[**name].to_string().contains(word);
-            within_variant(&mistake, &varied, applied.iter().rfind(has_word).unwrap_or(&last), text)
+            let culprit =
+                applied.iter().rfind(|name| !word.is_empty() && self.variant[**name].to_string().contains(word));
+            within_variant(&mistake, &varied, culprit.unwrap_or(&last), text)
         })
     }
 }
 
 /// Replaces the placeholders of drawn variants everywhere but in the variants themselves.
 fn fill_values(table: &mut Table, values: &BTreeMap<&str, &str>) {
-    fn fill(value: &mut Value, key: &str, words: &Words) {
-        match value {
-            Value::String(text) => {
-                let filled = words.fill(text);
-                let size = filled.parse().ok().filter(|_| key == "nodes" && filled != *text);
-                *value = size.map_or(Value::String(filled), Value::Integer);
-            }
-            Value::Array(values) => values.iter_mut().for_each(|value| fill(value, "", words)),
-            Value::Table(table) => table.iter_mut().for_each(|(key, value)| fill(value, key, words)),
-            _ => {}
+    let words = values.iter().fold(Words::default(), |words, (name, value)| words.with(name, *value));
+    for (key, value) in table.iter_mut() {
+        if key != "variant" {
+            fill(value, key, &words);
         }
     }
-    let words = values.iter().fold(Words::default(), |words, (name, value)| words.with(name, *value));
-    table.iter_mut().filter(|(key, _)| *key != "variant").for_each(|(key, value)| fill(value, key, &words));
+}
+
+/// Replaces the placeholders in all strings within the value of `key`. `words` has their values.
+fn fill(value: &mut Value, key: &str, words: &Words) {
+    match value {
+        Value::String(text) => {
+            let filled = words.fill(text);
+            // `nodes = "{size}"` has to be written as a string, but is read as a number.
+            *value = match filled.parse() {
+                Ok(size) if key == "nodes" && filled != *text => Value::Integer(size),
+                _ => Value::String(filled),
+            };
+        }
+        Value::Array(values) => values.iter_mut().for_each(|value| fill(value, "", words)),
+        Value::Table(table) => table.iter_mut().for_each(|(key, value)| fill(value, key, words)),
+        _ => {}
+    }
 }
 
 /// Applies a variant's changes to a description, or to one of its roles.
 ///
 /// New values replace old ones, and tables are merged key by key. There are exceptions, which append: a command to the
-/// process or action with the same name, a text to the file with the same path, kinds to the background test with the same
-/// name, and other tests to the existing tests.
+/// process or action with the same name, a text to the file with the same path, kinds to the background test with the
+/// same name, and other tests to the existing tests.
 fn merge(table: &mut Table, changes: &Table, environment: Environment) {
     extend_node_commands(table, changes);
     for (key, change) in changes {
@@ -208,7 +246,7 @@ fn merge(table: &mut Table, changes: &Table, environment: Environment) {
     }
 }
 
-/// Sets a key of a table.
+/// Sets a key of a table. A drawn variant adds to the table `environment` instead of replacing it.
 fn replace(table: &mut Table, key: &str, value: &Value, environment: Environment) {
     match (table.get_mut(key), value) {
         (Some(Value::Table(old)), Value::Table(new))
@@ -220,6 +258,7 @@ fn replace(table: &mut Table, key: &str, value: &Value, environment: Environment
     }
 }
 
+/// Merges each new test into the background test with the same name, or else appends it.
 fn merge_tests(old: &mut Vec<Value>, new: &[Value], environment: Environment) {
     for test in new {
         if old.iter().any(|known| known.get("name") == test.get("name") && known.get("kinds").is_some()) {
