@@ -1,10 +1,15 @@
-//! How changes become durable.
+//! Decides when the changes to a simulated file system, a [`Volume`], become durable.
 //!
-//! On ext4, names and cuts are one journal, and a sync commits it up to the last change of that file. POSIX promises no order: a
-//! name is durable once its directory is synced, and a cut once its file is.
+//! Each file and directory has a live state, which programs see, and a durable one, which survives a power failure.
+//! Changes of names and *cuts* (truncations that shrink a file) wait in a numbered *journal* until they are
+//! *committed*. Written data waits until it is *flushed*. The volume's [`Profile`] selects the rules:
 //!
-//! Since Linux 5.6, ext4 allocates new blocks as *unwritten*: they read as zeros, and a commit does not wait for their data. Marking
-//! them as written is a change of its own, which may come only after the commit of the file's size and name.
+//! - On ext4 the journal is committed in order, and a sync commits it up to the last change of that file.
+//! - POSIX promises no order: a name is durable once its directory is synced, and a cut once its file is.
+//!
+//! Since Linux 5.6 (`Ext4DioreadNolock`), ext4 allocates new blocks as *unwritten*: they read as zeros, and a commit
+//! does not wait for their data. Marking them as written is a change of its own, which may come only after the commit
+//! of the file's size and name.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -16,14 +21,16 @@ use temblor_workloads::plan::Profile;
 use super::names::bind;
 use super::{Contents, Ino, Inode, Volume};
 
-/// Linux commits the journal of ext4 after this time, and writes a file back after this one.
-const COMMIT: Duration = Duration::from_secs(5);
-const EXPIRE: Duration = Duration::from_secs(30);
-/// It also commits a journal that is full: when it refers to so many bytes of rewritten files.
+/// Linux commits the journal of ext4 once its oldest entry has this age.
+const COMMIT_AGE: Duration = Duration::from_secs(5);
+/// Linux writes a file back once it has been dirty for this long.
+const DIRTY_AGE_MAX: Duration = Duration::from_secs(30);
+/// The journal counts as full, and is committed, when it refers to more bytes of rewritten files than this.
 const REWRITTEN_MAX: u64 = 32 << 20;
-/// How often it looks for such files.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often Linux looks for files that have been dirty for too long.
+const WRITEBACK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// A change that is not durable yet, with its position among all changes and the volume's time when it was made.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub number: u64,
@@ -39,7 +46,8 @@ pub(super) enum Change {
     Cut(Ino, u64),
     /// A file was written back with these contents. It has them on the disk once its new size is committed.
     Rewrite(Ino, Contents),
-    /// The same into unwritten blocks. Its commit makes only the size durable, and adds [`Change::Written`] to the journal.
+    /// A file was written back into unwritten blocks. The commit makes only the size durable, and adds
+    /// [`Change::Written`] to the journal.
     Unwritten(Ino, Contents),
     /// The blocks of the entry with this number have got their data.
     Written(Ino, u64),
@@ -63,11 +71,13 @@ pub(super) struct SynchronousWrite {
 }
 
 impl Volume {
-    /// Notes that these bytes belong to a synchronous write. Its sync is part of the same system call, so no kill can prevent it.
+    /// Notes that these bytes belong to a synchronous write. Its sync is part of the same system call, so no kill can
+    /// prevent it.
     pub fn expect_sync(&mut self, ino: Ino, bytes: Range<u64>, extent: Extent) {
         self.synchronous.push(SynchronousWrite { ino, bytes, extent });
     }
 
+    /// Performs `fsync` or `fdatasync` on a file or directory.
     pub fn sync(&mut self, ino: Ino, extent: Extent) {
         self.synchronous.retain(|write| write.ino != ino);
         self.commit_for_sync(ino, extent);
@@ -80,32 +90,34 @@ impl Volume {
             .retain(|write| write.ino != ino || write.bytes.start < bytes.start || write.bytes.end > bytes.end);
         self.commit_for_sync(ino, extent);
         self.commit_cuts(ino);
+
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
         inode.file.flush_range(bytes);
         if inode.file.is_flushed() {
-            (inode.dirty_since, inode.is_emptied) = (None, false);
+            inode.mark_clean();
         }
     }
 
+    /// Commits the entries of the journal that a sync of this inode has to wait for.
     fn commit_for_sync(&mut self, ino: Ino, extent: Extent) {
         let Ok(inode) = self.get(ino) else { return };
-        match self.profile {
-            profile if profile.is_ext4() && extent == Extent::Data && !inode.is_directory() => {
-                self.commit_through(inode.grown)
-            }
-            profile if profile.is_ext4() => self.commit_through(inode.changed),
-            _ if inode.is_directory() => self.commit_chosen(|entry| entry.change.names().any(|(of, _)| of == ino)),
-            _ => {}
+        if self.profile.is_ext4() {
+            // `fdatasync` of a file needs only the last change of its size or blocks, not a later rename, for example.
+            let last_needed = if extent == Extent::Data && !inode.is_directory() { inode.grown } else { inode.changed };
+            self.commit_through(last_needed);
+        } else if inode.is_directory() {
+            self.commit_chosen(|entry| entry.change.names().any(|(directory, _)| directory == ino));
         }
     }
 
     /// Whether a sync of a file would have nothing to do.
     pub fn is_synced(&self, ino: Ino) -> bool {
-        let is_committed = |changed| self.journal.front().is_none_or(|oldest| oldest.number > changed);
-        self.get(ino).is_ok_and(|inode| inode.dirty_since.is_none() && is_committed(inode.changed))
+        let Ok(inode) = self.get(ino) else { return false };
+        let is_committed = self.journal.front().is_none_or(|oldest| oldest.number > inode.changed);
+        inode.dirty_since.is_none() && is_committed
     }
 
-    /// Whether that holds for all files.
+    /// Whether no file has anything to sync.
     pub fn is_clean(&self) -> bool {
         self.inodes.keys().all(|ino| self.is_synced(*ino))
     }
@@ -123,7 +135,8 @@ impl Volume {
         self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());
     }
 
-    /// ext4 writes a file back that was emptied, written anew and closed. That is no sync: the file is old until the next commit.
+    /// Handles the close of a written file. If it was truncated to nothing since its last sync, ext4 begins to write it
+    /// back. That is no sync: the old contents remain the durable ones until the next commit.
     pub fn close(&mut self, ino: Ino) {
         if self.profile.is_ext4() && self.get(ino).is_ok_and(|inode| inode.is_emptied) {
             self.start_writeback(ino);
@@ -134,18 +147,22 @@ impl Volume {
     pub(super) fn start_writeback(&mut self, ino: Ino) {
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
         let contents = inode.file.written_back();
-        (inode.is_emptied, self.rewritten) = (false, self.rewritten + contents.size);
+        inode.is_emptied = false;
+        self.rewritten += contents.size;
+
         let number = self.record(match self.profile {
             Profile::Ext4DioreadNolock => Change::Unwritten(ino, contents),
             _ => Change::Rewrite(ino, contents),
         });
         self.inodes.entry(ino).and_modify(|inode| inode.cut = number);
+
         if self.rewritten > REWRITTEN_MAX {
             self.commit_through(number);
         }
     }
 
-    /// The node's processes have ended, but its machine runs on.
+    /// Handles the end of the node's processes without a power failure: synchronous writes complete, files are closed,
+    /// and the kernel drops its cached pages and its references to inodes.
     pub fn unmount(&mut self) {
         for write in std::mem::take(&mut self.synchronous) {
             self.sync_range(write.ino, &write.bytes, write.extent);
@@ -164,12 +181,14 @@ impl Volume {
         if !self.profile.is_ext4() {
             return;
         }
-        if self.journal.front().is_some_and(|oldest| now >= oldest.time + COMMIT) {
+
+        if self.journal.front().is_some_and(|oldest| now >= oldest.time + COMMIT_AGE) {
             self.commit_through(u64::MAX);
         }
+
         if now >= self.write_back_at {
-            self.write_back_at = now + LOOK;
-            self.flush_all(|since| now >= since + EXPIRE);
+            self.write_back_at = now + WRITEBACK_INTERVAL;
+            self.flush_all(|since| now >= since + DIRTY_AGE_MAX);
         }
     }
 
@@ -188,10 +207,11 @@ impl Volume {
         self.commit_cuts(ino);
         if let Some(inode) = self.inodes.get_mut(&ino) {
             inode.file.flush();
-            (inode.dirty_since, inode.is_emptied) = (None, false);
+            inode.mark_clean();
         }
     }
 
+    /// Commits the journal in order, up to and including the entry with this number.
     pub(super) fn commit_through(&mut self, number: u64) {
         while self.journal.front().is_some_and(|entry| entry.number <= number) {
             let entry = self.journal.pop_front().expect("it has a front");
@@ -199,11 +219,14 @@ impl Volume {
         }
     }
 
-    /// Commits some changes, and with them the earlier ones of the same names or file. Directories move in their order, or
-    /// two of them could end up within each other.
+    /// Commits some changes, and with them the earlier ones of the same names or file. Directories move in their order,
+    /// or two of them could end up within each other.
     pub(super) fn commit_chosen(&mut self, is_chosen: impl Fn(&Entry) -> bool) {
-        let (mut names, mut files, mut chosen) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        // Going from the newest entry to the oldest, collect what the entries chosen so far have touched.
+        let mut names = BTreeSet::new();
+        let mut files = BTreeSet::new();
         let mut has_moved = false;
+        let mut chosen = Vec::new();
         for entry in std::mem::take(&mut self.journal).into_iter().rev() {
             let moves = self.moves_directory(&entry.change);
             let is_needed = match &entry.change {
@@ -215,6 +238,7 @@ impl Volume {
                 self.journal.push_front(entry);
                 continue;
             }
+
             names.extend(entry.change.names().map(|(directory, name)| (directory, name.clone())));
             if let Change::Cut(ino, _) = entry.change {
                 files.insert(ino);
@@ -222,32 +246,45 @@ impl Volume {
             has_moved |= moves;
             chosen.push(entry);
         }
-        chosen.iter().rev().for_each(|entry| self.apply(entry));
-    }
 
-    fn moves_directory(&self, change: &Change) -> bool {
-        let Change::Names(names) = change else { return false };
-        let is_directory = |ino: &Option<Ino>| ino.is_some_and(|ino| self.get(ino).is_ok_and(Inode::is_directory));
-        matches!(&names[..], [(to, _, one), (from, _, other)] if to != from && (is_directory(one) || is_directory(other)))
-    }
-
-    fn flush_all(&mut self, is_due: impl Fn(Duration) -> bool) {
-        let due = self.inodes.iter().filter(|(_, inode)| inode.dirty_since.is_some_and(&is_due));
-        Vec::from_iter(due.map(|(ino, _)| *ino)).into_iter().for_each(|ino| self.flush(ino));
-    }
-
-    fn commit_cuts(&mut self, ino: Ino) {
-        match (self.inodes.get_mut(&ino).map_or(0, |inode| std::mem::take(&mut inode.cut)), self.profile) {
-            (0, _) => {}
-            (number, profile) if profile.is_ext4() => self.commit_through(number),
-            (number, _) => self.commit_chosen(|entry| entry.number == number),
+        for entry in chosen.iter().rev() {
+            self.apply(entry);
         }
     }
 
+    /// Whether a change is a rename that gives a directory another parent.
+    fn moves_directory(&self, change: &Change) -> bool {
+        let Change::Names(names) = change else { return false };
+        let [(to, _, moved), (from, _, exchanged)] = &names[..] else { return false };
+        to != from && moved.iter().chain(exchanged).any(|ino| self.get(*ino).is_ok_and(Inode::is_directory))
+    }
+
+    /// Flushes each dirty file for which `is_due` accepts the time when it became dirty.
+    fn flush_all(&mut self, is_due: impl Fn(Duration) -> bool) {
+        let due = self.inodes.iter().filter(|(_, inode)| inode.dirty_since.is_some_and(&is_due));
+        for ino in Vec::from_iter(due.map(|(ino, _)| *ino)) {
+            self.flush(ino);
+        }
+    }
+
+    /// Commits a file's pending cuts and rewrites, which must be durable before any later data.
+    fn commit_cuts(&mut self, ino: Ino) {
+        let Some(inode) = self.inodes.get_mut(&ino) else { return };
+        // `cut` is the number of the latest such entry, or 0 if there is none.
+        match std::mem::take(&mut inode.cut) {
+            0 => {}
+            number if self.profile.is_ext4() => self.commit_through(number),
+            number => self.commit_chosen(|entry| entry.number == number),
+        }
+    }
+
+    /// Applies a committed entry to the durable state.
     fn apply(&mut self, Entry { number, change, .. }: &Entry) {
         let mut released: Vec<Ino> = change.inodes().collect();
         match change {
-            Change::Cut(ino, size) => drop(self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_cut(*size))),
+            Change::Cut(ino, size) => {
+                self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_cut(*size));
+            }
             Change::Rewrite(ino, contents) => {
                 self.rewritten -= contents.size;
                 self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_rewrite(contents));
@@ -270,20 +307,31 @@ impl Volume {
                 }
             }
         }
+
+        // The entry, and the durable names that it replaced, no longer keep their inodes alive.
         for ino in released {
             self.inodes.entry(ino).and_modify(|inode| inode.references -= 1);
-            self.collect(ino);
+            self.free_if_unused(ino);
         }
     }
 }
 
+impl Inode {
+    /// Records that the file has nothing left to write back.
+    pub(super) fn mark_clean(&mut self) {
+        self.dirty_since = None;
+        self.is_emptied = false;
+    }
+}
+
 impl Change {
+    /// The names that the change affects, each with its directory.
     fn names(&self) -> impl Iterator<Item = (Ino, &OsString)> {
         let names = if let Change::Names(names) = self { &names[..] } else { &[] };
         names.iter().map(|(directory, name, _)| (*directory, name))
     }
 
-    /// The inodes that have to exist until it is committed.
+    /// The inodes that have to exist until the change is committed.
     fn inodes(&self) -> impl Iterator<Item = Ino> {
         let (names, file) = match self {
             Change::Names(names) => (&names[..], None),

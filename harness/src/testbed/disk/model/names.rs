@@ -1,4 +1,10 @@
-//! The names of a volume, and how long an inode lives.
+//! The directory operations of a simulated file system, a [`Volume`], and the lifetime of its inodes.
+//!
+//! A directory has live `entries`, which programs see, and `durable_entries`, which survive a power failure. A change
+//! applies to the former at once, and to the latter when its entry in the *journal* is committed.
+//!
+//! Three counts keep an inode alive: `links` (live names), `references` (durable names and journal entries) and
+//! `lookups` (held by the kernel, through FUSE). An inode's `place` is the directory and name that it got last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -28,6 +34,7 @@ pub(crate) enum Replace {
 }
 
 impl Volume {
+    /// Looks up a live name.
     pub fn find(&self, (directory, name): Name<'_>) -> Result<Ino> {
         if name.len() > NAME_MAX {
             return Err(Errno::ENAMETOOLONG);
@@ -35,16 +42,19 @@ impl Volume {
         self.get(directory)?.entries.get(name).copied().ok_or(Errno::ENOENT)
     }
 
+    /// Creates an inode with this name. `mode` includes its type.
     pub fn create(&mut self, name: Name<'_>, mode: u32) -> Result<Ino> {
         self.check_free(name)?;
         let ino = self.make(mode);
         self.link(ino, name)?;
+
+        // Creation counts as a change of size, so that on ext4 even `fdatasync` commits it.
         let inode = self.touch(ino)?;
         inode.grown = inode.changed;
         Ok(ino)
     }
 
-    /// A new inode without a name.
+    /// Creates an inode without a name.
     pub fn make(&mut self, mode: u32) -> Ino {
         self.latest += 1;
         self.inodes.insert(self.latest, Inode::new(mode, self.latest));
@@ -72,7 +82,8 @@ impl Volume {
             (Ok(old), Replace::Exchange) => self.rebind(&[(to, Some(ino)), (from, Some(old))]),
             (Ok(old), Replace::Yes) => {
                 self.check_empty(old)?;
-                // ext4 writes back a file that replaces another one. Only with `dioread_lock` does the name wait for that.
+                // ext4 writes back a file that replaces another one. Only with `dioread_lock`, which is
+                // `Profile::Ext4`, does the name wait for the data.
                 match self.profile {
                     Profile::Ext4 => self.flush(ino),
                     Profile::Ext4DioreadNolock if self.get(ino)?.dirty_since.is_some() => self.start_writeback(ino),
@@ -89,14 +100,15 @@ impl Volume {
         Ok(())
     }
 
-    /// The kernel has been told of an inode, and may ask for it even when its names are gone.
+    /// Counts a lookup by the kernel, which may then ask for the inode even when its names are gone.
     pub fn remember(&mut self, ino: Ino) {
         self.inodes.entry(ino).and_modify(|inode| inode.lookups += 1);
     }
 
+    /// Releases this many of the kernel's lookups.
     pub fn forget(&mut self, ino: Ino, lookups: u64) {
         self.inodes.entry(ino).and_modify(|inode| inode.lookups = inode.lookups.saturating_sub(lookups));
-        self.collect(ino);
+        self.free_if_unused(ino);
     }
 
     /// The directory of an inode's latest name.
@@ -107,7 +119,8 @@ impl Volume {
     /// The latest path of an inode; `.` for the root.
     pub fn path(&self, ino: Ino) -> String {
         let above = std::iter::successors(Some(ino), |ino| Some(self.parent(*ino))).take_while(|ino| *ino != ROOT);
-        let names: Vec<&OsString> = above.take(DEPTH_MAX).flat_map(|ino| self.get(ino)).map(|of| &of.place.1).collect();
+        let names: Vec<&OsString> =
+            above.take(DEPTH_MAX).flat_map(|ino| self.get(ino)).map(|inode| &inode.place.1).collect();
         if names.is_empty() { ".".to_owned() } else { PathBuf::from_iter(names.iter().rev()).display().to_string() }
     }
 
@@ -121,84 +134,108 @@ impl Volume {
 
     /// Everything that has a name, by its path.
     pub fn walk(&self) -> BTreeMap<PathBuf, Ino> {
-        let (mut found, mut left) = (BTreeMap::new(), vec![(PathBuf::new(), ROOT)]);
-        while let Some((path, directory)) = left.pop() {
+        let mut found = BTreeMap::new();
+        let mut pending = vec![(PathBuf::new(), ROOT)];
+        while let Some((path, directory)) = pending.pop() {
             for (name, ino) in self.get(directory).into_iter().flat_map(|inode| &inode.entries) {
                 found.insert(path.join(name), *ino);
-                left.push((path.join(name), *ino));
+                pending.push((path.join(name), *ino));
             }
         }
         found
     }
 
-    /// Makes the durable names the only ones. Without a journal, a directory that was moved may have two; it keeps one.
+    /// Replaces the live names with the durable ones after a power failure, and drops the unreachable inodes.
     pub(super) fn restore_names(&mut self) {
-        let (mut reached, mut left) = (BTreeSet::from([ROOT]), vec![ROOT]);
-        self.inodes.values_mut().for_each(|inode| (inode.links, inode.references, inode.lookups) = (0, 0, 0));
+        for inode in self.inodes.values_mut() {
+            inode.links = 0;
+            inode.references = 0;
+            inode.lookups = 0;
+        }
         self.names = 0;
-        while let Some(directory) = left.pop() {
+
+        // Walk the durable tree, and count the names again.
+        let mut reached = BTreeSet::from([ROOT]);
+        let mut pending = vec![ROOT];
+        while let Some(directory) = pending.pop() {
             let mut entries = self.get(directory).map(|inode| inode.durable_entries.clone()).unwrap_or_default();
             entries.retain(|name, ino| {
                 let Some(inode) = self.inodes.get_mut(ino) else { return false };
-                if !reached.insert(*ino) && inode.is_directory() {
-                    return false;
+                let is_first_name = reached.insert(*ino);
+                if inode.is_directory() {
+                    // If changes were committed out of order, a moved directory may have two names. It keeps one.
+                    if !is_first_name {
+                        return false;
+                    }
+                    pending.push(*ino);
                 }
-                left.extend(inode.is_directory().then_some(*ino));
-                (inode.links, inode.references, inode.place) =
-                    (inode.links + 1, inode.references + 1, (directory, name.clone()));
+                inode.links += 1;
+                inode.references += 1;
+                inode.place = (directory, name.clone());
                 true
             });
+
             self.names += entries.len() as u64;
             let inode = self.inodes.get_mut(&directory).expect("it was reached");
-            (inode.entries, inode.durable_entries) = (entries.clone(), entries);
+            inode.entries = entries.clone();
+            inode.durable_entries = entries;
         }
+
         self.inodes.retain(|ino, _| reached.contains(ino));
         self.inodes.entry(ROOT).and_modify(|root| root.links = 1);
     }
 
     /// Frees an inode to which nothing leads any more.
-    pub(super) fn collect(&mut self, ino: Ino) {
-        let mut left = vec![ino];
-        // Only a power failure can bring it back, and need not leave more than what is durable.
+    pub(super) fn free_if_unused(&mut self, ino: Ino) {
+        // Only a power failure can bring back a deleted, closed file, and it need not keep unsynced data. So free that.
         if let Some(inode) = self.inodes.get_mut(&ino).filter(|inode| inode.links == 0 && inode.lookups == 0) {
             inode.file.discard();
-            (inode.dirty_since, inode.is_emptied) = (None, false);
+            inode.mark_clean();
         }
-        while let Some(ino) = left.pop() {
-            if self.get(ino).is_ok_and(|inode| inode.links == 0 && inode.references == 0 && inode.lookups == 0) {
-                for child in self.inodes.remove(&ino).into_iter().flat_map(|inode| inode.durable_entries.into_values())
-                {
+
+        // Freeing a directory releases its durable names, which may free further inodes.
+        let mut pending = vec![ino];
+        while let Some(ino) = pending.pop() {
+            let is_unused =
+                self.get(ino).is_ok_and(|inode| inode.links == 0 && inode.references == 0 && inode.lookups == 0);
+            if is_unused && let Some(inode) = self.inodes.remove(&ino) {
+                for child in inode.durable_entries.into_values() {
                     self.inodes.entry(child).and_modify(|child| child.references -= 1);
-                    left.push(child);
+                    pending.push(child);
                 }
             }
         }
     }
 
-    /// Changes names in one step: for programs at once, on the disk when the journal gets there.
+    /// Points each name at its inode, or removes it for `None`, in one atomic change with one entry in the journal.
     fn rebind(&mut self, names: &[(Name<'_>, Option<Ino>)]) {
         let owned = names.iter().map(|((directory, name), ino)| (*directory, (*name).to_owned(), *ino));
         self.record(Change::Names(owned.collect()));
+
         let mut replaced = Vec::new();
         for ((directory, name), ino) in names.iter().copied() {
             if let Some(inode) = ino.and_then(|ino| self.touch(ino).ok()) {
-                (inode.links, inode.place) = (inode.links + 1, (directory, name.to_owned()));
+                inode.links += 1;
+                inode.place = (directory, name.to_owned());
                 self.names += 1;
             }
             let directory = self.touch(directory).expect("the name was looked up in it");
             directory.modified = SystemTime::now();
             replaced.extend(bind(&mut directory.entries, name, ino));
         }
+
         for ino in replaced {
             self.names -= 1;
             let inode = self.touch(ino).expect("it had a name");
             inode.links -= 1;
+            // During a disk-full fault, `room` has the free pages, and a deleted file gives its own back.
             let freed = if inode.links == 0 { inode.file.blocks } else { 0 };
             self.room = self.room.map(|room| room + freed);
-            self.collect(ino);
+            self.free_if_unused(ino);
         }
     }
 
+    /// Checks that a name can be created: it does not exist, and its directory has not been removed.
     fn check_free(&self, name: Name<'_>) -> Result<()> {
         match self.find(name) {
             Ok(_) => Err(Errno::EEXIST),

@@ -1,7 +1,12 @@
-//! A power failure: which of the changes that were not durable survive, and the evidence of the others.
+//! Applies a power failure to a simulated file system, a [`Volume`], and reports what was lost.
+//!
+//! Synced data always survives. [`Survival`] makes seeded random choices about the rest: each file's unsynced writes,
+//! and the *journal* of uncommitted name changes and *cuts* (truncations). A plan may also demand that one file is
+//! *torn*, so that only a part of its unsynced data survives. The *evidence* lists the paths that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
@@ -9,6 +14,9 @@ use super::journal::Change;
 use super::{Contents, Ino, Inode, Volume};
 use crate::testbed::disk::faults::at_most_named;
 use crate::testbed::disk::survival::Survival;
+
+/// The files and empty directories of a volume, by their paths.
+type Leaves = BTreeMap<PathBuf, (Ino, Contents)>;
 
 /// The file that a power failure has to tear, and the number that chooses how.
 #[derive(Clone, Copy, Debug)]
@@ -20,88 +28,130 @@ pub(crate) struct Tear {
 impl Volume {
     /// The file that could be torn at a call on this inode: itself if it is a file, or else the one written last.
     pub fn tearable(&self, subject: Option<Ino>) -> Option<Ino> {
-        let can_tear = |inode: &Inode| inode.links > 0 && inode.file.can_tear(self.profile);
         if let Some(inode) = subject.and_then(|ino| self.get(ino).ok()).filter(|inode| inode.is_file()) {
-            return subject.filter(|_| can_tear(inode));
+            return if self.can_tear(inode) { subject } else { None };
         }
         self.inodes
             .iter()
-            .filter(|(_, inode)| can_tear(inode))
+            .filter(|(_, inode)| self.can_tear(inode))
             .max_by_key(|(_, inode)| inode.written)
             .map(|(ino, _)| *ino)
     }
 
-    /// Leaves what survives. Returns the evidence: each file that is different now, the largest loss first.
+    fn can_tear(&self, inode: &Inode) -> bool {
+        inode.links > 0 && inode.file.can_tear(self.profile)
+    }
+
+    /// Reduces the volume to what survives. Returns the evidence: each file that differs now, the largest loss first.
     pub fn lose_power(&mut self, survival: Survival, tear: Option<Tear>) -> Vec<Value> {
         let before = self.leaves();
-        let of_journal = survival.of(0);
-        match self.profile {
-            profile if profile.is_ext4() => {
-                let first_lost = self.journal.get(of_journal.prefix(self.journal.len()));
-                self.commit_through(first_lost.map_or(u64::MAX, |entry| entry.number - 1));
+        // `of(n)` gives independent choices for each number. No inode has the number 0.
+        self.commit_surviving_entries(survival.of(0));
+
+        // Two kinds of files keep none of their unsynced data: deleted ones, and those whose cut is lost. What was
+        // written after a cut lies in new blocks, which the file does not have without the cut.
+        let mut only_durable = BTreeSet::new();
+        for lost in std::mem::take(&mut self.journal) {
+            if let Change::Cut(ino, _) = lost.change {
+                only_durable.insert(ino);
             }
-            _ => self.commit_chosen(|entry| of_journal.of(entry.number).keeps()),
         }
-        // What was written after a cut lies in new blocks, which the file does not have without the cut.
-        let lost = std::mem::take(&mut self.journal).into_iter();
-        let mut uncut: BTreeSet<Ino> =
-            lost.filter_map(|entry| if let Change::Cut(ino, _) = entry.change { Some(ino) } else { None }).collect();
-        uncut.extend(self.inodes.iter().filter(|(_, inode)| inode.links == 0).map(|(ino, _)| *ino));
+        only_durable.extend(self.inodes.iter().filter(|(_, inode)| inode.links == 0).map(|(ino, _)| *ino));
+
+        // Forget the writebacks and synchronous writes that were under way, and the names that were not committed.
         self.rewritten = 0;
         self.synchronous.clear();
         self.restore_names();
+
         for (ino, inode) in &mut self.inodes {
-            let survival = (!uncut.contains(ino)).then(|| survival.of(*ino));
+            let survival = if only_durable.contains(ino) { None } else { Some(survival.of(*ino)) };
             let tear = tear.filter(|tear| tear.ino == *ino && survival.is_some());
             let torn = tear.and_then(|tear| inode.file.torn(tear.number, self.profile, &self.meter));
             inode.file = torn.unwrap_or_else(|| inode.file.survivor(survival, self.profile, &self.meter));
-            (inode.cut, inode.dirty_since, inode.is_emptied) = (0, None, false);
+            inode.cut = 0;
+            inode.mark_clean();
         }
+
         evidence(&before, &self.leaves())
     }
 
-    /// The files and empty directories, by their paths.
-    fn leaves(&self) -> BTreeMap<PathBuf, (Ino, Contents)> {
-        let leaf = |(path, ino)| {
+    /// Commits the part of the journal that survives: a prefix on ext4, and any of its entries under POSIX's rules.
+    fn commit_surviving_entries(&mut self, survival: Survival) {
+        if self.profile.is_ext4() {
+            let first_lost = self.journal.get(survival.prefix(self.journal.len()));
+            self.commit_through(first_lost.map_or(u64::MAX, |entry| entry.number - 1));
+        } else {
+            self.commit_chosen(|entry| survival.of(entry.number).keeps());
+        }
+    }
+
+    /// Takes a snapshot of the files and empty directories, as programs see them.
+    fn leaves(&self) -> Leaves {
+        let leaves = self.walk().into_iter().filter_map(|(path, ino)| {
             let inode = self.get(ino).ok().filter(|inode| inode.entries.is_empty())?;
             Some((path, (ino, inode.file.live.clone())))
-        };
-        self.walk().into_iter().filter_map(leaf).collect()
+        });
+        leaves.collect()
     }
 }
 
-fn evidence(before: &BTreeMap<PathBuf, (Ino, Contents)>, after: &BTreeMap<PathBuf, (Ino, Contents)>) -> Vec<Value> {
-    let nothing = Contents::default();
-    let is_above = |path: &PathBuf, others: &BTreeMap<PathBuf, _>| {
-        others.range::<PathBuf, _>(path..).next().is_some_and(|(other, _)| other != path && other.starts_with(path))
-    };
-    let paths: BTreeSet<&PathBuf> = before.keys().chain(after.keys()).collect();
+/// Describes the paths that differ between two snapshots, the largest difference first. A long list is shortened.
+fn evidence(before: &Leaves, after: &Leaves) -> Vec<Value> {
     let restored = after.iter().filter(|(path, (inode, _))| before.get(*path).is_none_or(|(old, _)| old != inode));
     let restored = BTreeMap::from_iter(restored.map(|(path, (inode, _))| (inode, path)));
-    let change = |path: &PathBuf| {
-        let (old, new) = (before.get(path), after.get(path));
-        let [was, is] = [old, new].map(|leaf| leaf.map_or(&nothing, |(_, contents)| contents));
-        let name = match (old, new) {
-            (Some(_), None) => Some("lost"),
-            (None, Some(_)) => Some("back"),
-            (Some((old, _)), Some((new, _))) if old != new => Some("older"),
-            _ => None,
-        };
-        let differ = was.differences(is);
-        let mut shown = json!({ "file": path.display().to_string(), "bytes": [was.size, is.size], "differ": differ });
-        if let Some(name) = name {
-            shown["name"] = json!(name);
+
+    let paths: BTreeSet<&PathBuf> = before.keys().chain(after.keys()).collect();
+    let mut changes = Vec::new();
+    for path in paths {
+        // A directory that has only lost or regained its files is not worth a line.
+        if !has_leaf_below(path, before) && !has_leaf_below(path, after) {
+            changes.extend(describe_change(path, before, after, &restored));
         }
-        if let (Some((inode, _)), None) = (old, new)
-            && let Some(earlier) = restored.get(inode)
-        {
-            shown["renamed_from"] = json!(earlier.display().to_string());
-        }
-        (name.is_some() || differ > 0 || was.size != is.size).then_some((differ, shown))
-    };
-    // A directory that has only lost or regained its files is not worth a line.
-    let leaves = paths.into_iter().filter(|path| !is_above(path, before) && !is_above(path, after));
-    let mut changes: Vec<(u64, Value)> = leaves.filter_map(change).collect();
+    }
+
     changes.sort_by_key(|(differ, _)| std::cmp::Reverse(*differ));
     at_most_named(changes.into_iter().map(|(_, shown)| shown).collect())
+}
+
+fn has_leaf_below(path: &Path, leaves: &Leaves) -> bool {
+    // The paths below a directory sort directly after it.
+    let mut from_path = leaves.range::<Path, _>((Bound::Included(path), Bound::Unbounded));
+    from_path.next().is_some_and(|(other, _)| other != path && other.starts_with(path))
+}
+
+/// The number of differing bytes and the evidence for one path; `None` if it is unchanged. `restored` has the inodes
+/// that have got an earlier name back, with that name.
+fn describe_change(
+    path: &Path,
+    before: &Leaves,
+    after: &Leaves,
+    restored: &BTreeMap<&Ino, &PathBuf>,
+) -> Option<(u64, Value)> {
+    let old = before.get(path);
+    let new = after.get(path);
+    let name = match (old, new) {
+        (Some(_), None) => Some("lost"),
+        (None, Some(_)) => Some("back"),
+        (Some((old, _)), Some((new, _))) if old != new => Some("older"),
+        _ => None,
+    };
+
+    let nothing = Contents::default();
+    let was = old.map_or(&nothing, |(_, contents)| contents);
+    let is = new.map_or(&nothing, |(_, contents)| contents);
+    let differ = was.differences(is);
+    if name.is_none() && differ == 0 && was.size == is.size {
+        return None;
+    }
+
+    let mut shown = json!({ "file": path.display().to_string(), "bytes": [was.size, is.size], "differ": differ });
+    if let Some(name) = name {
+        shown["name"] = json!(name);
+    }
+    if let (Some((inode, _)), None) = (old, new)
+        && let Some(earlier) = restored.get(inode)
+    {
+        shown["renamed_from"] = json!(earlier.display().to_string());
+    }
+    Some((differ, shown))
 }

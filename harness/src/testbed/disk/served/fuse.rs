@@ -1,20 +1,27 @@
-//! One mount of a served disk: turns the kernel's requests into calls on the volume.
+//! The FUSE file system through which a node uses a simulated disk, so that temblor can inject disk faults.
 //!
-//! The kernel's write-back cache stays off, so the disk sees each write when it happens. The kernel turns `O_SYNC`, `O_DSYNC` and
-//! `msync` into syncs, and keeps locks by itself. Extended attributes are not supported.
+//! Each request of the kernel becomes a *call* with three parts: an [`Io`] that describes it to the faults (`None` if
+//! no fault applies), an *effect* on the [`Volume`], which has the files in memory, and a reply. The disk's server may
+//! delay the call or fail it, so effects are closures that own their arguments.
+//!
+//! The kernel's write-back cache stays off, so the disk sees each write when it happens. The kernel turns `O_SYNC`,
+//! `O_DSYNC` and `msync` into syncs, and keeps locks by itself. Extended attributes are not supported.
+
+mod metadata;
+mod submit;
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
-    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    BsdFileFlags, FileAttr, FileHandle, Filesystem, FopenFlags, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags,
+    Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
+    ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 use nix::errno::Errno;
 use nix::libc::{self, FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
@@ -23,121 +30,37 @@ use temblor_workloads::plan::Call;
 use super::descriptors::Descriptors;
 use super::injection::{Io, Origin, Subject};
 use super::server::{Answer, Server};
-use crate::testbed::disk::model::{CAPACITY, Extent, Ino, PAGE, Replace, Result, Volume};
+use crate::testbed::disk::model::{CAPACITY, Extent, PAGE, Replace, Result, Volume};
 use crate::testbed::disk::mount::WHOLE_DISK;
-use crate::testbed::machines::user_inside;
+use metadata::count_lookup;
+pub(super) use metadata::{Listing, attributes, listing};
+use submit::serve;
 
-/// How long the kernel may trust what it was told: nobody else changes the disk while it is mounted.
-const TRUSTED: Duration = Duration::from_secs(86_400);
-/// The handle of a directory whose sync stands for `sync`.
+/// The handle of a directory that was opened with the flags [`WHOLE_DISK`]. Its `fsync` stands for `sync(2)`.
 const WHOLE: FileHandle = FileHandle(0);
 const SECTOR: u64 = 512;
-const NEW: Generation = Generation(0);
 const CACHED: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
 
-pub(super) type Listing = Vec<(Ino, FileType, OsString)>;
-
+/// One mount of a simulated disk.
 pub(super) struct Mount {
     server: Arc<Server>,
+    /// The number of this mount. Once the node has restarted, the server rejects calls with an older number.
     life: u64,
-    /// How long the kernel may trust attributes.
-    trusted: Duration,
+    /// How long the kernel may cache attributes.
+    attribute_ttl: Duration,
     /// What each open directory had when it was first read, so that changes don't make a reader skip names.
     listings: Arc<Mutex<BTreeMap<u64, Listing>>>,
-    /// Only the effects of calls change them, so they change in the same order as the volume.
+    /// The open files. Only the effects of calls change them, so they change in the same order as the volume.
     descriptors: Arc<Mutex<Descriptors>>,
+    /// The next unused file handle.
     handles: AtomicU64,
-}
-
-/// Submits a call: its effect on the volume, and what to do with the reply if that succeeds.
-macro_rules! serve {
-    ($mount:ident, $io:expr, $reply:ident, $effect:expr, $answer:expr) => {
-        $mount.submit($io, $effect, move |result| match result {
-            Ok(value) => $answer($reply, value),
-            Err(error) => $reply.error(fuser::Errno::from_i32(error as i32)),
-        })
-    };
-}
-
-impl Mount {
-    pub fn new(server: Arc<Server>, life: u64, revalidates: bool) -> Self {
-        let trusted = if revalidates { Duration::ZERO } else { TRUSTED };
-        Self {
-            server,
-            life,
-            trusted,
-            listings: Arc::default(),
-            descriptors: Arc::default(),
-            handles: AtomicU64::new(1),
-        }
-    }
-
-    fn new_handle(&self) -> FileHandle {
-        FileHandle(self.handles.fetch_add(1, Ordering::Relaxed))
-    }
-
-    fn submit<T: Send + 'static>(
-        &self,
-        io: Option<Io>,
-        effect: impl FnOnce(&mut Volume) -> Result<T> + Send + 'static,
-        answer: impl FnOnce(Result<T>) + Send + 'static,
-    ) {
-        let job = move |volume: Result<&mut Volume>| {
-            let result = volume.and_then(effect);
-            Box::new(move || answer(result)) as Box<dyn FnOnce() + Send>
-        };
-        self.server.lock().call(self.life, io, Box::new(job));
-    }
-
-    /// A call that tells the kernel of an inode.
-    fn entry(&self, io: Option<Io>, reply: ReplyEntry, find: impl FnOnce(&mut Volume) -> Result<Ino> + Send + 'static) {
-        let trusted = self.trusted;
-        let answer = move |reply: ReplyEntry, attributes| reply.entry_with_ttls(&trusted, &TRUSTED, &attributes, NEW);
-        serve!(self, io, reply, move |volume| find(volume).and_then(|ino| announce(volume, ino)), answer);
-    }
-
-    /// A call that also opens it.
-    fn created(
-        &self,
-        io: Option<Io>,
-        reply: ReplyCreate,
-        make: impl FnOnce(&mut Volume) -> Result<FileAttr> + Send + 'static,
-    ) {
-        let trusted = self.trusted;
-        let (handle, descriptors) = (self.new_handle(), Arc::clone(&self.descriptors));
-        let open =
-            move |volume: &mut Volume| make(volume).inspect(|made| locked(&descriptors).open(handle.0, made.ino.0));
-        let answer = move |reply: ReplyCreate, attributes| reply.created(&trusted, &attributes, NEW, handle, CACHED);
-        serve!(self, io, reply, open, answer);
-    }
-
-    fn empty(
-        &self,
-        io: Option<Io>,
-        reply: ReplyEmpty,
-        effect: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
-    ) {
-        serve!(self, io, reply, effect, |reply: ReplyEmpty, ()| reply.ok());
-    }
-
-    fn changed(
-        &self,
-        (ino, io): (Ino, Option<Io>),
-        reply: ReplyAttr,
-        change: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
-    ) {
-        let trusted = self.trusted;
-        let answer = move |reply: ReplyAttr, attributes| reply.attr(&trusted, &attributes);
-
-        serve!(self, io, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
-    }
 }
 
 impl Filesystem for Mount {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
         // Every kernel with user namespaces has both.
         let _ = config.add_capabilities(InitFlags::FUSE_PARALLEL_DIROPS);
-        if self.trusted.is_zero() {
+        if self.attribute_ttl.is_zero() {
             let _ = config.add_capabilities(InitFlags::FUSE_AUTO_INVAL_DATA);
         }
         Ok(())
@@ -145,7 +68,7 @@ impl Filesystem for Mount {
 
     fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = name.to_owned();
-        self.entry(None, reply, move |volume| volume.find((directory.0, &name)));
+        self.submit_entry(None, reply, move |volume| volume.find((directory.0, &name)));
     }
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
@@ -156,7 +79,7 @@ impl Filesystem for Mount {
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        self.changed((ino.0, None), reply, |_| Ok(()));
+        self.submit_attr(ino.0, None, reply, |_| Ok(()));
     }
 
     fn setattr(
@@ -178,11 +101,20 @@ impl Filesystem for Mount {
         _: bool,
         reply: ReplyAttr,
     ) {
-        let io = size.map(|size| Io::on(Some(Call::Truncate), ino.0, size..size));
-        self.changed((ino.0, io.or(mode.map(|_| Io::on(Some(Call::Chmod), ino.0, 0..0)))), reply, move |volume| {
-            size.map_or(Ok(()), |size| volume.truncate(ino.0, size))?;
+        let io = match (size, mode) {
+            (Some(size), _) => Some(Io::on(Some(Call::Truncate), ino.0, size..size)),
+            (None, Some(_)) => Some(Io::on(Some(Call::Chmod), ino.0, 0..0)),
+            (None, None) => None,
+        };
+
+        self.submit_attr(ino.0, io, reply, move |volume| {
+            if let Some(size) = size {
+                volume.truncate(ino.0, size)?;
+            }
             let inode = volume.touch(ino.0)?;
-            inode.mode = mode.map_or(inode.mode, |mode| inode.mode & libc::S_IFMT | mode & 0o7777);
+            if let Some(mode) = mode {
+                inode.mode = inode.mode & libc::S_IFMT | mode & 0o7777;
+            }
             inode.modified = match modified {
                 Some(TimeOrNow::SpecificTime(time)) => time,
                 Some(TimeOrNow::Now) => SystemTime::now(),
@@ -208,18 +140,21 @@ impl Filesystem for Mount {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let (io, name) = (named(Call::Mknod, &[(directory, name)]), name.to_owned());
-        self.entry(io, reply, move |volume| volume.create((directory.0, &name), mode));
+        let io = io_on_names(Call::Mknod, &[(directory, name)]);
+        let name = name.to_owned();
+        self.submit_entry(io, reply, move |volume| volume.create((directory.0, &name), mode));
     }
 
     fn mkdir(&self, _: &Request, directory: INodeNo, name: &OsStr, mode: u32, _: u32, _: Owner, reply: ReplyEntry) {
-        let (io, name) = (named(Call::Mkdir, &[(directory, name)]), name.to_owned());
-        self.entry(io, reply, move |volume| volume.create((directory.0, &name), libc::S_IFDIR | mode & 0o7777));
+        let io = io_on_names(Call::Mkdir, &[(directory, name)]);
+        let name = name.to_owned();
+        self.submit_entry(io, reply, move |volume| volume.create((directory.0, &name), libc::S_IFDIR | mode & 0o7777));
     }
 
     fn unlink(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (io, name) = (named(Call::Unlink, &[(directory, name)]), name.to_owned());
-        self.empty(io, reply, move |volume| volume.unlink((directory.0, &name)));
+        let io = io_on_names(Call::Unlink, &[(directory, name)]);
+        let name = name.to_owned();
+        self.submit_empty(io, reply, move |volume| volume.unlink((directory.0, &name)));
     }
 
     fn rmdir(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -227,9 +162,10 @@ impl Filesystem for Mount {
     }
 
     fn symlink(&self, _: &Request, directory: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
-        let io = named(Call::Symlink, &[(directory, name)]);
-        let (name, target) = (name.to_owned(), target.as_os_str().to_owned());
-        self.entry(io, reply, move |volume| {
+        let io = io_on_names(Call::Symlink, &[(directory, name)]);
+        let name = name.to_owned();
+        let target = target.as_os_str().to_owned();
+        self.submit_entry(io, reply, move |volume| {
             let ino = volume.create((directory.0, &name), libc::S_IFLNK | 0o777)?;
             volume.touch(ino)?.target = target;
             Ok(ino)
@@ -253,18 +189,22 @@ impl Filesystem for Mount {
             flags if flags.is_empty() => Replace::Yes,
             _ => return reply.error(fuser::Errno::EINVAL),
         };
-        let io = named(Call::Rename, &[(from, name), (to, new_name)]);
-        let (name, new_name) = (name.to_owned(), new_name.to_owned());
-        self.empty(io, reply, move |volume| volume.rename((from.0, &name), (to.0, &new_name), replace));
+
+        let io = io_on_names(Call::Rename, &[(from, name), (to, new_name)]);
+        let name = name.to_owned();
+        let new_name = new_name.to_owned();
+        self.submit_empty(io, reply, move |volume| volume.rename((from.0, &name), (to.0, &new_name), replace));
     }
 
     fn link(&self, _: &Request, ino: INodeNo, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let (io, name) = (named(Call::Link, &[(directory, name)]), name.to_owned());
-        self.entry(io, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
+        let io = io_on_names(Call::Link, &[(directory, name)]);
+        let name = name.to_owned();
+        self.submit_entry(io, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
     }
 
     fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        let (handle, descriptors) = (self.new_handle(), Arc::clone(&self.descriptors));
+        let handle = self.new_handle();
+        let descriptors = Arc::clone(&self.descriptors);
         let open = move |_: &mut Volume| {
             locked(&descriptors).open(handle.0, ino.0);
             Ok(())
@@ -284,19 +224,19 @@ impl Filesystem for Mount {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let (io, name) = (named(Call::Create, &[(directory, name)]), name.to_owned());
-        self.created(io, reply, move |volume| {
-            volume.create((directory.0, &name), libc::S_IFREG | mode & 0o7777).and_then(|ino| announce(volume, ino))
+        let io = io_on_names(Call::Create, &[(directory, name)]);
+        let name = name.to_owned();
+        self.submit_created(io, reply, move |volume| {
+            volume.create((directory.0, &name), libc::S_IFREG | mode & 0o7777).and_then(|ino| count_lookup(volume, ino))
         });
     }
 
     fn tmpfile(&self, _: &Request, _: INodeNo, mode: u32, _: u32, _: i32, _: bool, _: Owner, reply: ReplyCreate) {
-        let make = move |volume: &mut Volume| {
+        self.submit_created(None, reply, move |volume| {
             let ino = volume.make(libc::S_IFREG | mode & 0o7777);
             // The kernel takes this link away by itself.
-            announce(volume, ino).map(|attributes| FileAttr { nlink: 1, ..attributes })
-        };
-        self.created(None, reply, make);
+            count_lookup(volume, ino).map(|attributes| FileAttr { nlink: 1, ..attributes })
+        });
     }
 
     fn read(
@@ -313,6 +253,8 @@ impl Filesystem for Mount {
         if is_misaligned(opened, from, length.into()) {
             return reply.error(fuser::Errno::EINVAL);
         }
+
+        // Without `O_DIRECT`, the kernel reads to fill its cache, and the program may never see an error.
         let origin = if opened.0 & libc::O_DIRECT == 0 { Origin::Cache } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(None, ino.0, from..from.saturating_add(length.into())) });
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
@@ -331,26 +273,31 @@ impl Filesystem for Mount {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let (bytes, is_mapped) = (bytes.to_vec(), flags.contains(WriteFlags::FUSE_WRITE_CACHE));
+        let bytes = bytes.to_vec();
+        // With the write-back cache off, only the pages of a mapped file are written from the cache.
+        let is_mapped = flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         if !is_mapped && is_misaligned(opened, from, bytes.len() as u64) {
             return reply.error(fuser::Errno::EINVAL);
         }
+
         let origin = if is_mapped { Origin::Mapping } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(Some(Call::Write), ino.0, from..from.saturating_add(bytes.len() as u64)) });
         let write = if is_mapped { Volume::write_mapped } else { Volume::write };
-        let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
+
         // `O_SYNC` includes this bit, and the kernel also sets it for a write with `RWF_DSYNC`.
         let is_synchronous = !is_mapped && opened.0 & libc::O_DSYNC != 0;
-        let (thread, descriptors) = (request.pid(), Arc::clone(&self.descriptors));
+        let thread = request.pid();
+        let descriptors = Arc::clone(&self.descriptors);
         let effect = move |volume: &mut Volume| {
             let count = write(volume, ino.0, from, &bytes)?;
             if is_synchronous && count > 0 {
+                // The kernel follows up with a sync from the same thread, which must cover only these bytes.
                 locked(&descriptors).wrote_synchronously(handle.0, thread, from..from + count as u64);
                 volume.expect_sync(ino.0, from..from + count as u64, sync_extent(opened));
             }
             Ok(count)
         };
-        serve!(self, io, reply, effect, answer);
+        serve!(self, io, reply, effect, |reply: ReplyWrite, count: usize| reply.written(count as u32));
     }
 
     fn release(
@@ -364,7 +311,8 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let descriptors = Arc::clone(&self.descriptors);
-        self.empty(None, reply, move |volume| {
+        self.submit_empty(None, reply, move |volume| {
+            // Complete the synchronous writes whose sync never came.
             for bytes in locked(&descriptors).close(handle.0) {
                 volume.sync_range(ino.0, &bytes, sync_extent(flags));
             }
@@ -379,10 +327,13 @@ impl Filesystem for Mount {
         let origin = if handle == WHOLE { Origin::Cache } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(Some(Call::Sync), ino.0, 0..0) });
         let extent = if is_data_only { Extent::Data } else { Extent::All };
-        let (thread, descriptors) = (request.pid(), Arc::clone(&self.descriptors));
+        let thread = request.pid();
+        let descriptors = Arc::clone(&self.descriptors);
+
         // Unlike other calls, a sync also has an effect if a fault makes it fail.
         let job = move |volume: Result<&mut Volume>| {
             let mut descriptors = locked(&descriptors);
+            // If this sync ends a synchronous write, it covers only the range of that write.
             let range = descriptors.take_range(handle.0, thread);
             let result = volume.inspect_err(|_| descriptors.sync_failed(handle.0, ino.0)).and_then(|volume| {
                 match range {
@@ -390,6 +341,7 @@ impl Filesystem for Mount {
                     Some(bytes) => volume.sync_range(ino.0, &bytes, extent),
                     None => volume.sync(ino.0, extent),
                 }
+                // As on Linux, a sync that failed through another descriptor of the file is reported here too.
                 if descriptors.take_error(handle.0) { Err(Errno::EIO) } else { Ok(()) }
             });
             Box::new(move || match result {
@@ -408,19 +360,28 @@ impl Filesystem for Mount {
 
     fn readdir(&self, _: &Request, ino: INodeNo, handle: FileHandle, from: u64, reply: ReplyDirectory) {
         let listings = Arc::clone(&self.listings);
-        let is_new = from == 0 || !listings.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&handle.0);
+        let is_new = from == 0 || !locked(&listings).contains_key(&handle.0);
+
         let answer = move |mut reply: ReplyDirectory, fresh: Option<Listing>| {
-            let mut listings = listings.lock().unwrap_or_else(PoisonError::into_inner);
-            listings.extend(fresh.map(|fresh| (handle.0, fresh)));
-            let mut rest = listings.get(&handle.0).into_iter().flatten().zip(1..).skip(from as usize);
-            rest.any(|((ino, kind, name), next)| reply.add(INodeNo(*ino), next, *kind, name));
+            let mut listings = locked(&listings);
+            if let Some(fresh) = fresh {
+                listings.insert(handle.0, fresh);
+            }
+
+            let entries = listings.get(&handle.0).into_iter().flatten();
+            for ((ino, kind, name), next_offset) in entries.zip(1..).skip(from as usize) {
+                let is_full = reply.add(INodeNo(*ino), next_offset, *kind, name);
+                if is_full {
+                    break;
+                }
+            }
             reply.ok();
         };
         serve!(self, None, reply, move |volume| is_new.then(|| listing(volume, ino.0)).transpose(), answer);
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        self.listings.lock().unwrap_or_else(PoisonError::into_inner).remove(&handle.0);
+        locked(&self.listings).remove(&handle.0);
         reply.ok();
     }
 
@@ -430,6 +391,7 @@ impl Filesystem for Mount {
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let answer = |reply: ReplyStatfs, free| {
+            // The total, free and available blocks; the total and free inodes; the sizes of a block, name and fragment.
             reply.statfs(CAPACITY, free, free, 1 << 24, 1 << 23, PAGE as u32, 255, PAGE as u32)
         };
         serve!(self, None, reply, |volume| Ok(volume.free().min(CAPACITY)), answer);
@@ -448,23 +410,26 @@ impl Filesystem for Mount {
         let end = from.saturating_add(length);
         let call = if mode & FALLOC_FL_PUNCH_HOLE == 0 { Call::Allocate } else { Call::Punch };
         let io = Some(Io::on(Some(call), ino.0, from..end));
-        self.empty(io, reply, move |volume| {
+
+        self.submit_empty(io, reply, move |volume| {
             match mode & !FALLOC_FL_KEEP_SIZE {
                 0 => volume.reserve(ino.0, from..end)?,
                 FALLOC_FL_PUNCH_HOLE => volume.punch(ino.0, from..end)?,
                 FALLOC_FL_ZERO_RANGE => {
-                    volume.reserve(ino.0, from..end).and_then(|()| volume.zero(ino.0, from..end))?
+                    volume.reserve(ino.0, from..end)?;
+                    volume.zero(ino.0, from..end)?;
                 }
                 _ => return Err(Errno::EOPNOTSUPP),
             }
+
             let extends = mode & FALLOC_FL_KEEP_SIZE == 0 && end > volume.get(ino.0)?.file.live.size;
             if extends { volume.truncate(ino.0, end) } else { Ok(()) }
         });
     }
 }
 
-fn locked(descriptors: &Mutex<Descriptors>) -> MutexGuard<'_, Descriptors> {
-    descriptors.lock().unwrap_or_else(PoisonError::into_inner)
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What the sync of a synchronous write covers.
@@ -472,56 +437,13 @@ fn sync_extent(opened: OpenFlags) -> Extent {
     if opened.0 & libc::O_SYNC == libc::O_SYNC { Extent::All } else { Extent::Data }
 }
 
-/// With `O_DIRECT`, a disk takes whole sectors only.
+/// Whether a read or write breaks the rule that `O_DIRECT` transfers whole sectors only.
 fn is_misaligned(opened: OpenFlags, from: u64, length: u64) -> bool {
     opened.0 & libc::O_DIRECT != 0 && !(from.is_multiple_of(SECTOR) && length.is_multiple_of(SECTOR))
 }
 
-fn named(call: Call, names: &[(INodeNo, &OsStr)]) -> Option<Io> {
+/// Describes a call on these names, each in its directory, to the faults.
+fn io_on_names(call: Call, names: &[(INodeNo, &OsStr)]) -> Option<Io> {
     let names = names.iter().map(|(directory, name)| (directory.0, (*name).to_owned()));
     Some(Io { call: Some(call), subject: Subject::Names(names.collect()), origin: Origin::Program, bytes: 0..0 })
-}
-
-fn announce(volume: &mut Volume, ino: Ino) -> Result<FileAttr> {
-    volume.remember(ino);
-    attributes(volume, ino)
-}
-
-pub(super) fn attributes(volume: &Volume, ino: Ino) -> Result<FileAttr> {
-    let (inode, (uid, gid)) = (volume.get(ino)?, user_inside());
-    Ok(FileAttr {
-        ino: INodeNo(ino),
-        size: inode.file.live.size.max(inode.target.len() as u64),
-        blocks: inode.file.blocks * PAGE / 512,
-        atime: inode.modified,
-        mtime: inode.modified,
-        ctime: inode.touched,
-        crtime: inode.modified,
-        kind: kind(inode.mode),
-        perm: (inode.mode & 0o7777) as u16,
-        nlink: inode.links,
-        uid,
-        gid,
-        rdev: 0,
-        blksize: PAGE as u32,
-        flags: 0,
-    })
-}
-
-pub(super) fn listing(volume: &Volume, directory: Ino) -> Result<Listing> {
-    let dots = [(".", directory), ("..", volume.parent(directory))]
-        .map(|(name, ino)| Ok((ino, FileType::Directory, name.into())));
-    let entries =
-        volume.get(directory)?.entries.iter().map(|(name, ino)| Ok((*ino, kind(volume.get(*ino)?.mode), name.clone())));
-    dots.into_iter().chain(entries).collect()
-}
-
-fn kind(mode: u32) -> FileType {
-    match mode & libc::S_IFMT {
-        libc::S_IFDIR => FileType::Directory,
-        libc::S_IFLNK => FileType::Symlink,
-        libc::S_IFSOCK => FileType::Socket,
-        libc::S_IFIFO => FileType::NamedPipe,
-        _ => FileType::RegularFile,
-    }
 }

@@ -1,4 +1,9 @@
-//! A fault that is in force on a disk: which calls it meets, and its evidence.
+//! One fault in force on a simulated disk: decides which file system calls it hits, and reports what it did.
+//!
+//! The disk's server shows each call, an [`Io`], to each fault, an [`Injection`]. A fault may delay the call, make it
+//! fail, or *catch* it: hold it for a while, and perhaps crash the node right there. A plan names a single call with an
+//! [`IoPoint`], such as "before the third sync of `wal*`". The files themselves are in the [`Volume`]. A fault's
+//! *evidence* is the JSON that the history gets when the fault ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -21,7 +26,7 @@ pub(super) struct Io {
     pub call: Option<Call>,
     pub subject: Subject,
     pub origin: Origin,
-    /// Those of a read, a write or an allocation; of a truncation, the new size as their end.
+    /// The range of a read, a write or an allocation. For a truncation, it ends at the new size.
     pub bytes: Range<u64>,
 }
 
@@ -35,68 +40,81 @@ pub(super) enum Origin {
     Cache,
 }
 
+/// What a call acts on.
 pub(super) enum Subject {
     Inode(Ino),
     /// One name, or the two of a rename.
     Names(Vec<(Ino, OsString)>),
 }
 
+/// A fault in force, with the calls that it has hit.
 pub(super) struct Injection {
     pub effect: Effect,
+    /// The files to which the fault is limited, if any.
     pattern: Option<Wildcard>,
-    /// The calls that it has met, in all and by file.
+    /// The number of calls that the fault has hit.
     pub calls: u64,
+    /// The number of hits for each of the first [`NAMED_MAX`] files.
     files: BTreeMap<String, u64>,
-    /// What its power failure has to tear, once it has caught its call.
+    /// The file that the fault's power failure has to leave partly written, once the fault has caught its call.
     pub tear: Option<Tear>,
 }
 
+/// What a fault does.
 pub(super) enum Effect {
-    /// So many pages are left.
-    Full {
-        room: u64,
-    },
-    Slow {
-        delay: Duration,
-        writes: bool,
-    },
-    /// So many more calls of this kind fail.
-    Error {
-        call: Option<Call>,
-        left: u64,
-    },
+    /// The disk is full, except for this many pages.
+    Full { room: u64 },
+    /// Syncs take longer, and with `writes` so do writes.
+    Slow { delay: Duration, writes: bool },
+    /// The next `left` calls of this kind fail: syncs, or reads for `None`.
+    Error { call: Option<Call>, left: u64 },
+    /// One call is caught.
     Trap(Trap),
     /// One call gets this error.
-    Refusal {
-        trap: Trap,
-        error: Errno,
-        is_over: bool,
-    },
+    Refusal { trap: Trap, error: Errno, is_over: bool },
 }
 
 /// What an error does to a call.
 pub(super) enum Failure {
-    /// It has no effect.
+    /// The call fails with this error, and has no effect.
     Whole(Errno),
-    /// It finds the disk full, so a write may be short.
+    /// The call runs as on a full disk, so a write may be short.
     NoRoom,
     /// The kernel was reading ahead. It will ask again if the program needs the data.
     Unseen,
 }
 
-/// The wait for one call.
+/// When a fault catches a call.
+pub(super) enum Catch {
+    BeforeEffect,
+    AfterEffect,
+}
+
+/// What follows when a fault stops holding its call.
+#[derive(PartialEq, Eq)]
+pub(super) enum AfterStall {
+    Crash,
+    Resume,
+}
+
+/// A fault's wait for the one call that `point` names.
 pub(super) struct Trap {
     point: IoPoint,
+    /// How long to hold the call.
     stall: Duration,
+    /// Whether the node crashes after that.
     crashes: bool,
     /// Whether a sync does not count if it has nothing to do.
     skips_idle: bool,
-    /// The files that have got such a call, in their order, up to the one that counts.
+    /// The families of files that have got such a call, in order; see [`Self::is_awaited_file`].
     seen: Vec<String>,
+    /// The number of matching calls so far.
     counted: u32,
     /// The paths of the call, once it has come.
     paths: Option<Vec<String>>,
+    /// When the hold began, while it lasts.
     held_since: Option<Instant>,
+    /// How long the hold lasted, once it is over.
     held: Option<Duration>,
 }
 
@@ -106,7 +124,7 @@ impl Io {
         Self { call, subject: Subject::Inode(ino), origin: Origin::Program, bytes }
     }
 
-    /// Whether a full disk would refuse it.
+    /// Whether a full disk would refuse the call.
     pub fn needs_room(&self, volume: &Volume) -> bool {
         match (self.call, &self.subject) {
             (Some(Call::Write | Call::Allocate), Subject::Inode(ino)) => volume.needs_room(*ino, &self.bytes),
@@ -114,7 +132,7 @@ impl Io {
         }
     }
 
-    /// Whether its caller could get an error of the disk.
+    /// Whether the program could see an error of the disk at this call. A sync with nothing to do can't fail.
     pub fn can_fail(&self, volume: &Volume) -> bool {
         self.origin == Origin::Program && (self.call != Some(Call::Sync) || !self.is_idle(volume))
     }
@@ -124,7 +142,7 @@ impl Io {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
     }
 
-    /// The file that a power failure just before it could tear.
+    /// The file that a power failure just before the call could leave partly written.
     pub fn tearable(&self, volume: &Volume) -> Option<Ino> {
         volume.tearable(if let Subject::Inode(ino) = self.subject { Some(ino) } else { None })
     }
@@ -138,93 +156,105 @@ impl Io {
 }
 
 impl Injection {
+    fn new(effect: Effect, pattern: Option<&str>) -> Self {
+        Self { effect, pattern: pattern.map(Wildcard::new), calls: 0, files: BTreeMap::new(), tear: None }
+    }
+
+    /// The injection for a disk fault of a plan.
     pub fn of(kind: &Kind) -> Self {
-        let error = |call, count: &Option<u32>| Effect::Error { call, left: count.map_or(u64::MAX, u64::from) };
         let (effect, pattern) = match kind {
             Kind::DiskFull { free_bytes, .. } => (Effect::Full { room: free_bytes / PAGE }, &None),
             Kind::DiskSlow { delay_us, writes, .. } => {
                 (Effect::Slow { delay: Duration::from_micros(*delay_us), writes: *writes }, &None)
             }
-            Kind::FsyncError { count, file, .. } => (error(Some(Call::Sync), count), file),
-            Kind::ReadError { count, file, .. } => (error(None, count), file),
+            Kind::FsyncError { count, file, .. } => (Effect::errors(Some(Call::Sync), *count), file),
+            Kind::ReadError { count, file, .. } => (Effect::errors(None, *count), file),
             Kind::CrashAtIo { at, .. } => (Effect::Trap(Trap::new(at.clone(), 0, true)), &at.file),
             Kind::StallAtIo { at, stall_us, crash, .. } => {
                 (Effect::Trap(Trap::new(at.clone(), *stall_us, crash.is_some())), &at.file)
             }
             _ => unreachable!("this fault does not act on calls"),
         };
-        Self { effect, pattern: pattern.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new(), tear: None }
+        Self::new(effect, pattern.as_deref())
     }
 
     /// An error at a single call.
     pub fn once(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
         let effect = Effect::Refusal { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
-        Self { effect, pattern: at.file.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new(), tear: None }
+        Self::new(effect, at.file.as_deref())
     }
 
-    /// The wait of a power failure for a write. It strikes just before that write is synced: then most is at stake, and whatever the
-    /// node acknowledges too early is on its way.
+    /// A power failure that waits for a write. For `Write::Any`, it strikes just before that write is synced: then most
+    /// is at stake, and whatever the node acknowledges too early is on its way. Otherwise it follows a file's creation.
     pub fn at(write: Write) -> Self {
         let mut point = IoPoint::after(Call::Create);
         if write == Write::Any {
-            (point.call, point.after) = (Call::Sync, false);
+            point.call = Call::Sync;
+            point.after = false;
         }
         let effect = Effect::Trap(Trap { skips_idle: write == Write::Any, ..Trap::new(point, 0, true) });
-        Self { effect, pattern: None, calls: 0, files: BTreeMap::new(), tear: None }
+        Self::new(effect, None)
     }
 
-    /// Counts a new call. If it is the awaited one, returns whether it has its effect first.
-    pub fn catches(&mut self, io: &Io, volume: &Volume) -> Option<bool> {
+    /// Counts a new call. If it is the awaited one, returns when to catch it.
+    pub fn catches(&mut self, io: &Io, volume: &Volume) -> Option<Catch> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         if trap.paths.is_some() || trap.skips_idle && io.is_idle(volume) {
             return None;
         }
+
         let paths = trap.count(self.pattern.as_ref(), io, volume)?;
         if let Some(number) = trap.point.tear {
+            // If no file can be torn yet, wait for a later call.
             self.tear = Some(Tear { ino: io.tearable(volume)?, number });
         }
         trap.paths = Some(paths);
-        Some(trap.point.after)
+        Some(if trap.point.after { Catch::AfterEffect } else { Catch::BeforeEffect })
     }
 
-    /// Begins to hold that call. Returns for how long.
+    /// Begins to hold the caught call. Returns for how long.
     pub fn hold(&mut self) -> Option<Duration> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         trap.held_since = Some(Instant::now());
         Some(trap.stall)
     }
 
-    /// Ends that, if it holds one. Returns whether its node crashes now.
-    pub fn stop_holding(&mut self) -> Option<bool> {
+    /// Ends the hold and returns what follows; `None` if the fault holds no call.
+    pub fn stop_holding(&mut self) -> Option<AfterStall> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         trap.held = Some(trap.held_since.take()?.elapsed());
-        Some(trap.crashes)
+        Some(if trap.crashes { AfterStall::Crash } else { AfterStall::Resume })
     }
 
-    /// Another fault has killed the node meanwhile. Unless this one has had its effect, it waits for the next such call.
-    pub fn let_go(&mut self) {
-        let would_crash = self.stop_holding() == Some(true);
+    /// Handles a kill of the node by another fault. Unless this one has had its effect, it waits for the next such
+    /// call.
+    pub fn handle_kill(&mut self) {
+        let would_crash = self.stop_holding() == Some(AfterStall::Crash);
         if let Effect::Trap(trap) = &mut self.effect
             && (would_crash || trap.held.is_none())
         {
-            (trap.paths, trap.held) = (None, None);
+            trap.paths = None;
+            trap.held = None;
         }
     }
 
-    /// The time that it adds to a call.
+    /// Returns the time that the fault adds to a call, and counts that as a hit.
     pub fn delays(&mut self, io: &Io, volume: &Volume) -> Duration {
         match (&self.effect, io.call) {
             (&Effect::Slow { delay, .. }, Some(Call::Sync))
             | (&Effect::Slow { delay, writes: true }, Some(Call::Write)) => {
-                io.paths(volume).into_iter().for_each(|path| self.count(path));
+                for path in io.paths(volume) {
+                    self.count(path);
+                }
                 delay
             }
             _ => Duration::ZERO,
         }
     }
 
-    /// What it does to a call, if anything.
+    /// Decides whether the fault makes a call fail, and counts the hit. `protected` has the files that temblor wrote
+    /// itself, which an [`Effect::Error`] spares. `retries` recognizes the kernel's read-ahead.
     pub fn fails(
         &mut self,
         io: &Io,
@@ -232,27 +262,42 @@ impl Injection {
         protected: &BTreeSet<String>,
         retries: &Retries,
     ) -> Option<Failure> {
-        let Effect::Refusal { trap, error, is_over: is_over @ false } = &mut self.effect else {
-            return self.fails_as_one_of_many(io, volume, protected, retries);
-        };
+        match self.effect {
+            Effect::Refusal { is_over: false, .. } => self.fail_single_call(io, volume),
+            _ => self.fail_read_or_sync(io, volume, protected, retries),
+        }
+    }
+
+    /// Applies an [`Effect::Refusal`] to the awaited call, or else to the first later one that can get its error.
+    fn fail_single_call(&mut self, io: &Io, volume: &mut Volume) -> Option<Failure> {
+        let Effect::Refusal { trap, error, is_over } = &mut self.effect else { return None };
         let paths = trap.count(self.pattern.as_ref(), io, volume)?;
         if !io.can_fail(volume) || *error == Errno::ENOSPC && !io.needs_room(volume) {
             return None;
         }
 
-        let is_short = |ino| !volume.needs_room(ino, &(io.bytes.start..io.bytes.start + 1));
         let failure = match (io.call, &io.subject, *error) {
-            (Some(Call::Write), &Subject::Inode(ino), Errno::ENOSPC) if is_short(ino) => Failure::NoRoom,
-            (Some(Call::Sync), &Subject::Inode(ino), error) => (volume.fail_sync(ino), Failure::Whole(error)).1,
+            // If the first byte needs no new page, the write is short instead of failing.
+            (Some(Call::Write), &Subject::Inode(ino), Errno::ENOSPC)
+                if !volume.needs_room(ino, &(io.bytes.start..io.bytes.start + 1)) =>
+            {
+                Failure::NoRoom
+            }
+            (Some(Call::Sync), &Subject::Inode(ino), error) => {
+                volume.fail_sync(ino);
+                Failure::Whole(error)
+            }
             (_, _, error) => Failure::Whole(error),
         };
-        (*is_over, trap.paths) = (true, Some(paths.clone()));
+
+        *is_over = true;
+        trap.paths = Some(paths.clone());
         self.count(paths.last()?.clone());
         Some(failure)
     }
 
-    /// A sync that has nothing to write can't fail.
-    fn fails_as_one_of_many(
+    /// Applies an [`Effect::Error`] to a read or a sync.
+    fn fail_read_or_sync(
         &mut self,
         io: &Io,
         volume: &mut Volume,
@@ -262,18 +307,24 @@ impl Injection {
         let (Effect::Error { call, left: left @ 1.. }, &Subject::Inode(ino)) = (&mut self.effect, &io.subject) else {
             return None;
         };
-        if *call != io.call || call.is_some() && !volume.get(ino).is_ok_and(|inode| inode.file.is_dirty()) {
+
+        // A sync that has nothing to write can't fail.
+        let is_sync = call.is_some();
+        if *call != io.call || is_sync && !volume.get(ino).is_ok_and(|inode| inode.file.is_dirty()) {
             return None;
         }
         let path = volume.path(ino);
         if protected.contains(&path) || !matches(self.pattern.as_ref(), std::slice::from_ref(&path)) {
             return None;
         }
+
+        // The program does not see a failed read-ahead, so that uses up none of the errors.
         if retries.is_read_ahead(io) {
             return Some(Failure::Unseen);
         }
+
         *left -= 1;
-        if call.is_some() {
+        if is_sync {
             volume.fail_sync(ino);
         }
         self.count(path);
@@ -284,6 +335,7 @@ impl Injection {
         self.calls > 0 && matches!(self.effect, Effect::Full { .. } | Effect::Error { .. } | Effect::Refusal { .. })
     }
 
+    /// Counts a hit on this file.
     pub fn count(&mut self, path: String) {
         self.calls += 1;
         if self.files.len() < NAMED_MAX || self.files.contains_key(&path) {
@@ -291,24 +343,29 @@ impl Injection {
         }
     }
 
-    /// What it has done, if anything.
+    /// What the fault has done; `None` if it had no effect.
     pub fn evidence(self) -> Option<Value> {
-        let Effect::Trap(Trap { point, stall, paths, held, .. }) = self.effect else {
-            let files: Vec<Value> =
-                self.files.iter().map(|(file, calls)| json!({ "file": file, "calls": calls })).collect();
-            let mut evidence = json!({ "calls": self.calls, "files": files });
-            if let Effect::Refusal { trap: Trap { point, paths: Some(paths), .. }, .. } = &self.effect {
-                evidence["at"] = evidence_of(point, paths);
-            }
-            return (self.calls > 0).then_some(evidence);
-        };
-        let (paths, held) = paths.zip(held)?;
-        let at = evidence_of(&point, &paths);
-        Some(if stall.is_zero() {
-            json!({ "at": at })
-        } else {
-            json!({ "at": at, "stalled_us": held.as_micros() as u64 })
-        })
+        if let Effect::Trap(trap) = self.effect {
+            return trap.evidence();
+        }
+        if self.calls == 0 {
+            return None;
+        }
+
+        let files: Vec<Value> =
+            self.files.iter().map(|(file, calls)| json!({ "file": file, "calls": calls })).collect();
+        let mut evidence = json!({ "calls": self.calls, "files": files });
+        if let Effect::Refusal { trap: Trap { point, paths: Some(paths), .. }, .. } = &self.effect {
+            evidence["at"] = evidence_of(point, paths);
+        }
+        Some(evidence)
+    }
+}
+
+impl Effect {
+    /// Errors for `count` calls of this kind, or for all of them.
+    fn errors(call: Option<Call>, count: Option<u32>) -> Self {
+        Self::Error { call, left: count.map_or(u64::MAX, u64::from) }
     }
 }
 
@@ -324,8 +381,11 @@ pub(crate) fn evidence_of(point: &IoPoint, paths: &[String]) -> Value {
 impl Trap {
     /// Counts a call if it is of the awaited kind. Returns its paths if it is the awaited one, or a later one.
     fn count(&mut self, pattern: Option<&Wildcard>, io: &Io, volume: &Volume) -> Option<Vec<String>> {
-        let paths = (io.call == Some(self.point.call)).then(|| io.paths(volume))?;
-        if !matches(pattern, &paths) || !self.is_its_file(paths.last()?) {
+        if io.call != Some(self.point.call) {
+            return None;
+        }
+        let paths = io.paths(volume);
+        if !matches(pattern, &paths) || !self.is_awaited_file(paths.last()?) {
             return None;
         }
         self.counted += 1;
@@ -333,11 +393,34 @@ impl Trap {
     }
 
     fn new(point: IoPoint, stall_us: u64, crashes: bool) -> Self {
-        let (stall, seen) = (Duration::from_micros(stall_us), Vec::new());
-        Self { point, stall, crashes, skips_idle: false, seen, counted: 0, paths: None, held_since: None, held: None }
+        Self {
+            point,
+            stall: Duration::from_micros(stall_us),
+            crashes,
+            skips_idle: false,
+            seen: Vec::new(),
+            counted: 0,
+            paths: None,
+            held_since: None,
+            held: None,
+        }
     }
 
-    fn is_its_file(&mut self, path: &str) -> bool {
+    /// The call that was caught, and for how long it was stalled; `None` unless a hold has ended.
+    fn evidence(self) -> Option<Value> {
+        let Self { point, stall, paths, held, .. } = self;
+        let (paths, held) = paths.zip(held)?;
+        let at = evidence_of(&point, &paths);
+        Some(if stall.is_zero() {
+            json!({ "at": at })
+        } else {
+            json!({ "at": at, "stalled_us": held.as_micros() as u64 })
+        })
+    }
+
+    /// Whether a path belongs to the `nth_file` to get such a call, if the point has that condition. Paths that differ
+    /// only in numbers, such as `1.log` and `2.log`, are one *family*, and count as one file.
+    fn is_awaited_file(&mut self, path: &str) -> bool {
         let Some(nth) = self.point.nth_file.map(|nth| nth as usize) else { return true };
         let family = without_numbers(path);
         if self.seen.len() < nth && !self.seen.contains(&family) {

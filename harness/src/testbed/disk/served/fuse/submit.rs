@@ -1,0 +1,123 @@
+//! Hands the calls of a FUSE mount to the simulated disk's [`Server`], with one method for each type of reply.
+//!
+//! A call has an [`Io`] that describes it to the faults (`None` if no fault applies), an *effect* on the [`Volume`],
+//! which has the files in memory, and an *answer* to the kernel. Effect and answer are separate closures, since a
+//! fault may stall or crash the node between them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use fuser::{FileAttr, FileHandle, Generation, ReplyAttr, ReplyCreate, ReplyEmpty, ReplyEntry};
+
+use super::metadata::{attributes, count_lookup};
+use super::{CACHED, Mount, locked};
+use crate::testbed::disk::model::{Ino, Result, Volume};
+use crate::testbed::disk::served::injection::Io;
+use crate::testbed::disk::served::server::{Answer, Server};
+
+/// How long the kernel may cache names and attributes: nobody else changes the disk while it is mounted.
+const CACHE_TTL: Duration = Duration::from_secs(86_400);
+/// Inode numbers are never reused, so one generation is enough.
+const GENERATION: Generation = Generation(0);
+
+/// Submits a call: its effect on the volume, and what to do with the reply if that succeeds.
+macro_rules! serve {
+    ($mount:ident, $io:expr, $reply:ident, $effect:expr, $answer:expr) => {
+        $mount.submit($io, $effect, move |result| match result {
+            Ok(value) => $answer($reply, value),
+            Err(error) => $reply.error(fuser::Errno::from_i32(error as i32)),
+        })
+    };
+}
+pub(super) use serve;
+
+impl Mount {
+    /// Creates the mount with the number `life`. With `revalidates`, the kernel does not cache attributes.
+    pub fn new(server: Arc<Server>, life: u64, revalidates: bool) -> Self {
+        let attribute_ttl = if revalidates { Duration::ZERO } else { CACHE_TTL };
+        Self {
+            server,
+            life,
+            attribute_ttl,
+            listings: Arc::default(),
+            descriptors: Arc::default(),
+            handles: AtomicU64::new(1),
+        }
+    }
+
+    pub(super) fn new_handle(&self) -> FileHandle {
+        FileHandle(self.handles.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Submits a call. If a fault makes it fail, `effect` is skipped and `answer` gets the error.
+    pub(super) fn submit<T: Send + 'static>(
+        &self,
+        io: Option<Io>,
+        effect: impl FnOnce(&mut Volume) -> Result<T> + Send + 'static,
+        answer: impl FnOnce(Result<T>) + Send + 'static,
+    ) {
+        let job = move |volume: Result<&mut Volume>| {
+            let result = volume.and_then(effect);
+            Box::new(move || answer(result)) as Answer
+        };
+        self.server.lock().call(self.life, io, Box::new(job));
+    }
+
+    /// Submits a call that finds or creates an inode, and replies with that inode.
+    pub(super) fn submit_entry(
+        &self,
+        io: Option<Io>,
+        reply: ReplyEntry,
+        find: impl FnOnce(&mut Volume) -> Result<Ino> + Send + 'static,
+    ) {
+        let attribute_ttl = self.attribute_ttl;
+        let answer = move |reply: ReplyEntry, attributes| {
+            reply.entry_with_ttls(&attribute_ttl, &CACHE_TTL, &attributes, GENERATION)
+        };
+        serve!(self, io, reply, move |volume| find(volume).and_then(|ino| count_lookup(volume, ino)), answer);
+    }
+
+    /// Submits a call that creates a file, and replies with an open handle of it.
+    pub(super) fn submit_created(
+        &self,
+        io: Option<Io>,
+        reply: ReplyCreate,
+        make: impl FnOnce(&mut Volume) -> Result<FileAttr> + Send + 'static,
+    ) {
+        let attribute_ttl = self.attribute_ttl;
+        let handle = self.new_handle();
+        let descriptors = Arc::clone(&self.descriptors);
+
+        let open =
+            move |volume: &mut Volume| make(volume).inspect(|made| locked(&descriptors).open(handle.0, made.ino.0));
+        let answer = move |reply: ReplyCreate, attributes| {
+            reply.created(&attribute_ttl, &attributes, GENERATION, handle, CACHED)
+        };
+        serve!(self, io, reply, open, answer);
+    }
+
+    /// Submits a call whose reply has no data.
+    pub(super) fn submit_empty(
+        &self,
+        io: Option<Io>,
+        reply: ReplyEmpty,
+        effect: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
+    ) {
+        serve!(self, io, reply, effect, |reply: ReplyEmpty, ()| reply.ok());
+    }
+
+    /// Submits a call that may change an inode, and replies with the resulting attributes.
+    pub(super) fn submit_attr(
+        &self,
+        ino: Ino,
+        io: Option<Io>,
+        reply: ReplyAttr,
+        change: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
+    ) {
+        let attribute_ttl = self.attribute_ttl;
+        let answer = move |reply: ReplyAttr, attributes| reply.attr(&attribute_ttl, &attributes);
+
+        serve!(self, io, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
+    }
+}
