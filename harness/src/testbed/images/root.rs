@@ -1,4 +1,8 @@
-//! The root of a container: the image under a writable layer, with `/proc`, `/dev`, `/sys`, the volumes and the machine's names.
+//! Builds the root file system of a container, for a command that runs in an OCI image, and enters it.
+//!
+//! The root is the unpacked image under a writable *layer*, with `/proc`, `/dev`, `/sys` and the volumes. The container
+//! runs within a *machine*, the namespaces of one node, whose host names it shares. [`resolve`] follows the image's
+//! symbolic links as if `root` were `/`, so that no path leads out of it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -34,25 +38,36 @@ const NONE: Option<&str> = None;
 pub(super) fn enter(container: &Container) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS).context("failed to create a mount namespace")?;
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE).context("failed to make the mounts private")?;
+
     let scratch = &container.mount_point;
     mount_new("tmpfs", scratch, "mode=700")?;
     let root = &scratch.join("root");
     fs::create_dir(root)?;
+
+    // Without a lasting layer, changes go to the tmpfs. The file `BEGUN` marks a layer that has been mounted.
     let layer = container.layer.as_ref().unwrap_or(scratch);
     mount_image(&container.root, layer, root).context("failed to give the image a writable layer")?;
     if !layer.join(BEGUN).exists() {
         fs::write(layer.join(BEGUN), "")?;
     }
-    write_names(root, &container.account).context("failed to write the container's /etc")?;
+
+    write_etc(root, &container.account).context("failed to write the container's /etc")?;
     mount_system(root, scratch)?;
+    // The Antithesis SDKs log their assertions only if their native library is not at its usual path.
     voidstar::vacate(container, root).context("failed to move libvoidstar.so")?;
+
+    // Parents come first, so that they don't cover the mounts below them.
     let mut mounts = Vec::from_iter(&container.mounts);
     mounts.sort_cold_by_key(|mount| mount.target.components().count());
-    mounts.into_iter().try_for_each(|mount| add_mount(mount, root))?;
+    for mount in mounts {
+        add_mount(mount, root)?;
+    }
+    // The control socket lets a test in the container request faults.
     if container.has_control && Path::new(CONTROL_INSIDE).exists() {
         bind(Path::new(CONTROL_INSIDE), root, Path::new(CONTROL_INSIDE))?;
         add_own_programs(root).context("failed to make temblor available in the container")?;
     }
+
     let folder = resolve(root, Path::new(&container.folder)).and_then(fs::create_dir_all);
     folder.with_context(|| format!("failed to create the directory {}", container.folder))?;
     std::env::set_current_dir(root)?;
@@ -60,18 +75,20 @@ pub(super) fn enter(container: &Container) -> Result<()> {
     Ok(std::env::set_current_dir("/")?)
 }
 
+/// Mounts one volume, file or tmpfs into the root.
 fn add_mount(Mount { source, target, kind }: &Mount, root: &Path) -> Result<()> {
     let source = match kind {
         MountKind::Writable | MountKind::ReadOnly => Some(source.clone()),
         MountKind::Volume => {
-            // A new version may have a new volume.
+            // An upgraded image may have a volume that does not exist yet.
             let created = resolve(source, target).and_then(|folder| fs::create_dir_all(&folder).map(|()| folder));
             Some(created.with_context(|| format!("failed to create the volume {}", target.display()))?)
         }
-        // Its node may have been wiped, or not have started yet.
+        // Another node's files are missing if it was wiped or has not started. An empty tmpfs then stands in.
         MountKind::Shared(path) => Some(resolve(source, path)?).filter(|found| found.exists()),
         MountKind::Memory => None,
     };
+
     let place = match source {
         Some(source) => bind(&source, root, target)?,
         None => {
@@ -79,7 +96,7 @@ fn add_mount(Mount { source, target, kind }: &Mount, root: &Path) -> Result<()> 
         }
     };
     if matches!(kind, MountKind::ReadOnly | MountKind::Shared(_)) {
-        protect(&place).with_context(|| format!("failed to protect {}", target.display()))?;
+        make_read_only(&place).with_context(|| format!("failed to protect {}", target.display()))?;
     }
     Ok(())
 }
@@ -96,7 +113,8 @@ fn mount_empty(root: &Path, target: &Path) -> Result<PathBuf> {
     mount_new("tmpfs", &place, &format!("mode={mode:o}")).map(|()| place)
 }
 
-/// A layer keeps the form with which it has begun.
+/// Mounts the image writably at `root`: with overlayfs if that works, and otherwise as a copy in the layer. A layer
+/// that has been used never changes between the two, since it has the container's earlier writes.
 fn mount_image(image: &Path, layer: &Path, root: &Path) -> Result<()> {
     let copied = layer.join(COPY);
     if !copied.exists() {
@@ -106,26 +124,35 @@ fn mount_image(image: &Path, layer: &Path, root: &Path) -> Result<()> {
                 return mounted;
             }
         }
+
+        // The rename keeps an interrupted copy from counting as complete.
         let draft = layer.join("draft");
-        remove(&draft).and_then(|()| copy(image, &draft)).and_then(|()| fs::rename(&draft, &copied))?;
+        remove(&draft)?;
+        copy(image, &draft)?;
+        fs::rename(&draft, &copied)?;
     }
     Ok(top::mount_copy(layer, root)?)
 }
 
 fn mount_overlay(image: &Path, layer: &Path, root: &Path) -> Result<()> {
-    let (upper, work) = (layer.join(UPPER), layer.join(WORK));
-    // It has the mark of the last volatile mount.
+    let upper = layer.join(UPPER);
+    let work = layer.join(WORK);
+    // A volatile mount leaves a mark in the work directory, which would make the next mount fail.
     remove(&work)?;
-    [&upper, &work].into_iter().try_for_each(fs::create_dir_all)?;
-    // By descriptor, because a path may have a comma or a colon.
+    fs::create_dir_all(&upper)?;
+    fs::create_dir_all(&work)?;
+
+    // Name the folders by descriptor, because a path may have a comma or a colon.
     let folders = [File::open(image)?, File::open(&upper)?, File::open(&work)?];
-    let [lower, upper, work_folder] = folders.each_ref().map(|of| format!("/proc/self/fd/{}", of.as_raw_fd()));
-    // Without `userxattr` nobody can replace a folder. Without `volatile` the end of a container syncs the host's whole file system.
+    let [lower, upper, work_folder] = folders.each_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()));
+    // Without `userxattr` nobody can replace a folder. Without `volatile` the end of a container syncs the host's whole
+    // file system.
     let options = format!("lowerdir={lower},upperdir={upper},workdir={work_folder},userxattr,volatile,index=off");
     let mounted = mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(&*options));
-    // The kernel closes its folders to everybody, and `rm -rf` would fail on a run that was killed.
+    // Restore the permissions that the kernel removes there, or `rm -rf` would fail on a run that was killed.
     open_up(&work);
     mounted?;
+
     if statvfs(root)?.flags().contains(FsFlags::ST_RDONLY) {
         umount2(root, MntFlags::MNT_DETACH)?;
         anyhow::bail!("overlayfs can't write to this file system");
@@ -133,50 +160,65 @@ fn mount_overlay(image: &Path, layer: &Path, root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the files with the names of machines, and adds the user if the image lacks it.
-fn write_names(root: &Path, Account { uid, gid, home }: &Account) -> Result<()> {
-    let write = |file: &str, text: &str| {
-        let path = resolve_parent(root, Path::new(file))?;
-        fs::create_dir_all(path.parent().expect("it is in /etc"))?;
-        remove(&path).and_then(|()| fs::write(&path, text))
-    };
-    write("/etc/hosts", &fs::read_to_string("/etc/hosts").unwrap_or_default())?;
-    write("/etc/hostname", &format!("{}\n", gethostname()?.display()))?;
-    write("/etc/resolv.conf", RESOLV_CONF)?;
-    let entries =
-        [("/etc/passwd", uid, format!("{uid}:{gid}::{home}:/bin/sh")), ("/etc/group", gid, format!("{gid}:"))];
-    for (file, id, entry) in entries {
-        let text = fs::read_to_string(resolve(root, Path::new(file))?).unwrap_or_default();
-        if !text.lines().any(|line| line.split(':').nth(2) == Some(&id.to_string())) {
-            let (name, others) =
-                (if *id == 0 { "root" } else { "temblor" }, text.lines().map(|line| format!("{line}\n")));
-            write(file, &format!("{}{name}:x:{entry}\n", String::from_iter(others)))?;
-        }
-    }
-    Ok(())
+/// Writes the files for resolving host names, and adds the container's user and group if the image lacks them.
+fn write_etc(root: &Path, Account { uid, gid, home }: &Account) -> Result<()> {
+    replace_file(root, "/etc/hosts", &fs::read_to_string("/etc/hosts").unwrap_or_default())?;
+    replace_file(root, "/etc/hostname", &format!("{}\n", gethostname()?.display()))?;
+    replace_file(root, "/etc/resolv.conf", RESOLV_CONF)?;
+
+    add_account(root, "/etc/passwd", *uid, &format!("{uid}:{gid}::{home}:/bin/sh"))?;
+    add_account(root, "/etc/group", *gid, &format!("{gid}:"))
 }
 
-/// `/proc`, `/sys` and `/dev`.
+/// Appends a line to `/etc/passwd` or `/etc/group`, unless one has this id. `entry` has the fields from the id on.
+fn add_account(root: &Path, file: &str, id: u32, entry: &str) -> Result<()> {
+    let text = fs::read_to_string(resolve(root, Path::new(file))?).unwrap_or_default();
+    if text.lines().any(|line| line.split(':').nth(2) == Some(&id.to_string())) {
+        return Ok(());
+    }
+
+    let name = if id == 0 { "root" } else { "temblor" };
+    let others = String::from_iter(text.lines().map(|line| format!("{line}\n")));
+    replace_file(root, file, &format!("{others}{name}:x:{entry}\n"))
+}
+
+/// Writes a file of the container. A link at that path is replaced, not followed.
+fn replace_file(root: &Path, file: &str, text: &str) -> Result<()> {
+    let path = resolve_parent(root, Path::new(file))?;
+    fs::create_dir_all(path.parent().expect("it is in /etc"))?;
+    remove(&path)?;
+    Ok(fs::write(&path, text)?)
+}
+
+/// Creates a folder of the container, and returns its path outside.
+fn create_mount_point(root: &Path, name: &str) -> Result<PathBuf> {
+    let folder = resolve(root, Path::new(name))?;
+    ensure!(folder != root, "{name} of the image is a link to /");
+    fs::create_dir_all(&folder).with_context(|| format!("failed to create {name}")).map(|()| folder)
+}
+
+/// Mounts `/proc`, `/sys` and `/dev`.
 fn mount_system(root: &Path, scratch: &Path) -> Result<()> {
-    let folder = |name: &str| {
-        let folder = resolve(root, Path::new(name))?;
-        ensure!(folder != root, "{name} of the image is a link to /");
-        fs::create_dir_all(&folder).with_context(|| format!("failed to create {name}")).map(|()| folder)
-    };
-    if mount_new("proc", &folder("/proc")?, "").is_err() {
+    if mount_new("proc", &create_mount_point(root, "/proc")?, "").is_err() {
         // A host with a masked /proc refuses a new one.
         bind(Path::new("/proc"), root, Path::new("/proc"))?;
     } else if let Ok(id) = fs::read(BOOT_ID) {
+        // A new /proc would show the host's boot id instead of the machine's.
         fs::write(scratch.join("boot"), id)?;
         bind(&scratch.join("boot"), root, Path::new(BOOT_ID))?;
     }
-    let dev = folder("/dev")?;
+
+    let dev = create_mount_point(root, "/dev")?;
     mount_new("tmpfs", &dev, "mode=755")?;
     let shared = DEVICES.map(|name| Path::new("/dev").join(name)).into_iter().chain(["/sys".into()]);
-    shared.filter(|path| path.exists()).try_for_each(|path| bind(&path, root, &path).map(drop))?;
-    let links = [("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")];
-    links.iter().try_for_each(|(name, number)| symlink(format!("/proc/self/fd{number}"), dev.join(name)))?;
-    if mount_new("devpts", &folder("/dev/pts")?, "newinstance,ptmxmode=666").is_ok() {
+    for path in shared.filter(|path| path.exists()) {
+        bind(&path, root, &path)?;
+    }
+
+    for (name, number) in [("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")] {
+        symlink(format!("/proc/self/fd{number}"), dev.join(name))?;
+    }
+    if mount_new("devpts", &create_mount_point(root, "/dev/pts")?, "newinstance,ptmxmode=666").is_ok() {
         symlink("pts/ptmx", dev.join("ptmx"))?;
     }
     Ok(())
@@ -184,21 +226,29 @@ fn mount_system(root: &Path, scratch: &Path) -> Result<()> {
 
 /// Lets the container start this program, with the host's libraries: its own may be older, or missing.
 fn add_own_programs(root: &Path) -> Result<()> {
-    let (own, program) = (Path::new(OWN_PROGRAMS), std::env::current_exe()?);
+    let own = Path::new(OWN_PROGRAMS);
+    let program = std::env::current_exe()?;
+
+    // The files that this process has mapped include its dynamic loader and all its libraries.
     let maps = fs::read_to_string("/proc/self/maps")?;
     let mapped = maps.lines().filter_map(|line| Some(PathBuf::from(&line[line.find('/')?..])));
     let libraries = BTreeSet::from_iter(mapped.filter(|file| *file != program && file.is_file()));
-    let (mut loader, mut preloaded) = (None, Vec::new());
+    let mut loader = None;
+    let mut preloaded = Vec::new();
     for library in &libraries {
         let name = library.file_name().unwrap_or_default().to_string_lossy();
         let place = format!("{OWN_PROGRAMS}/lib/{name}");
         bind(library, root, Path::new(&place))?;
-        match name.starts_with("ld-") {
-            true => loader = Some(place),
-            false => preloaded.extend(name.contains(".so").then_some(place)),
+        if name.starts_with("ld-") {
+            loader = Some(place);
+        } else if name.contains(".so") {
+            preloaded.push(place);
         }
     }
+
     bind(&program, root, &own.join("lib/temblor"))?;
+
+    // Both commands are scripts that start temblor through that loader.
     let options = format!("--library-path {OWN_PROGRAMS}/lib --preload {}", quoted(&preloaded.join(":")));
     let start = loader.map(|loader| format!("{loader} {options} ")).unwrap_or_default() + OWN_PROGRAMS + "/lib/temblor";
     let quiet = format!("ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet \"$1\" >/dev/null");
@@ -210,32 +260,35 @@ fn add_own_programs(root: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Mounts a new file system of this type.
 fn mount_new(kind: &str, folder: &Path, options: &str) -> Result<()> {
     let flags = if kind == "proc" { MsFlags::MS_NODEV | MsFlags::MS_NOEXEC } else { MsFlags::empty() };
     let mounted = mount(Some(kind), folder, Some(kind), flags | MsFlags::MS_NOSUID, Some(options));
     mounted.with_context(|| format!("failed to mount a {kind}"))
 }
 
-/// Shows a file or a folder at a path of the image. Returns where that lies.
+/// Bind-mounts a file or a folder at a path of the image. Returns the mount point's path outside the container.
 fn bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf> {
-    let bound = || {
-        let place = resolve(root, target)?;
-        ensure!(place != root, "it is a link to /");
-        if source.is_dir() {
-            fs::create_dir_all(&place)?;
-        } else if !place.exists() {
-            fs::create_dir_all(place.parent().expect("it lies below the root"))?;
-            File::create_new(&place)?;
-        }
-        ensure!(source.is_dir() == place.is_dir(), "that path is a directory in the image");
-        mount(Some(source), &place, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
-        Ok(place)
-    };
-    bound().with_context(|| format!("failed to mount {} in the image", target.display()))
+    create_and_bind(source, root, target).with_context(|| format!("failed to mount {} in the image", target.display()))
+}
+
+fn create_and_bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf> {
+    let place = resolve(root, target)?;
+    ensure!(place != root, "it is a link to /");
+    if source.is_dir() {
+        fs::create_dir_all(&place)?;
+    } else if !place.exists() {
+        fs::create_dir_all(place.parent().expect("it lies below the root"))?;
+        File::create_new(&place)?;
+    }
+
+    ensure!(source.is_dir() == place.is_dir(), "that path is a directory in the image");
+    mount(Some(source), &place, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+    Ok(place)
 }
 
 /// Makes a mount read-only. It has to keep the flags that it came with.
-fn protect(place: &Path) -> nix::Result<()> {
+fn make_read_only(place: &Path) -> nix::Result<()> {
     let has = statvfs(place)?.flags();
     let locked = [
         (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),

@@ -1,4 +1,8 @@
-//! Images in files: an archive of `docker save` or `podman save`, and an OCI layout as a folder or an archive.
+//! Opens a container image in a file: an archive of `docker save` or `podman save`, or an OCI layout, which may be a
+//! folder or an archive.
+//!
+//! This file chooses the image by tag and platform, reads its configuration, and locates its layers; `unpack` extracts
+//! them. Images are untrusted, so sizes and depths are limited. In error messages, "it" is the image's file.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -12,14 +16,15 @@ use sha2::{Digest as _, Sha256};
 
 use super::config::{ARCHITECTURE, Config, hexadecimal, is_sha256};
 use super::tree::resolve;
-use super::unpack::{HEADER_MAX, Limits, Rationed};
+use super::unpack::{HEADER_MAX, LimitedReader, Limits};
 use crate::host::files::open_regular;
 use crate::host::paths::normalized;
 use crate::host::text::listed;
 use crate::store::history::{FromStart, is_packed, unpacked};
 
-/// The longest manifest or configuration, in bytes, and the most files in an archive.
+/// The longest manifest or configuration, in bytes.
 const JSON_MAX: u64 = 4 << 20;
+/// The most files in an archive.
 const MEMBERS_MAX: usize = 10_000;
 /// How deep indexes may be nested, and how many links may lead to a file of an archive.
 const DEPTH_MAX: usize = 8;
@@ -34,7 +39,7 @@ pub(super) struct Source {
     pub layers: Vec<Blob>,
 }
 
-/// A part of a file.
+/// The bytes of a layer or a JSON document: a whole file, or a range of an archive.
 pub(super) struct Blob {
     file: File,
     from: u64,
@@ -43,30 +48,44 @@ pub(super) struct Blob {
     pub digest: Option<String>,
 }
 
+/// The files of an image: in a folder, or in an uncompressed tar archive with an index of its members.
 enum Files {
     Folder(PathBuf),
     Archive(File, BTreeMap<PathBuf, Member>),
 }
 
 enum Member {
-    /// Where it begins, and its length.
+    /// The file's offset in the archive, and its length.
     File(u64, u64),
     Link(PathBuf),
+}
+
+/// The names of one image's files.
+struct Manifest {
+    config: String,
+    layers: Vec<String>,
 }
 
 /// Whether this is a folder with an image, or an archive. No program begins like an archive.
 pub(crate) fn is_image_file(path: &Path) -> bool {
     let (path, _) = without_tag(path);
-    let is_archive = |file: File| {
-        let mut head = [0; 262];
-        is_packed(&file).unwrap_or(false) || (&file).read_exact(&mut head).is_ok() && head.ends_with(b"ustar")
-    };
     [MANIFEST, INDEX].iter().any(|list| path.join(list).is_file()) || open_regular(path).is_ok_and(is_archive)
+}
+
+/// Whether a file is compressed, or has the magic number of tar.
+fn is_archive(file: File) -> bool {
+    let mut head = [0; 262];
+    is_packed(&file).unwrap_or(false) || (&file).read_exact(&mut head).is_ok() && head.ends_with(b"ustar")
 }
 
 /// The file and the tag in `PATH:TAG`, which chooses one of several images. A tag may be a whole reference.
 pub(crate) fn without_tag(path: &Path) -> (&Path, Option<&str>) {
-    let text = path.to_str().filter(|_| !path.exists()).unwrap_or_default();
+    if path.exists() {
+        return (path, None);
+    }
+
+    // Both parts may contain colons, so split at the first one that follows an existing file.
+    let text = path.to_str().unwrap_or_default();
     let mut parts = text.match_indices(':').map(|(at, _)| (Path::new(&text[..at]), Some(&text[at + 1..])));
     parts.find(|(file, _)| file.exists()).unwrap_or((path, None))
 }
@@ -81,28 +100,35 @@ impl Source {
     /// Reads all but the layers. A compressed archive is first unpacked to a file without a name in `scratch`.
     pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
         let (path, tag) = without_tag(path);
-        let files = if path.is_dir() { Files::Folder(path.to_owned()) } else { Files::of_archive(path, scratch)? };
-        // Every version of Docker writes that file, and some have written a wrong index.
-        let (config, layers) = if files.has(MANIFEST) { files.by_manifest(tag)? } else { files.by_index(tag)? };
+        let files = if path.is_dir() { Files::Folder(path.to_owned()) } else { Files::open_archive(path, scratch)? };
+
+        // Prefer the manifest: every version of Docker writes it, and some have written a wrong index.
+        let Manifest { config, layers } =
+            if files.has(MANIFEST) { files.by_manifest(tag)? } else { files.by_index(tag)? };
         let config = Config::of(&files.json(&config)?)?;
-        let counts = (layers.len(), config.layers.len());
-        ensure!(counts.0 == counts.1, "its manifest has {} layers, but its configuration has {}", counts.0, counts.1);
+        ensure!(
+            layers.len() == config.layers.len(),
+            "its manifest has {} layers, but its configuration has {}",
+            layers.len(),
+            config.layers.len()
+        );
         Ok(Self { config, layers: layers.iter().map(|name| files.blob(name)).collect::<Result<_>>()? })
     }
 }
 
 impl Files {
-    fn of_archive(path: &Path, scratch: &Path) -> Result<Self> {
+    /// Opens an archive and indexes its members, without reading their contents.
+    fn open_archive(path: &Path, scratch: &Path) -> Result<Self> {
         let mut file = open_regular(path)?;
         if is_packed(&file)? {
-            let (mut plain, limits) = (tempfile::tempfile_in(scratch)?, Limits::of_environment()?);
-            let length = io::copy(&mut unpacked(&file)?.take(limits.bytes + 1), &mut plain);
-            ensure!(length.context("it is truncated or damaged")? <= limits.bytes, limits.too_many_bytes());
-            plain.rewind()?;
-            file = plain;
+            file = decompress(&file, scratch)?;
         }
-        let (length, ration, mut members) = (file.metadata()?.len(), Cell::new(HEADER_MAX), BTreeMap::new());
-        let mut archive = tar::Archive::new(Rationed { inner: &file, left: &ration });
+        let length = file.metadata()?.len();
+
+        // The tar reader keeps headers in memory, so it may read only `HEADER_MAX` bytes for each entry.
+        let budget = Cell::new(HEADER_MAX);
+        let mut members = BTreeMap::new();
+        let mut archive = tar::Archive::new(LimitedReader { inner: &file, left: &budget });
         for (count, entry) in archive.entries_with_seek()?.enumerate() {
             let Ok(entry) = entry else {
                 bail!(if count == 0 { "it is not a tar archive" } else { "the archive is truncated or damaged" })
@@ -111,7 +137,9 @@ impl Files {
                 count < MEMBERS_MAX,
                 "the archive has more than {MEMBERS_MAX} files, so it is not from `docker save`"
             );
-            let (name, from) = (cleaned(&entry.path()?), entry.raw_file_position());
+
+            let name = cleaned(&entry.path()?);
+            let from = entry.raw_file_position();
             ensure!(from.saturating_add(entry.size()) <= length, "the archive is truncated in {}", name.display());
             let member = match entry.link_name()? {
                 Some(target) if entry.header().entry_type().is_symlink() => Member::Link(name.with_file_name(&*target)),
@@ -119,52 +147,38 @@ impl Files {
                 None => Member::File(from, entry.size()),
             };
             members.insert(name, member);
-            ration.set(HEADER_MAX);
+            budget.set(HEADER_MAX);
         }
         Ok(Self::Archive(file, members))
     }
 
-    /// The names of the configuration and of the layers.
-    fn by_manifest(&self, tag: Option<&str>) -> Result<(String, Vec<String>)> {
+    /// Finds the image with this tag, or the only one, in Docker's `manifest.json`.
+    fn by_manifest(&self, tag: Option<&str>) -> Result<Manifest> {
         let list = self.json(MANIFEST)?;
         let images = list.as_array().with_context(|| format!("its {MANIFEST} is not in `docker save` format"))?;
         let images = tagged(images, tag)?;
-        let [image] = &images[..] else { bail!(several(&images)) };
-        let name = |name: &Value| {
-            name.as_str().map(str::to_owned).with_context(|| format!("its {MANIFEST} is missing a name"))
-        };
-        let layers = image["Layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
-        Ok((name(&image["Config"])?, layers))
+        let [image] = &images[..] else { bail!(ambiguity_message(&images)) };
+
+        let layers = image["Layers"].as_array().into_iter().flatten().map(file_name).collect::<Result<_>>()?;
+        Ok(Manifest { config: file_name(&image["Config"])?, layers })
     }
 
-    /// The same in a layout.
-    fn by_index(&self, mut tag: Option<&str>) -> Result<(String, Vec<String>)> {
+    /// Finds the image with this tag, or the only one, in the `index.json` of an OCI layout.
+    fn by_index(&self, mut tag: Option<&str>) -> Result<Manifest> {
         ensure!(
             self.has(INDEX),
             "it has neither {MANIFEST} nor {INDEX}: it is truncated, or not from `docker save` or an OCI layout"
         );
-        let name = |descriptor: &Value| Ok(format!("blobs/sha256/{}", hexadecimal(&descriptor["digest"])?));
+
+        // Follow nested indexes down to the manifest of an image. The tag applies only to the outermost one.
         let mut json = self.json(INDEX)?;
         for _ in 0..DEPTH_MAX {
             let Some(all) = json["manifests"].as_array() else {
-                let layers = json["layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
-                return Ok((name(&json["config"])?, layers));
+                let layers = json["layers"].as_array().into_iter().flatten().map(blob_name).collect::<Result<_>>()?;
+                return Ok(Manifest { config: blob_name(&json["config"])?, layers });
             };
-            let all = tagged(all, tag.take())?;
-            let platform = |of: &Value| {
-                Some(format!("{}/{}", of["platform"]["os"].as_str()?, of["platform"]["architecture"].as_str()?))
-            };
-            let ours = format!("linux/{ARCHITECTURE}");
-            let fitting = Vec::from_iter(all.iter().copied().filter(|of| platform(of).is_none_or(|its| its == ours)));
-            let Some(first) = fitting.first() else {
-                let platforms = Vec::from_iter(all.iter().copied().filter_map(platform));
-                ensure!(!platforms.is_empty(), "its index lists no image");
-                bail!("it is for {}, but this machine is {ours}", platforms.join(", "));
-            };
-            // Two entries of one platform may be two tags of one image, or builds for newer processors.
-            let is_other = |of: &&Value| of["digest"] != first["digest"] && of["platform"]["variant"].is_null();
-            ensure!(!fitting.iter().any(is_other), several(&fitting));
-            json = self.json(&name(first)?)?;
+            let entry = choose_by_platform(&tagged(all, tag.take())?)?;
+            json = self.json(&blob_name(entry)?)?;
         }
         bail!("its indexes are nested more than {DEPTH_MAX} levels deep")
     }
@@ -173,10 +187,12 @@ impl Files {
         self.blob(name).is_ok()
     }
 
+    /// Locates the file with this name, following links.
     fn blob(&self, name: &str) -> Result<Blob> {
         let mut path = cleaned(Path::new(name));
         // Older archives name a configuration DIGEST.json, and a layer ID/layer.tar.
         let digest = path.file_stem().and_then(|stem| stem.to_str()).filter(|stem| is_sha256(stem)).map(str::to_owned);
+
         let (file, members) = match self {
             Self::Archive(file, members) => (file, members),
             Self::Folder(folder) => {
@@ -184,6 +200,7 @@ impl Files {
                 return Ok(Blob { length: file.metadata()?.len(), file, from: 0, digest });
             }
         };
+
         for _ in 0..DEPTH_MAX {
             match members.get(&path) {
                 Some(Member::Link(target)) => path = cleaned(target),
@@ -194,14 +211,59 @@ impl Files {
         bail!("the archive is missing {name}; it may be truncated")
     }
 
+    /// Reads a JSON file, and checks it against the digest in its name, if there is one.
     fn json(&self, name: &str) -> Result<Value> {
-        let (blob, mut bytes) = (self.blob(name)?, Vec::new());
+        let blob = self.blob(name)?;
         ensure!(blob.length <= JSON_MAX, "{name} is larger than {} MB", JSON_MAX >> 20);
+        let mut bytes = Vec::new();
         blob.bytes().read_to_end(&mut bytes)?;
+
         let digest = format!("{:x}", Sha256::digest(&bytes));
-        ensure!(blob.digest.is_none_or(|its| its == digest), "{name} has the wrong digest, sha256:{digest}");
+        ensure!(blob.digest.is_none_or(|expected| expected == digest), "{name} has the wrong digest, sha256:{digest}");
         serde_json::from_slice(&bytes).with_context(|| format!("{name} is not JSON"))
     }
+}
+
+/// Decompresses an archive into an unnamed file in `scratch`, in which the reader can seek.
+fn decompress(file: &File, scratch: &Path) -> Result<File> {
+    let mut plain = tempfile::tempfile_in(scratch)?;
+    let limits = Limits::of_environment()?;
+    let length = io::copy(&mut unpacked(file)?.take(limits.bytes + 1), &mut plain);
+    ensure!(length.context("it is truncated or damaged")? <= limits.bytes, limits.too_many_bytes());
+    plain.rewind()?;
+    Ok(plain)
+}
+
+/// Reads the name of a file in Docker's manifest.
+fn file_name(name: &Value) -> Result<String> {
+    name.as_str().map(str::to_owned).with_context(|| format!("its {MANIFEST} is missing a name"))
+}
+
+/// The name of the file to which an OCI descriptor refers.
+fn blob_name(descriptor: &Value) -> Result<String> {
+    Ok(format!("blobs/sha256/{}", hexadecimal(&descriptor["digest"])?))
+}
+
+/// Chooses the entry of an index that runs on this host. Fails if none does, or several different images do.
+fn choose_by_platform<'a>(all: &[&'a Value]) -> Result<&'a Value> {
+    let ours = format!("linux/{ARCHITECTURE}");
+    let fitting = Vec::from_iter(all.iter().copied().filter(|entry| platform(entry).is_none_or(|name| name == ours)));
+    let Some(first) = fitting.first() else {
+        let platforms = Vec::from_iter(all.iter().copied().filter_map(platform));
+        ensure!(!platforms.is_empty(), "its index lists no image");
+        bail!("it is for {}, but this machine is {ours}", platforms.join(", "));
+    };
+
+    // Two entries of one platform may be two tags of one image, or builds for newer processors.
+    let is_ambiguous =
+        fitting.iter().any(|entry| entry["digest"] != first["digest"] && entry["platform"]["variant"].is_null());
+    ensure!(!is_ambiguous, ambiguity_message(&fitting));
+    Ok(first)
+}
+
+/// The platform of an index's entry, such as `linux/amd64`.
+fn platform(entry: &Value) -> Option<String> {
+    Some(format!("{}/{}", entry["platform"]["os"].as_str()?, entry["platform"]["architecture"].as_str()?))
 }
 
 /// The tags of an entry of either list of images.
@@ -213,13 +275,18 @@ fn tags(image: &Value) -> impl Iterator<Item = &str> {
 /// The images with this tag, or all.
 fn tagged<'a>(images: &'a [Value], tag: Option<&str>) -> Result<Vec<&'a Value>> {
     let Some(tag) = tag else { return Ok(images.iter().collect()) };
-    let is_meant = |its: &str| its.strip_suffix(tag).is_some_and(|rest| rest.is_empty() || rest.ends_with([':', '/']));
-    let meant = Vec::from_iter(images.iter().filter(|image| tags(image).any(is_meant)));
-    ensure!(!meant.is_empty(), "it has no tag {tag} (known: {})", listed(images.iter().flat_map(tags)));
-    Ok(meant)
+    let matching =
+        Vec::from_iter(images.iter().filter(|image| tags(image).any(|reference| matches_tag(reference, tag))));
+    ensure!(!matching.is_empty(), "it has no tag {tag} (known: {})", listed(images.iter().flat_map(tags)));
+    Ok(matching)
 }
 
-fn several(images: &[&Value]) -> String {
+/// Whether `tag` is the end of a reference: `7` and `redis:7` both match `docker.io/library/redis:7`.
+fn matches_tag(reference: &str, tag: &str) -> bool {
+    reference.strip_suffix(tag).is_some_and(|rest| rest.is_empty() || rest.ends_with([':', '/']))
+}
+
+fn ambiguity_message(images: &[&Value]) -> String {
     let known = listed(images.iter().flat_map(|image| tags(image)));
     format!("it has {} images; choose one by adding :TAG to the path (known: {known})", images.len())
 }

@@ -1,4 +1,8 @@
-//! Unpacks the layers of an image into one folder. The `tar` crate only reads entries: it knows no whiteouts, and refuses valid layers.
+//! Unpacks the layers of a container image into one folder, without root privileges, and checks their digests.
+//!
+//! Each layer is a tar archive, in which a *whiteout* entry deletes files of the layers below. The `tar` crate only
+//! reads the entries, because its own extraction knows no whiteouts, and refuses valid layers. Images are untrusted:
+//! sizes are limited, and [`resolve`] follows symbolic links as if the folder were `/`.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};
@@ -30,8 +34,9 @@ pub(super) const HEADER_MAX: u64 = 1 << 20;
 /// How much is read at once, in bytes, and how many such pieces may wait.
 const PIECE: usize = 256 << 10;
 const PIECES: usize = 16;
-/// What the name of an entry begins with that removes something of a lower layer, and the name that empties its folder.
+/// An entry `.wh.NAME` deletes `NAME` of the lower layers.
 const WHITEOUT: &[u8] = b".wh.";
+/// An entry with this name deletes everything that the lower layers have in its folder.
 const OPAQUE: &[u8] = b".wh..wh..opq";
 
 /// The owner and the group of each folder that does not belong to root, by its path within the image.
@@ -56,13 +61,13 @@ impl Limits {
     }
 }
 
-/// A reader that fails when its ration is used up.
-pub(super) struct Rationed<'a, R> {
+/// A reader that fails after `left` bytes. Its user can refill that while the tar reader owns it.
+pub(super) struct LimitedReader<'a, R> {
     pub inner: R,
     pub left: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Rationed<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         let left = self.left.get().checked_sub(count as u64);
@@ -71,32 +76,40 @@ impl<R: Read> Read for Rationed<'_, R> {
     }
 }
 
-impl<R: Seek> Seek for Rationed<'_, R> {
+impl<R: Seek> Seek for LimitedReader<'_, R> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.inner.seek(to)
     }
 }
 
 /// A reader that hashes what passes, if it has a hash.
-struct Hashed<R>(R, Option<Sha256>);
+struct Hashed<R> {
+    inner: R,
+    hash: Option<Sha256>,
+}
 
 impl<R: Read> Read for Hashed<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(buffer)?;
-        self.1.iter_mut().for_each(|hash| hash.update(&buffer[..count]));
+        let count = self.inner.read(buffer)?;
+        if let Some(hash) = &mut self.hash {
+            hash.update(&buffer[..count]);
+        }
         Ok(count)
     }
 }
 
 /// The pieces that another thread sends, as a reader.
-struct Received(Receiver<Vec<u8>>, io::Cursor<Vec<u8>>);
+struct Received {
+    receiver: Receiver<Vec<u8>>,
+    piece: io::Cursor<Vec<u8>>,
+}
 
 impl Read for Received {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.1.fill_buf()?.is_empty() {
-            self.1 = io::Cursor::new(self.0.recv().unwrap_or_default());
+        if self.piece.fill_buf()?.is_empty() {
+            self.piece = io::Cursor::new(self.receiver.recv().unwrap_or_default());
         }
-        self.1.read(buffer)
+        self.piece.read(buffer)
     }
 }
 
@@ -104,26 +117,36 @@ impl Read for Received {
 struct Unpacker<'a> {
     root: &'a Path,
     limits: Limits,
+    /// The size and the number of the entries so far, in all layers.
     bytes: u64,
     entries: u64,
     owners: Owners,
     /// What the current layer has written, with the folders above it. Its whiteouts leave that alone.
     written: HashSet<PathBuf>,
-    /// The folder of the last entry, as it was written and where it lies.
+    /// Caches the folder of the last entry: its name in the archive, and its resolved path.
     last: Option<(PathBuf, PathBuf)>,
     buffer: Vec<u8>,
 }
 
 /// Unpacks all layers into an empty folder, and checks their digests.
 pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
-    let (limits, (bytes, entries, owners, written, last)) = (Limits::of_environment()?, Default::default());
-    let mut unpacker = Unpacker { root, limits, bytes, entries, owners, written, last, buffer: vec![0; PIECE] };
+    let mut unpacker = Unpacker {
+        root,
+        limits: Limits::of_environment()?,
+        bytes: 0,
+        entries: 0,
+        owners: Owners::new(),
+        written: HashSet::new(),
+        last: None,
+        buffer: vec![0; PIECE],
+    };
+
     for (number, (blob, digest)) in (1..).zip(source.layers.iter().zip(&source.config.layers)) {
         let (sender, receiver) = sync_channel(PIECES);
-        // To inflate and hash a layer takes about as long as to write its files.
+        // Inflating and hashing a layer takes about as long as writing its files, so another thread does that.
         let done = std::thread::scope(|scope| {
-            let reader = scope.spawn(|| read(blob, digest, sender));
-            let applied = unpacker.apply(Received(receiver, io::Cursor::default()));
+            let reader = scope.spawn(|| inflate_layer(blob, digest, sender));
+            let applied = unpacker.apply(Received { receiver, piece: io::Cursor::default() });
             reader.join().expect("a panic ends the process").and(applied)
         });
         done.with_context(|| format!("layer {number} (sha256:{digest:.12})"))?;
@@ -131,74 +154,102 @@ pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
     Ok(unpacker.owners)
 }
 
-/// Sends the bytes of a layer until nobody wants more. Only a layer that was read to its end is checked.
-fn read(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Result<()> {
+/// Sends the uncompressed bytes of a layer, whose digest must be `expected`. If the receiver stops early, nothing is
+/// checked.
+fn inflate_layer(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Result<()> {
+    // The name of a compressed layer promises a second digest, that of the compressed bytes.
     let named = blob.digest.as_deref().filter(|named| *named != expected);
-    let mut packed = BufReader::with_capacity(PIECE / 4, Hashed(blob.bytes(), named.map(|_| Sha256::new())));
-    let mut plain = Hashed(unpacked_from(&mut packed)?, Some(Sha256::new()));
+    let mut packed =
+        BufReader::with_capacity(PIECE / 4, Hashed { inner: blob.bytes(), hash: named.map(|_| Sha256::new()) });
+    let mut plain = Hashed { inner: unpacked_from(&mut packed)?, hash: Some(Sha256::new()) };
+
     loop {
-        let (mut piece, mut length) = (vec![0; PIECE], 0);
-        while let count @ 1.. = plain.read(&mut piece[length..]).context("it is truncated or damaged")? {
-            length += count;
-            if length == PIECE {
-                break;
-            }
-        }
-        if length == 0 {
+        let piece = read_piece(&mut plain).context("it is truncated or damaged")?;
+        if piece.is_empty() {
             break;
         }
-        piece.truncate(length);
         if sender.send(piece).is_err() {
             return Ok(());
         }
     }
-    let of_plain = plain.1.take();
+
+    // The decompressor may stop before the end of the blob, but the digest covers all of it.
+    let plain_hash = plain.hash.take();
     drop(plain);
     io::copy(&mut packed, &mut io::sink())?;
-    for (hash, expected) in [of_plain.zip(Some(expected)), packed.into_inner().1.zip(named)].into_iter().flatten() {
-        let found = format!("{:x}", hash.finalize());
-        ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} instead of sha256:{expected:.12}");
+
+    check_digest(plain_hash, Some(expected))?;
+    check_digest(packed.into_inner().hash, named)
+}
+
+/// Reads [`PIECE`] bytes, or fewer at the end.
+fn read_piece(reader: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut piece = vec![0; PIECE];
+    let mut length = 0;
+    while length < PIECE {
+        match reader.read(&mut piece[length..])? {
+            0 => break,
+            count => length += count,
+        }
     }
+    piece.truncate(length);
+    Ok(piece)
+}
+
+/// Compares a hash with the expected digest, if there is one.
+fn check_digest(hash: Option<Sha256>, expected: Option<&str>) -> Result<()> {
+    let (Some(hash), Some(expected)) = (hash, expected) else { return Ok(()) };
+    let found = format!("{:x}", hash.finalize());
+    ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} instead of sha256:{expected:.12}");
     Ok(())
 }
 
 impl Unpacker<'_> {
+    /// Applies one layer, given as an uncompressed tar archive.
     fn apply(&mut self, bytes: impl Read) -> Result<()> {
         self.written.clear();
-        let ration = Cell::new(HEADER_MAX);
-        let mut archive = tar::Archive::new(Rationed { inner: bytes, left: &ration });
+        let budget = Cell::new(HEADER_MAX);
+        let mut archive = tar::Archive::new(LimitedReader { inner: bytes, left: &budget });
         for entry in archive.entries()? {
             let mut entry = entry.context("it is truncated or damaged")?;
             let name = entry.path()?.into_owned();
-            (self.bytes, self.entries) = (self.bytes.saturating_add(entry.size()), self.entries + 1);
+
+            self.bytes = self.bytes.saturating_add(entry.size());
+            self.entries += 1;
             let most = self.limits.entries;
             ensure!(
                 self.entries <= most,
                 "the image has more than {most} files; set {LIMIT_VARIABLE} to raise the limit"
             );
             ensure!(self.bytes <= self.limits.bytes, "{}: {}", name.display(), self.limits.too_many_bytes());
-            ration.set(entry.size().saturating_add(HEADER_MAX));
+
+            budget.set(entry.size().saturating_add(HEADER_MAX));
             self.add(&mut entry, &name).with_context(|| name.display().to_string())?;
             io::copy(&mut entry, &mut io::sink())?;
-            ration.set(HEADER_MAX);
+            budget.set(HEADER_MAX);
         }
+
         // The digest includes the padding.
         io::copy(&mut archive.into_inner(), &mut io::sink()).context("it has trailing data")?;
         Ok(())
     }
 
+    /// Applies one entry of a layer, replacing whatever has its path.
     fn add(&mut self, entry: &mut Entry<'_, impl Read>, name: &Path) -> Result<()> {
         ensure!(stays_inside(name), "this path points outside the image");
         let kind = entry.header().entry_type();
-        let Some((parent, base)) = name.parent().zip(name.file_name()).filter(|_| !kind.is_pax_global_extensions())
-        else {
+        if kind.is_pax_global_extensions() {
             return Ok(());
-        };
+        }
+        let Some((parent, base)) = name.parent().zip(name.file_name()) else { return Ok(()) };
+
         let folder = self.folder(parent)?;
         if base.as_bytes().starts_with(WHITEOUT) {
             return self.white_out(&folder, base);
         }
-        let (path, mode) = (folder.join(base), entry.header().mode().unwrap_or(0));
+
+        let path = folder.join(base);
+        let mode = entry.header().mode().unwrap_or(0);
         match kind {
             EntryType::Directory => self.add_folder(&path, entry.header(), mode)?,
             EntryType::Symlink => {
@@ -209,19 +260,20 @@ impl Unpacker<'_> {
                 let target = entry.link_name()?.context("this link has no target")?;
                 ensure!(stays_inside(&target), "this link points outside the image");
                 let first = resolve_parent(self.root, &target)?;
-                let linked =
-                    if first == path { Ok(()) } else { self.replace(&path, |path| fs::hard_link(&first, path)) };
-                linked.with_context(|| format!("a link to {}", target.display()))?;
+                if first != path {
+                    self.replace(&path, |path| fs::hard_link(&first, path))
+                        .with_context(|| format!("a link to {}", target.display()))?;
+                }
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.add_file(&path, entry, mode)?,
             // Nobody may create devices here, and a pipe would block whoever reads the image.
             _ => self.remove(&path)?,
         }
-        self.keep(&path);
+        self.mark_written(&path);
         Ok(())
     }
 
-    /// Where a folder of the image lies. It is created if need be.
+    /// Resolves a folder of the image to its path on the host, and creates it if need be.
     fn folder(&mut self, name: &Path) -> io::Result<PathBuf> {
         if let Some((_, found)) = self.last.as_ref().filter(|(last, _)| last == name) {
             return Ok(found.clone());
@@ -233,12 +285,13 @@ impl Unpacker<'_> {
     }
 
     fn add_folder(&mut self, path: &Path, header: &tar::Header, mode: u32) -> io::Result<()> {
-        if !path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+        if !path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
             self.replace(path, |path| fs::create_dir(path))?;
         }
-        let id = |id: io::Result<u64>| id.ok().and_then(|id| u32::try_from(id).ok()).unwrap_or(0);
+
+        // Without privileges the owner can't be set, so it is only recorded.
         let name = path.strip_prefix(self.root).expect("it lies below").to_string_lossy().into_owned();
-        match [id(header.uid()), id(header.gid())] {
+        match [id_or_root(header.uid()), id_or_root(header.gid())] {
             [0, _] => self.owners.remove(&name),
             ids => self.owners.insert(name, ids),
         };
@@ -246,17 +299,21 @@ impl Unpacker<'_> {
     }
 
     fn add_file(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>, mode: u32) -> Result<()> {
-        let (mut file, mut left) = (self.replace(path, |path| File::create_new(path))?, entry.size());
+        let mut file = self.replace(path, |path| File::create_new(path))?;
+        let mut left = entry.size();
         while left > 0 {
             let count = entry.read(&mut self.buffer)?;
             ensure!(count > 0, "the layer is truncated in this file");
             file.write_all(&self.buffer[..count])?;
             left = left.saturating_sub(count as u64);
         }
-        // Root shares its keys through a group. Here the daemon owns them, and would refuse a key of its own that a group can read.
-        let is_of_group = entry.header().uid().is_ok_and(|uid| uid == 0) && mode & 0o137 == 0;
-        file.set_permissions(Permissions::from_mode(if is_of_group { 0o600 } else { mode & 0o777 | 0o600 }))?;
-        // Python and Java compare it with that of their caches.
+
+        // A file of root with at most mode 640 loses the group's access. Root shares its keys that way, but here the
+        // daemon owns them, and would refuse a key of its own that a group can read.
+        let may_be_key = entry.header().uid().is_ok_and(|uid| uid == 0) && mode & 0o137 == 0;
+        file.set_permissions(Permissions::from_mode(if may_be_key { 0o600 } else { mode & 0o777 | 0o600 }))?;
+
+        // Keep the modification time, since Python and Java compare it with that of their caches.
         let modified = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.header().mtime().unwrap_or(0)));
         Ok(modified.map_or(Ok(()), |modified| file.set_modified(modified))?)
     }
@@ -270,33 +327,48 @@ impl Unpacker<'_> {
     }
 
     fn remove(&mut self, path: &Path) -> io::Result<()> {
-        // The way to the last folder may have led through it.
+        // The cached folder may have been resolved through this path.
         self.last = None;
         remove(path)
     }
 
-    fn keep(&mut self, path: &Path) {
-        let mut folders = path.ancestors().take_while(|folder| *folder != self.root);
-        while folders.next().is_some_and(|folder| self.written.insert(folder.to_owned())) {}
+    /// Protects a path and the folders above it from the whiteouts of the current layer.
+    fn mark_written(&mut self, path: &Path) {
+        for folder in path.ancestors().take_while(|folder| *folder != self.root) {
+            if !self.written.insert(folder.to_owned()) {
+                break;
+            }
+        }
     }
 
+    /// Applies the whiteout with this name in `folder`.
     fn white_out(&mut self, folder: &Path, name: &OsStr) -> Result<()> {
-        self.keep(folder);
-        let list = |folder: &Path| fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+        self.mark_written(folder);
         let mut hidden = match &name.as_bytes()[WHITEOUT.len()..] {
             _ if name.as_bytes() == OPAQUE => list(folder)?,
             b"" | b"." | b".." => bail!("this whiteout does not refer to an entry in its directory"),
             hidden => vec![folder.join(OsStr::from_bytes(hidden))],
         };
+
+        // What this layer has written stays, but its folders may still have files of lower layers.
         while let Some(path) = hidden.pop() {
             if !self.written.contains(&path) {
                 self.remove(&path)?;
-            } else if path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+            } else if path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
                 hidden.extend(list(&path)?);
             }
         }
         Ok(())
     }
+}
+
+fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// The user or group id from a tar header; 0 if it is invalid.
+fn id_or_root(id: io::Result<u64>) -> u32 {
+    id.ok().and_then(|id| u32::try_from(id).ok()).unwrap_or(0)
 }
 
 fn stays_inside(name: &Path) -> bool {
