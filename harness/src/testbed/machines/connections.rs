@@ -1,38 +1,44 @@
-//! Connections between machines, as seen by the router: their ends, their traffic, their losses, and the data needed to reset
-//! or wake them.
+//! Tracks the connections between *machines* (the nodes' network namespaces), from the packets that the router sees.
+//!
+//! Faults need this to forge TCP resets with valid sequence numbers. It also shortens recovery: after a partition, TCP
+//! would wait for a long retransmission timeout, so the router keeps the last lost packets and delivers them *late*.
+//!
+//! A *frame* is a packet's raw bytes, and a *link* is an ordered pair of machines. In a TCP [`Segment`], `expects` is
+//! the acknowledgement number, `opens` and `finishes` are SYN and FIN, and `length` counts sequence numbers.
 
 use std::collections::BTreeMap;
 
 use super::packet::{Endpoint, PacketHeaders, Segment, reset};
 
-/// The most conversations to remember; after that, the older half is dropped.
+/// The most connections to remember; after that, the older half is dropped.
 const CONNECTIONS_MAX: usize = 1 << 16;
 
-/// All conversations between machines.
+/// All connections between machines.
 #[derive(Debug, Default)]
 pub struct Connections {
     all: BTreeMap<Ends, Connection>,
 }
 
-/// The two ends of a conversation, the lower one first, and its protocol.
+/// The key of a connection: its protocol, its lower end and its higher end.
 type Ends = (u8, Endpoint, Endpoint);
 
-/// The state of one conversation.
+/// The state of one connection.
 #[derive(Debug)]
 struct Connection {
-    /// The end that opened it.
+    /// The end that opened the connection.
     opener: Endpoint,
-    /// The data sent by its lower and its higher end.
+    /// What the lower and the higher end have sent.
     ways: [Way; 2],
-    /// Whether it was reset; then no packets pass any more.
+    /// Whether the router has reset the connection; then no packets pass any more.
     is_reset: bool,
-    /// Whether its opener may learn of the reset only by sending.
+    /// Whether the opener may learn of the reset only by sending.
     is_silent: bool,
 }
 
-/// The data sent by one end of a conversation.
+/// The data sent by one end of a connection.
 #[derive(Debug, Default)]
 struct Way {
+    /// When this end last sent a packet, in ns.
     last_ns: u64,
     /// The sequence number after the last byte that has passed.
     next: Option<u32>,
@@ -58,28 +64,30 @@ pub type RouterFrame = (usize, Vec<u8>);
 /// The ends of a connection that get a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResetTarget {
-    /// Both.
+    /// Both ends.
     Both,
     /// Only the end that did not open it; data from the other end is lost.
     Accepter,
-    /// The same, and no later fault tells the other end.
+    /// Like `Accepter`, but the opener is not reset later either, unless it sends something.
     AccepterSilently,
-    /// Only the end that opened it, for connections without the other end.
+    /// Only the end that opened it, for connections whose other end has been reset before.
     Opener,
 }
 
 impl Connections {
-    /// Records a packet. Returns whether its connection can carry it.
+    /// Records a packet that was sent, before any fault acts on it. Returns `false` if its connection has been reset.
     pub fn note(&mut self, packet: &PacketHeaders, now_ns: u64) -> bool {
         if self.all.len() >= CONNECTIONS_MAX {
             self.forget_older_half();
         }
+
         let (ends, at) = ends(packet);
         let opens = packet.segment.is_some_and(|segment| segment.opens);
         let connection = self.all.entry(ends).or_insert_with(|| Connection::new(packet.from));
         if opens {
             connection.begin_anew(packet.from);
         }
+
         let way = &mut connection.ways[at];
         way.last_ns = now_ns;
         if let Some(segment) = packet.segment {
@@ -94,18 +102,27 @@ impl Connections {
         let Some(Connection { ways, .. }) = self.all.get_mut(&ends) else { return };
         let way = &mut ways[at];
         way.late_control = None;
-        if let Some(segment) = packet.segment {
-            way.late_data.take_if(|_| segment.length > 0 || segment.resets);
-            way.next = later(way.next, Some(segment.sequence.wrapping_add(segment.length)));
-            way.has_ended |= segment.finishes || segment.resets;
-            way.late_end.take_if(|_| segment.finishes || segment.resets);
-            way.awaits.take_if(|_| segment.resets);
-            let other = &mut ways[1 - at];
-            other.has_ended |= segment.resets;
-            other.is_blocked = segment.has_zero_window && !segment.resets;
-            if segment.resets || later(other.awaits, segment.expects) == segment.expects {
-                other.awaits = None;
-            }
+        let Some(segment) = packet.segment else { return };
+
+        // This segment supersedes the lost ones of its kind.
+        if segment.length > 0 || segment.resets {
+            way.late_data = None;
+        }
+        if segment.finishes || segment.resets {
+            way.has_ended = true;
+            way.late_end = None;
+        }
+        way.next = later(way.next, Some(segment.sequence.wrapping_add(segment.length)));
+        if segment.resets {
+            way.awaits = None;
+        }
+
+        // The other end stops retransmitting after a reset, or once all its data is acknowledged.
+        let other = &mut ways[1 - at];
+        other.has_ended |= segment.resets;
+        other.is_blocked = segment.has_zero_window && !segment.resets;
+        if segment.resets || later(other.awaits, segment.expects) == segment.expects {
+            other.awaits = None;
         }
     }
 
@@ -117,17 +134,20 @@ impl Connections {
             way.late_end = Some(frame.to_vec());
         }
         match packet.segment {
-            Some(segment) if segment.length > 0 => (way.late_data, way.late_control) = (Some(frame.to_vec()), None),
+            Some(segment) if segment.length > 0 => {
+                way.late_data = Some(frame.to_vec());
+                way.late_control = None;
+            }
             Some(_) => way.late_control = Some(frame.to_vec()),
             None => {}
         }
     }
 
-    /// Passes the last frames that each connection has lost on this link, so that TCP continues at once; otherwise it could
-    /// wait for as long as the cut lasted.
+    /// Passes the last frames that each connection has lost on this link, so that TCP continues at once; otherwise it
+    /// could wait for as long as the cut lasted.
     pub fn late(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
         let mut late = Vec::new();
-        // A late frame would draw a reset, though the silent end has nothing to send.
+        // Skip idle connections that were dropped silently: a late frame would draw a reset, and so reveal the drop.
         for ((_, low, high), connection) in self.all.iter_mut().filter(|(_, connection)| !connection.stays_silent()) {
             for (way, (sender, receiver)) in connection.ways.iter_mut().zip([(low, high), (high, low)]) {
                 if (sender.machine, receiver.machine) == (from, to) {
@@ -135,6 +155,7 @@ impl Connections {
                 }
             }
         }
+
         for packet in late.iter().filter_map(|frame| PacketHeaders::read(frame)) {
             self.passed(&packet);
         }
@@ -147,26 +168,30 @@ impl Connections {
         self.reset_on(&[], (from, to), target)
     }
 
-    /// The same for those with one of these ports, if any are named.
+    /// Resets the connections that `from` has opened to `to`; only those with one of `ports`, if any are listed.
+    /// Returns the frames to send, and how many of the connections had not ended by themselves.
     pub(super) fn reset_on(
         &mut self,
         ports: &[u16],
         (from, to): (usize, usize),
         target: ResetTarget,
     ) -> (Vec<RouterFrame>, u64) {
-        let (mut sent, mut count) = (Vec::new(), 0);
+        let mut sent = Vec::new();
+        let mut count = 0;
         for (ends, connection) in &mut self.all {
             let accepter = if connection.opener == ends.1 { ends.2 } else { ends.1 };
-            let is_meant = (connection.opener.machine, accepter.machine) == (from, to)
+            let is_on_link = (connection.opener.machine, accepter.machine) == (from, to)
                 && (ports.is_empty() || ports.contains(&accepter.port) || ports.contains(&connection.opener.port));
-            let is_there = match target {
+            let can_reset = match target {
                 ResetTarget::Opener => connection.is_reset && !connection.is_silent,
                 ResetTarget::AccepterSilently => connection.is_open() && !connection.has_ended(),
                 ResetTarget::Both | ResetTarget::Accepter => connection.is_open(),
             };
-            if is_meant && is_there {
+            if is_on_link && can_reset {
                 sent.extend(connection.reset(ends, target));
-                count += u64::from(!connection.has_ended());
+                if !connection.has_ended() {
+                    count += 1;
+                }
             }
         }
         (sent, count)
@@ -177,17 +202,20 @@ impl Connections {
         let Some(segment) = packet.segment.filter(|segment| !segment.resets) else { return (Vec::new(), false) };
         let (ends, at) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return (Vec::new(), false) };
+
         let was_open = connection.is_open();
         let mut sent = if was_open { connection.reset(&ends, ResetTarget::Both) } else { Vec::new() };
         connection.is_reset = true;
         connection.ways[at].awaits = None;
+
+        // Also answer the packet itself, as a host without this connection would.
         let behind = segment.sequence.wrapping_add(segment.length);
         let answer = reset(packet.to, packet.from, segment.expects.unwrap_or(0), behind);
         sent.push((packet.from.machine, answer));
         (sent, was_open && !connection.has_ended())
     }
 
-    /// A machine has lost its power, and with it the FINs and resets that its kernel would have sent again.
+    /// Forgets the lost FINs and resets of a machine that has lost its power, since its kernel can't send them again.
     pub(super) fn forget_ends(&mut self, machine: usize) {
         for ((_, low, high), connection) in &mut self.all {
             for (way, _) in connection.ways.iter_mut().zip([low, high]).filter(|(_, end)| end.machine == machine) {
@@ -196,16 +224,19 @@ impl Connections {
         }
     }
 
-    /// Removes a machine's connections, except for the ends of peers that still retransmit to it, or lack its FIN or reset. A real
-    /// kernel outlives a killed process, and would send that again.
+    /// Removes a machine's connections, except for the ends of peers that still retransmit to it, or lack its FIN or
+    /// reset. A real kernel outlives a killed process, and would send that again.
     pub fn forget(&mut self, machine: usize) {
         self.all.retain(|(_, low, high), connection| {
             let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
             let late_end = connection.ways[at].late_end.take();
             connection.ways[at] = Way { late_control: late_end.clone(), late_end, ..Way::default() };
-            (connection.is_reset, connection.is_silent) = (false, false);
+            connection.is_reset = false;
+            connection.is_silent = false;
+
             let peer = &connection.ways[1 - at];
-            peer.awaits.is_some() || peer.is_blocked || connection.ways[at].late_end.is_some() && peer.next.is_some()
+            let peer_lacks_end = connection.ways[at].late_end.is_some() && peer.next.is_some();
+            peer.awaits.is_some() || peer.is_blocked || peer_lacks_end
         });
     }
 
@@ -214,13 +245,13 @@ impl Connections {
         self.early_resets(|_, (_, to)| to == machine)
     }
 
-    /// The same for connections on this link that were dropped silently.
+    /// The resets for senders on this link that still retransmit on connections which were dropped silently.
     pub(super) fn resets_after_silence(&self, link: (usize, usize)) -> Vec<Vec<u8>> {
-        self.early_resets(|connection, its| connection.is_silent && its == link)
+        self.early_resets(|connection, machines| connection.is_silent && machines == link)
     }
 
-    /// The answers to the next retransmissions to ends that are gone, which could take as long again as the fault. A sender
-    /// with a late frame gets its answer when that is sent.
+    /// Forges now the resets that the next retransmissions to vanished ends would draw, since those could take as long
+    /// again as the fault. A sender with a late frame needs none: it gets its reset when that frame is delivered.
     fn early_resets(&self, is_gone: impl Fn(&Connection, (usize, usize)) -> bool) -> Vec<Vec<u8>> {
         let mut resets = Vec::new();
         for ((_, low, high), connection) in &self.all {
@@ -235,11 +266,10 @@ impl Connections {
     }
 
     fn forget_older_half(&mut self) {
-        let last_ns = |connection: &Connection| connection.ways.iter().map(|way| way.last_ns).max().unwrap_or(0);
-        let mut times: Vec<u64> = self.all.values().map(last_ns).collect();
+        let mut times: Vec<u64> = self.all.values().map(Connection::last_ns).collect();
         let middle = times.len() / 2;
         let median = *times.select_nth_unstable(middle).1;
-        self.all.retain(|_, connection| last_ns(connection) > median);
+        self.all.retain(|_, connection| connection.last_ns() > median);
     }
 }
 
@@ -262,49 +292,60 @@ impl Connection {
         Self { opener, ways: [Way::default(), Way::default()], is_reset: false, is_silent: false }
     }
 
-    /// A new connection on the same ports, with new sequence numbers.
+    /// When either end last sent a packet, in ns.
+    fn last_ns(&self) -> u64 {
+        self.ways[0].last_ns.max(self.ways[1].last_ns)
+    }
+
+    /// Starts over for a new connection on the same ports, with new sequence numbers.
     fn begin_anew(&mut self, opener: Endpoint) {
-        (self.opener, self.is_reset, self.is_silent) = (opener, false, false);
+        self.opener = opener;
+        self.is_reset = false;
+        self.is_silent = false;
         for way in &mut self.ways {
             *way = Way { last_ns: way.last_ns, ..Way::default() };
         }
     }
 
-    /// Whether it is open: both ends have sent packets, and there was no reset.
+    /// Whether packets of both ends have passed, and the router has not reset the connection.
     fn is_open(&self) -> bool {
         !self.is_reset && self.ways.iter().all(|way| way.next.is_some())
     }
 
-    /// Whether it was dropped silently, and nobody retransmits on it.
+    /// Whether the connection was dropped silently, and nobody retransmits on it.
     fn stays_silent(&self) -> bool {
         self.is_silent && self.ways.iter().all(|way| way.awaits.is_none())
     }
 
-    /// Whether its ends have closed or refused it themselves. Resetting it is then no evidence of an effect.
+    /// Whether the ends have closed or refused the connection themselves. A reset is then no evidence of an effect.
     fn has_ended(&self) -> bool {
         self.ways.iter().all(|way| way.has_ended)
     }
 
-    /// Resets it. Returns the frames to send.
+    /// Marks the connection as reset. Returns a forged reset for each end that `target` selects.
     fn reset(&mut self, (_, low, high): &Ends, target: ResetTarget) -> Vec<RouterFrame> {
-        (self.is_reset, self.is_silent) = (true, target == ResetTarget::AccepterSilently);
-        let [lower, higher] = &self.ways;
-        let to_low = (*low, *high, later(lower.expects, higher.next));
-        let to_high = (*high, *low, later(higher.expects, lower.next));
-        let is_told = |end: Endpoint| match target {
-            ResetTarget::Both => true,
-            ResetTarget::Accepter | ResetTarget::AccepterSilently => end != self.opener,
-            ResetTarget::Opener => end == self.opener,
-        };
-        for (way, end) in self.ways.iter_mut().zip([low, high]) {
-            way.awaits.take_if(|_| is_told(*end));
+        self.is_reset = true;
+        self.is_silent = target == ResetTarget::AccepterSilently;
+
+        let mut frames = Vec::new();
+        for (at, end, peer) in [(0, *low, *high), (1, *high, *low)] {
+            let is_selected = match target {
+                ResetTarget::Both => true,
+                ResetTarget::Accepter | ResetTarget::AccepterSilently => end != self.opener,
+                ResetTarget::Opener => end == self.opener,
+            };
+            if is_selected {
+                // An end accepts only the sequence number that it expects next, which may be ahead of its last ACK.
+                let sequence = later(self.ways[at].expects, self.ways[1 - at].next).unwrap_or(0);
+                frames.push((end.machine, reset(peer, end, sequence, 0)));
+                self.ways[at].awaits = None;
+            }
         }
-        let ends = [to_low, to_high].into_iter().filter(|(to, ..)| is_told(*to));
-        ends.map(|(to, from, sequence)| (to.machine, reset(from, to, sequence.unwrap_or(0), 0))).collect()
+        frames
     }
 }
 
-/// The conversation of a packet, and the end that sent it.
+/// The key of a packet's connection, and the index of its sender in `ways`.
 fn ends(packet: &PacketHeaders) -> (Ends, usize) {
     let PacketHeaders { from, to, protocol, .. } = *packet;
     if from <= to { ((protocol, from, to), 0) } else { ((protocol, to, from), 1) }
@@ -319,168 +360,4 @@ fn later(one: Option<u32>, other: Option<u32>) -> Option<u32> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::{Connections, ResetTarget, later};
-    use crate::testbed::machines::packet::{Endpoint, IpVersion, PacketHeaders, Segment};
-
-    const CLIENT: Endpoint = Endpoint { machine: 1, version: IpVersion::V4, port: 40_000 };
-    const SERVER: Endpoint = Endpoint { machine: 0, version: IpVersion::V4, port: 80 };
-
-    fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, expects: Option<u32>) -> PacketHeaders {
-        let segment = Segment {
-            sequence,
-            length,
-            expects,
-            opens: expects.is_none(),
-            resets: false,
-            finishes: false,
-            has_zero_window: false,
-        };
-        PacketHeaders { from, to, protocol: 6, segment: Some(segment) }
-    }
-
-    /// A connection over which the client has sent ten bytes.
-    fn established() -> Connections {
-        let mut connections = Connections::default();
-        for packet in [
-            packet(CLIENT, SERVER, 100, 1, None),
-            packet(SERVER, CLIENT, u32::MAX, 1, Some(101)),
-            packet(CLIENT, SERVER, 101, 10, Some(0)),
-        ] {
-            assert!(connections.note(&packet, 0));
-            connections.passed(&packet);
-        }
-        connections
-    }
-
-    /// The receivers of resets, with their sequence numbers.
-    fn resets(sent: &[(usize, Vec<u8>)]) -> Vec<(usize, u32)> {
-        let number = |frame: &[u8]| PacketHeaders::read(frame).and_then(|packet| packet.segment).unwrap();
-        sent.iter().map(|(to, frame)| (*to, number(frame).sequence)).collect()
-    }
-
-    #[test]
-    fn each_end_is_reset_by_the_number_that_it_expects() {
-        for (target, expected) in [
-            (ResetTarget::Both, vec![(0, 111), (1, 0)]),
-            (ResetTarget::Accepter, vec![(0, 111)]),
-            (ResetTarget::Opener, vec![]),
-        ] {
-            let (sent, count) = established().reset_all(1, 0, target);
-            assert_eq!((resets(&sent), count), (expected.clone(), u64::from(!expected.is_empty())), "{target:?}");
-        }
-        assert_eq!(established().reset_all(0, 1, ResetTarget::Both).1, 0, "the server has opened none");
-    }
-
-    #[test]
-    fn what_is_said_on_a_connection_that_was_reset_is_answered_by_a_reset_until_it_is_opened_anew() {
-        let mut connections = established();
-        connections.reset_all(1, 0, ResetTarget::Both);
-        let more = packet(CLIENT, SERVER, 111, 5, Some(7));
-        assert!(!connections.note(&more, 0));
-        let (sent, was_open) = connections.reset(&more);
-        assert_eq!((resets(&sent), was_open), (vec![(1, 7)], false));
-        assert!(connections.note(&packet(CLIENT, SERVER, 900, 1, None), 0));
-    }
-
-    #[test]
-    fn the_last_packet_that_was_lost_is_late_unless_another_has_passed() {
-        let mut connections = established();
-        let (one, other) = (packet(CLIENT, SERVER, 111, 5, Some(0)), packet(CLIENT, SERVER, 116, 5, Some(0)));
-        connections.lost(&one, &[1]);
-        connections.lost(&other, &[2]);
-        assert_eq!(connections.late(0, 1), vec![]);
-        assert_eq!(connections.late(1, 0), vec![(0, vec![2])]);
-        assert_eq!(connections.late(1, 0), vec![], "once");
-        connections.lost(&one, &[1]);
-        connections.passed(&other);
-        assert_eq!(connections.late(1, 0), vec![]);
-    }
-
-    #[test]
-    fn lost_data_is_late_whatever_its_size_and_whatever_acknowledgements_follow() {
-        let mut connections = established();
-        let (data, ack) = (packet(CLIENT, SERVER, 111, 60_000, Some(0)), packet(CLIENT, SERVER, 60_111, 0, Some(0)));
-        let frame = vec![1; 60_000];
-        connections.lost(&data, &frame);
-        connections.passed(&ack);
-        connections.lost(&ack, &[2]);
-        assert_eq!(connections.late(1, 0), [(0, frame), (0, vec![2])]);
-    }
-
-    #[test]
-    fn ports_that_are_used_once_more_have_numbers_of_their_own() {
-        let mut connections = established();
-        let first = packet(CLIENT, SERVER, 50, 1, None);
-        connections.note(&first, 0);
-        connections.passed(&first);
-        let answer = packet(SERVER, CLIENT, 7, 1, Some(51));
-        connections.note(&answer, 0);
-        connections.passed(&answer);
-        let (sent, _) = connections.reset_all(1, 0, ResetTarget::Both);
-        assert_eq!(resets(&sent), [(0, 51), (1, 8)]);
-    }
-
-    #[test]
-    fn a_machine_that_is_gone_has_no_connections() {
-        let mut connections = established();
-        connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
-        connections.forget(0);
-        assert!(connections.all.is_empty());
-    }
-
-    #[test]
-    fn an_idle_peer_gets_the_fin_that_was_lost_before_a_restart() {
-        let mut connections = established();
-        connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
-        let mut fin = packet(SERVER, CLIENT, 0, 1, Some(111));
-        fin.segment.as_mut().unwrap().finishes = true;
-        connections.lost(&fin, &[7]);
-        connections.forget(0);
-        connections.forget(0);
-        assert_eq!(connections.late(0, 1), [(1, vec![7])]);
-
-        connections.lost(&fin, &[7]);
-        connections.forget_ends(0);
-        connections.forget(0);
-        assert!(connections.all.is_empty());
-    }
-
-    #[test]
-    fn a_peer_is_reset_after_each_boot_until_a_reset_has_passed() {
-        let mut connections = established();
-        connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(110)));
-        connections.forget(0);
-        assert_eq!(connections.reset_all(1, 0, ResetTarget::Both).1, 0);
-        let sent = connections.resets_after_boot(0);
-        assert_eq!(sent, [super::reset(SERVER, CLIENT, 0, 111)]);
-        let answer = PacketHeaders::read(&sent[0]).unwrap();
-        connections.lost(&answer, &sent[0]);
-        connections.forget(0);
-        assert_eq!(connections.resets_after_boot(0), sent);
-        connections.passed(&answer);
-        connections.forget(0);
-        assert!(connections.all.is_empty());
-    }
-
-    #[test]
-    fn a_window_probe_is_answered_after_a_boot_but_a_keepalive_is_not() {
-        for has_zero_window in [true, false] {
-            let mut connections = established();
-            let mut ack = packet(SERVER, CLIENT, 0, 0, Some(111));
-            ack.segment.as_mut().unwrap().has_zero_window = has_zero_window;
-            connections.passed(&ack);
-            connections.forget(0);
-            assert!(connections.resets_after_boot(0).is_empty());
-            connections.note(&packet(CLIENT, SERVER, 110, 0, Some(0)), 0);
-            assert_eq!(connections.resets_after_boot(0).len(), usize::from(has_zero_window));
-        }
-    }
-
-    #[test]
-    fn numbers_begin_anew_behind_the_last() {
-        assert_eq!(later(Some(u32::MAX), Some(3)), Some(3));
-        assert_eq!(later(Some(3), Some(u32::MAX)), Some(3));
-        assert_eq!(later(None, Some(3)), Some(3));
-    }
-}
+mod tests;

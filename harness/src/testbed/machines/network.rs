@@ -149,7 +149,7 @@ impl MachineNetwork {
         if let CallOrder::Arm { links, .. } = &order {
             self.divert(links, false)?;
         }
-        self.calls.get().inspect(|proxy| proxy.registry().obey(id, order));
+        self.calls.get().inspect(|proxy| proxy.registry().execute(id, order));
         Ok(())
     }
 

@@ -1,4 +1,7 @@
-//! Packets: their senders and receivers, and the packets that the router creates to reset connections.
+//! Parses the IP, TCP and UDP headers of packets between *machines* (the nodes' network namespaces), and forges resets.
+//!
+//! temblor's router uses the headers to decide which faults a packet meets. A *frame* is a packet's raw bytes, with the
+//! link-level headers. Each machine has one IPv4 and one IPv6 address, derived from its *position* among the nodes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,8 +17,8 @@ pub const EVERYONE: usize = usize::MAX;
 
 pub(super) const TCP: u8 = 6;
 pub(super) const UDP: u8 = 17;
-/// The header in front of a piece of a longer IPv6 packet.
-const PIECE: u8 = 44;
+/// The protocol number of IPv6's fragment header.
+const FRAGMENT: u8 = 44;
 const FIN: u8 = 1;
 const SYN: u8 = 2;
 const RST: u8 = 4;
@@ -35,7 +38,7 @@ pub enum IpVersion {
 pub struct Endpoint {
     /// The machine's position.
     pub machine: usize,
-    /// By which of its two addresses it speaks.
+    /// Which of the machine's two addresses is used.
     pub version: IpVersion,
     /// The port; 0 where the protocol has none.
     pub port: u16,
@@ -46,40 +49,40 @@ pub struct Endpoint {
 pub struct PacketHeaders {
     /// The sender.
     pub from: Endpoint,
-    /// Its receiver.
+    /// The receiver.
     pub to: Endpoint,
-    /// Its protocol's number, as in /etc/protocols.
+    /// The protocol's number, as in /etc/protocols.
     pub protocol: u8,
-    /// Its TCP header, if any.
+    /// The TCP header, if any.
     pub segment: Option<Segment>,
 }
 
 /// A TCP header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// The sequence number of its first byte.
+    /// The sequence number of the first byte.
     pub sequence: u32,
-    /// How many sequence numbers it uses: one per byte, and one each for the first and the last packet of a connection.
+    /// How many sequence numbers the segment uses: one per byte, and one each for SYN and FIN.
     pub length: u32,
     /// The acknowledged sequence number, if any.
     pub expects: Option<u32>,
-    /// Whether it opens a connection.
+    /// Whether the segment opens a connection: SYN without ACK.
     pub opens: bool,
-    /// Whether it resets the connection.
+    /// Whether RST is set.
     pub resets: bool,
-    /// Whether its sender has no more to send.
+    /// Whether FIN is set.
     pub finishes: bool,
-    /// Whether its sender has no room for more data.
+    /// Whether the sender has no room for more data.
     pub has_zero_window: bool,
 }
 
-/// What the header of the Internet protocol says.
+/// The fields of an IP header.
 struct Header {
     version: IpVersion,
     /// The sender's and the receiver's position.
     ends: (usize, usize),
     protocol: u8,
-    /// Where that protocol's own header is, unless this is a later piece of a packet.
+    /// The offset of that protocol's own header; `None` in all fragments of a packet but the first.
     begin: Option<usize>,
     /// Where the packet ends.
     end: usize,
@@ -89,57 +92,81 @@ impl PacketHeaders {
     /// Reads a frame with its headers; `None` if it is no packet between machines.
     pub fn read(frame: &[u8]) -> Option<Self> {
         let ip = frame.get(HEADERS..)?;
+        // The last two bytes of the Ethernet header are the EtherType.
         let header = match frame[HEADERS - 2..HEADERS] {
-            [0x08, 0x00] => Header::of_v4(ip)?,
-            [0x86, 0xDD] => Header::of_v6(ip)?,
+            [0x08, 0x00] => Header::read_v4(ip)?,
+            [0x86, 0xDD] => Header::read_v6(ip)?,
             _ => return None,
         };
         let Header { version, ends: (from, to), protocol, begin, end } = header;
-        // Kernels announce their groups by IGMP and MLD. A fault that met only those would seem to have had an effect.
+
+        // Ignore multicasts other than UDP. Kernels announce their groups by IGMP and MLD, and a fault that met only
+        // those would seem to have had an effect.
         if to == EVERYONE && protocol != UDP {
             return None;
         }
-        let rest = begin.filter(|_| matches!(protocol, TCP | UDP)).and_then(|begin| ip.get(begin..));
-        let port =
-            |at: usize| rest.and_then(|rest| rest.get(at..at + 2)).map_or(0, |p| u16::from_be_bytes([p[0], p[1]]));
+
+        let transport = match begin {
+            Some(begin) if matches!(protocol, TCP | UDP) => ip.get(begin..).unwrap_or_default(),
+            _ => &[],
+        };
         let length = end.saturating_sub(begin.unwrap_or(end));
-        let segment = rest.filter(|_| protocol == TCP).and_then(|tcp| Segment::read(tcp, length));
-        let end = |machine, at| Endpoint { machine, version, port: port(at) };
-        Some(Self { from: end(from, 0), to: end(to, 2), protocol, segment })
+        Some(Self {
+            from: Endpoint { machine: from, version, port: port_at(transport, 0) },
+            to: Endpoint { machine: to, version, port: port_at(transport, 2) },
+            protocol,
+            segment: if protocol == TCP { Segment::read(transport, length) } else { None },
+        })
     }
 }
 
+/// The port at this offset of a TCP or UDP header; 0 if the header is missing or too short.
+fn port_at(header: &[u8], at: usize) -> u16 {
+    header.get(at..at + 2).map_or(0, |port| u16::from_be_bytes([port[0], port[1]]))
+}
+
+/// The field of `N` bytes at this offset of a header whose length has been checked.
+fn field<const N: usize>(header: &[u8], at: usize) -> [u8; N] {
+    *header[at..].first_chunk().expect("the field lies within the header")
+}
+
 impl Header {
-    fn of_v4(ip: &[u8]) -> Option<Self> {
+    /// Parses an IPv4 header (RFC 791); `None` if an address is not a machine's.
+    fn read_v4(ip: &[u8]) -> Option<Self> {
         let fixed: &[u8; 20] = ip.first_chunk()?;
-        let machine = |at: usize| position([fixed[at], fixed[at + 1], fixed[at + 2], fixed[at + 3]]);
-        let to = Ipv4Addr::new(fixed[16], fixed[17], fixed[18], fixed[19]);
-        let to = if to.is_multicast() || to.is_broadcast() || to == BROADCAST { EVERYONE } else { machine(16)? };
+        let from = position(field(fixed, 12))?;
+        let to = Ipv4Addr::from(field::<4>(fixed, 16));
+        let to =
+            if to.is_multicast() || to.is_broadcast() || to == BROADCAST { EVERYONE } else { position(to.octets())? };
+
         // If a packet is fragmented, only the first fragment has ports.
         let is_first = u16::from_be_bytes([fixed[6], fixed[7]]) & 0x1FFF == 0;
         Some(Self {
             version: IpVersion::V4,
-            ends: (machine(12)?, to),
+            ends: (from, to),
             protocol: fixed[9],
             begin: is_first.then_some(usize::from(fixed[0] & 15) * 4),
             end: u16::from_be_bytes([fixed[2], fixed[3]]).into(),
         })
     }
 
-    fn of_v6(ip: &[u8]) -> Option<Self> {
+    /// Parses an IPv6 header (RFC 8200); `None` if an address is not a machine's.
+    fn read_v6(ip: &[u8]) -> Option<Self> {
         let fixed: &[u8; 40] = ip.first_chunk()?;
-        let machine = |at: usize| position6(fixed[at..at + 16].try_into().expect("an address has 16 bytes"));
+        let from = position6(field(fixed, 8))?;
         let is_multicast = fixed[24] == 0xFF;
-        let to = if is_multicast { EVERYONE } else { machine(24)? };
-        let (ends, end) = ((machine(8)?, to), 40 + usize::from(u16::from_be_bytes([fixed[4], fixed[5]])));
+        let to = if is_multicast { EVERYONE } else { position6(field(fixed, 24))? };
+        let end = 40 + usize::from(u16::from_be_bytes([fixed[4], fixed[5]]));
+
+        // A fragment has an extension header of 8 bytes, with the actual protocol and the fragment's offset.
         let (protocol, begin) = match (fixed[6], ip.get(40..48)) {
-            (PIECE, Some(piece)) => {
-                let is_first = u16::from_be_bytes([piece[2], piece[3]]) & 0xFFF8 == 0;
-                (piece[0], is_first.then_some(48))
+            (FRAGMENT, Some(fragment)) => {
+                let is_first = u16::from_be_bytes([fragment[2], fragment[3]]) & 0xFFF8 == 0;
+                (fragment[0], is_first.then_some(48))
             }
             (protocol, _) => (protocol, Some(40)),
         };
-        Some(Self { version: IpVersion::V6, ends, protocol, begin, end })
+        Some(Self { version: IpVersion::V6, ends: (from, to), protocol, begin, end })
     }
 }
 
@@ -147,13 +174,14 @@ impl Segment {
     /// Parses a TCP header; `length` includes the data.
     pub(super) fn read(tcp: &[u8], length: usize) -> Option<Self> {
         let fixed: &[u8; 20] = tcp.first_chunk()?;
-        let number = |at: usize| u32::from_be_bytes([fixed[at], fixed[at + 1], fixed[at + 2], fixed[at + 3]]);
-        let (header, flags) = (usize::from(fixed[12] >> 4) * 4, fixed[13]);
+        let header = usize::from(fixed[12] >> 4) * 4;
+        let flags = fixed[13];
         let bytes = u32::try_from(length.saturating_sub(header)).ok()?;
+
         Some(Self {
-            sequence: number(4),
+            sequence: u32::from_be_bytes(field(fixed, 4)),
             length: bytes + u32::from(flags & SYN != 0) + u32::from(flags & FIN != 0),
-            expects: (flags & ACK != 0).then(|| number(8)),
+            expects: (flags & ACK != 0).then(|| u32::from_be_bytes(field(fixed, 8))),
             opens: flags & (SYN | ACK) == SYN,
             resets: flags & RST != 0,
             finishes: flags & FIN != 0,
@@ -162,8 +190,8 @@ impl Segment {
     }
 }
 
-/// A frame that resets a connection, as if `from` had sent it. The receiver accepts it if `sequence` is the number that it
-/// expects next, or if it has just opened the connection and the frame acknowledges that.
+/// A frame that resets a connection, as if `from` had sent it. The receiver accepts it if `sequence` is the number that
+/// it expects next, or if it has just opened the connection and the frame acknowledges that.
 pub fn reset(from: Endpoint, to: Endpoint, sequence: u32, acknowledged: u32) -> Vec<u8> {
     reset_between(from.address(), to.address(), sequence, acknowledged)
 }
@@ -177,12 +205,14 @@ impl Endpoint {
     }
 }
 
-/// The same between any addresses of one version.
+/// Forges a reset like [`reset`], between any two addresses of one IP version.
 pub(super) fn reset_between(from: SocketAddr, to: SocketAddr, sequence: u32, acknowledged: u32) -> Vec<u8> {
-    let (ports, numbers) =
-        ([from.port(), to.port()].map(u16::to_be_bytes), [sequence, acknowledged].map(u32::to_be_bytes));
+    let ports = [from.port(), to.port()].map(u16::to_be_bytes);
+    let numbers = [sequence, acknowledged].map(u32::to_be_bytes);
     // The length of the header, flags, no window, the checksum, nothing urgent.
     let mut tcp = [&ports.concat()[..], &numbers.concat(), &[5 << 4, RST | ACK, 0, 0, 0, 0, 0, 0]].concat();
+
+    // The envelope adds the IP and link-level headers.
     let envelope = Envelope { from: from.ip(), to: to.ip(), protocol: TCP };
     let sum = checksum(&[&envelope.pseudo_header(tcp.len())[..], &tcp].concat());
     tcp[16..18].copy_from_slice(&sum.to_be_bytes());
@@ -199,7 +229,7 @@ pub(super) fn checksum(bytes: &[u8]) -> u16 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Endpoint, HEADERS, IpVersion, PIECE, PacketHeaders, Segment, checksum, reset};
+    use super::{Endpoint, FRAGMENT, HEADERS, IpVersion, PacketHeaders, Segment, checksum, reset};
 
     /// Two ends that speak this version, and how long its header is.
     fn ends(version: IpVersion) -> (Endpoint, Endpoint, usize) {
@@ -258,7 +288,7 @@ mod tests {
         let whole = reset(from, to, 7, 9);
         let piece = |offset: u8| {
             let mut frame = [&whole[..HEADERS + 40], &[6, 0, 0, offset, 0, 0, 0, 1], &whole[HEADERS + 40..]].concat();
-            frame[HEADERS + 6] = PIECE;
+            frame[HEADERS + 6] = FRAGMENT;
             frame[HEADERS + 5] = 28;
             PacketHeaders::read(&frame).unwrap()
         };

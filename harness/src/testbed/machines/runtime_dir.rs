@@ -1,4 +1,7 @@
-//! A machine's own `/run`. It has the host's folders and links, because packages expect theirs, but none of its files.
+//! Gives a *machine* (the namespaces of one node) its own `/run`, so that nodes' pid files and sockets don't collide.
+//!
+//! The new `/run` has the host's folders and links, because packages expect theirs. Of the host's files it has only
+//! those that the machine needs, such as a script that one of its commands names.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,7 +16,7 @@ use super::machine_spec::MachineSpec;
 use super::provision::bind_again;
 
 pub(super) const RUN: &str = "/run";
-/// Its older name, which is a link on most hosts.
+/// The older name of `/run`, which is a link on most hosts.
 const VAR_RUN: &str = "/var/run";
 /// The levels of folders to copy. Below them, udev and container runtimes have thousands.
 const DEPTH: usize = 2;
@@ -21,9 +24,16 @@ const DEPTH: usize = 2;
 /// Covers the host's `/run`, if it has one.
 pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
     let Ok(run) = fs::canonicalize(RUN) else { return Ok(()) };
+
+    // Look at the host's files first. Once they are covered, only open descriptors can reach them.
     let entries = skeleton(&run, DEPTH);
-    let open = |path: PathBuf| Some((File::options().read(true).custom_flags(O_PATH).open(&path).ok()?, path));
-    let shown = Vec::from_iter(visible(machine_spec, &run).into_iter().filter_map(open));
+    let mut shown = Vec::new();
+    for path in visible(machine_spec, &run) {
+        if let Ok(file) = File::options().read(true).custom_flags(O_PATH).open(&path) {
+            shown.push((file, path));
+        }
+    }
+
     mount(Some("tmpfs"), &run, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))?;
     for (path, target) in entries {
         match target {
@@ -35,6 +45,8 @@ pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
         fs::create_dir_all(path.parent().expect("it lies below /run"))?;
         bind_again(&path, &file)?;
     }
+
+    // Where /var/run is a folder of its own, it has to show the new /run too.
     if fs::canonicalize(VAR_RUN).is_ok_and(|other| other != run) {
         bind_again(Path::new(VAR_RUN), &File::open(&run)?)?;
     }
@@ -60,35 +72,52 @@ fn skeleton(folder: &Path, depth: usize) -> Vec<(PathBuf, Option<PathBuf>)> {
 
 /// What the machine needs of the host's `/run`. No path lies below another.
 fn visible(machine_spec: &MachineSpec, run: &Path) -> Vec<PathBuf> {
-    let real = |path: PathBuf| fs::canonicalize(path).ok().filter(|path| path.starts_with(run) && path != run);
+    // The paths that the machine's commands name.
+    let mut all = BTreeSet::new();
     let named = [RUN, VAR_RUN].into_iter().flat_map(|folder| machine_spec.paths_in(Path::new(folder)));
-    // A script needs the files beside it.
-    let with_siblings = |path: PathBuf| match path.parent() {
-        Some(folder) if folder != run && path.is_file() => folder.to_owned(),
-        _ => path,
-    };
-    let named = named.filter_map(real).filter(|path| !is_daemon_state(path, run)).map(with_siblings);
+    for path in named.filter_map(|path| resolve_below(&path, run)).filter(|path| !is_daemon_state(path, run)) {
+        // A script needs the files beside it, so take a file's whole folder.
+        all.insert(match path.parent() {
+            Some(folder) if folder != run && path.is_file() => folder.to_owned(),
+            _ => path,
+        });
+    }
+
+    // The paths that every machine needs, in case they lead into /run.
     let mut needed = vec![machine_spec.data.clone(), machine_spec.logs.clone(), "/etc/resolv.conf".into()];
     needed.extend(env::current_dir().into_iter().chain(env::current_exe()));
     needed.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
-    let all = BTreeSet::from_iter(needed.into_iter().filter_map(real).chain(named));
+    all.extend(needed.iter().filter_map(|path| resolve_below(path, run)));
+
     all.iter().filter(|path| !path.ancestors().skip(1).any(|above| all.contains(above))).cloned().collect()
 }
 
-/// Whether it is a pid or lock file, or a package's folder for such files and sockets. A command names those to write there, as in
-/// `postgres -k /run/postgresql`, so the host's would make machines collide.
+/// Resolves the links in a path; `None` unless it exists and lies strictly below `run`.
+fn resolve_below(path: &Path, run: &Path) -> Option<PathBuf> {
+    fs::canonicalize(path).ok().filter(|path| path.starts_with(run) && path != run)
+}
+
+/// Whether a path is a pid or lock file, or a package's folder for such files and sockets. A command names those to
+/// write there, as in `postgres -k /run/postgresql`, so sharing the host's would make machines collide.
 fn is_daemon_state(path: &Path, run: &Path) -> bool {
-    let is_lock = |path: &Path| path.extension().is_some_and(|end| end == "pid" || end == "lock");
-    let is_empty = |path: &Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
-    let is_state = |entry: fs::DirEntry| {
-        let path = entry.path();
-        is_lock(&path) || is_empty(&path) || entry.file_type().is_ok_and(|kind| kind.is_socket())
-    };
     match path.metadata() {
-        Ok(of) if of.is_dir() && path.parent() == Some(run) => {
+        Ok(metadata) if metadata.is_dir() && path.parent() == Some(run) => {
             // Everybody writes to a sticky folder, such as /run/lock.
-            of.mode() & 0o1000 != 0 || fs::read_dir(path).into_iter().flatten().flatten().all(is_state)
+            let is_sticky = metadata.mode() & 0o1000 != 0;
+            is_sticky || fs::read_dir(path).into_iter().flatten().flatten().all(|entry| is_state_entry(&entry))
         }
-        _ => is_lock(path),
+        _ => is_pid_or_lock_file(path),
     }
+}
+
+/// Whether an entry is a pid or lock file, an empty folder or a socket.
+fn is_state_entry(entry: &fs::DirEntry) -> bool {
+    let path = entry.path();
+    is_pid_or_lock_file(&path)
+        || fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none())
+        || entry.file_type().is_ok_and(|kind| kind.is_socket())
+}
+
+fn is_pid_or_lock_file(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "pid" || end == "lock")
 }

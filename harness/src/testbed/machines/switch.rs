@@ -1,5 +1,15 @@
-//! The switch: every packet between machines passes here, and meets its fate. The harness changes its state and the router
-//! reads it, under one lock.
+//! The switch: applies network faults to every packet between *machines*, the nodes' network namespaces.
+//!
+//! The router thread reads *frames* (raw packets) from each machine's interface, its [`Tap`], and hands them to the
+//! switch. The harness begins and ends faults, under the same lock. Each *link* (ordered pair of machines) has a
+//! `policy` with its faults and their effects. A *cut* is a fault that drops, holds or resets everything.
+//!
+//! For faults of single remote calls, the [`Diversion`] sends some TCP connections through a proxy. That uses *twins*:
+//! second namespaces with the machines' addresses. The right-hand leg is *behind the proxy*:
+//!
+//! ```text
+//! caller ── link ──▶ twin of the server ═ proxy ═ twin of the caller ──▶ server
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -26,7 +36,7 @@ use crate::testbed::proxy::{Bites, FaultImpact, LinkCounters};
 pub struct SwitchSettings {
     /// The machines' names, in the plan's order.
     pub names: Vec<String>,
-    /// The seed of all chances.
+    /// The seed of all random decisions.
     pub seed: u64,
     /// The run's clock.
     pub clock: RunClock,
@@ -39,27 +49,29 @@ pub struct Switch {
     names: Vec<String>,
     seed: u64,
     clock: RunClock,
-    /// The connected machines.
+    /// The interface of each machine, while it is connected.
     taps: Vec<Option<Arc<Tap>>>,
-    /// By sender, then by receiver.
+    /// All links, by sender and then by receiver; see [`Self::place`].
     links: Vec<MachineLink>,
     /// The links with waiting frames.
     waiting: BTreeSet<usize>,
+    /// The state of all TCP connections, for forging resets and resending lost packets.
     connections: Connections,
     /// The ports of the faults that are limited to some, by their ids.
     ports: BTreeMap<u32, Vec<u16>>,
+    /// The log of what happened to packets.
     journal: PacketJournal,
-    /// Absent until somebody asks for it.
+    /// A record of the machines' traffic, once somebody asks for it.
     pub(super) traffic: Option<Traffic>,
     /// Absent until a run needs the proxy for calls.
     pub(super) diversion: Option<Diversion>,
-    /// The watched frames.
+    /// Watches for the frames that a plan waits for.
     pub sniffer: Sniffer,
     /// Packets that temblor itself lost.
     pub losses: Losses,
 }
 
-/// Packets that no fault took.
+/// Counts of the packets that were lost without a fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Losses {
     /// Lost because the router was too slow, which makes the run doubtful.
@@ -92,7 +104,7 @@ impl Switch {
         }
     }
 
-    /// The connected machines, by position. Their twins follow them.
+    /// The taps of the connected machines, with their positions. With n machines, the twin of machine i has n + i.
     pub fn taps(&self) -> Vec<(usize, Arc<Tap>)> {
         let twins =
             (self.taps.len()..).zip(self.diversion.iter().flat_map(|diversion| diversion.twins.iter().cloned()));
@@ -106,14 +118,22 @@ impl Switch {
 
     /// Connects or disconnects a machine, and forgets its old connections.
     pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
+        // A disconnected machine has lost its power, so neither it nor its twin will close its connections.
         if tap.is_none() {
             self.connections.forget_ends(machine);
         }
         self.connections.forget(machine);
-        self.diversion.iter_mut().filter(|_| tap.is_none()).for_each(|diversion| diversion.forget(machine));
+        if tap.is_none()
+            && let Some(diversion) = &mut self.diversion
+        {
+            diversion.forget(machine);
+        }
+
         if let Some(before) = std::mem::replace(&mut self.taps[machine], tap.map(Arc::new)) {
             self.losses.overrun += before.overrun();
         }
+
+        // Peers that still retransmit on old connections get their resets now, instead of after a long timeout.
         if self.taps[machine].is_some() {
             self.forward_resets(self.connections.resets_after_boot(machine));
         }
@@ -132,16 +152,20 @@ impl Switch {
         machine >= self.taps.len() || self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
     }
 
-    /// Handles a frame from a machine.
+    /// Handles a frame from the machine or twin at this position.
     pub fn carry(&mut self, machine: usize, frame: &[u8]) {
         let in_ns = self.clock.now_ns();
-        let (is_twin, machine) = (machine >= self.taps.len(), machine % self.taps.len());
+        let is_twin = machine >= self.taps.len();
+        let machine = machine % self.taps.len();
+
         match PacketHeaders::read(frame).filter(|packet| packet.from.machine == machine) {
             Some(packet) if self.is_behind_proxy(&packet, is_twin) => self.carry_behind_proxy(&packet, is_twin, frame),
+            // Apart from that, a twin may only answer the callers of proxied connections.
             Some(packet) if is_twin && !self.is_proxied(packet.to, packet.from, &packet) => {}
             None if is_twin => {}
             Some(packet) if self.escapes_proxy(&packet) => self.refuse(&packet),
-            // Each kernel drops what is not for its groups, and the sender's makes its own copy.
+            // A multicast goes to all others. Each kernel drops what is not for its groups, and the sender's makes its
+            // own copy.
             Some(mut packet) if packet.to.machine == EVERYONE => {
                 for to in (0..self.taps.len()).filter(|to| *to != machine) {
                     packet.to.machine = to;
@@ -164,7 +188,7 @@ impl Switch {
             && self.diversion.as_ref().is_some_and(|diversion| diversion.was_refused(packet.to, packet.from))
     }
 
-    /// Turns that into the refusal, or none of the connection's calls would be seen.
+    /// Resets both ends of a connection that has escaped the proxy, since none of its calls would be seen.
     fn refuse(&mut self, &PacketHeaders { from, to, segment, .. }: &PacketHeaders) {
         let expects = segment.and_then(|segment| segment.expects).unwrap_or(0);
         self.send(from.machine, &reset(to, from, expects, 0));
@@ -177,14 +201,19 @@ impl Switch {
         self.is_proxied(caller, server, packet)
     }
 
-    /// Handles such a frame. Only cuts apply: its data meets all other faults between the caller and the proxy.
+    /// Handles a frame between the proxy and a server. Only cuts apply, since its data meets all other faults between
+    /// the caller and the proxy.
     fn carry_behind_proxy(&mut self, packet: &PacketHeaders, is_twin: bool, frame: &[u8]) {
         let &PacketHeaders { from, to, segment, .. } = packet;
         let at = self.place(from.machine, to.machine);
-        // The proxy only passes on a reset that has reached it, such as that of a fault.
-        let is_reset_of_proxy = is_twin && segment.is_some_and(|segment| segment.resets);
-        let cut = self.links[at].policy.cut_between([from.port, to.port]).filter(|_| !is_reset_of_proxy);
+
+        // The proxy's resets always pass: it only relays one that has reached it, such as that of a fault.
+        if is_twin && segment.is_some_and(|segment| segment.resets) {
+            return self.pass_behind_proxy(from, to, frame);
+        }
+        let cut = self.links[at].policy.cut_between([from.port, to.port]);
         let Some((id, mode)) = cut else { return self.pass_behind_proxy(from, to, frame) };
+
         let what = match (mode, &mut self.diversion) {
             (PartitionMode::Reset, _) | (_, None) => {
                 self.reset(packet, Some((id, at)));
@@ -196,12 +225,18 @@ impl Switch {
                 if mode == PartitionMode::Hold { FrameFate::Held } else { FrameFate::Dropped }
             }
         };
-        let (in_ns, bytes) = (self.clock.now_ns(), (frame.len() - HEADERS) as u64);
+
+        // Count the frame as a hit of the fault, and log it.
+        let in_ns = self.clock.now_ns();
+        let bytes = (frame.len() - HEADERS) as u64;
         self.links[at].policy.bite(id, 1);
-        self.traffic.iter_mut().for_each(|traffic| traffic.note(packet, in_ns));
+        if let Some(traffic) = &mut self.traffic {
+            traffic.note(packet, in_ns);
+        }
         self.journal.add(packet, in_ns, bytes, PacketOutcome { what, fault: Some(id), out_ns: None });
     }
 
+    /// Delivers a server's frame to the caller's twin, or that twin's frame to the server.
     fn pass_behind_proxy(&self, from: Endpoint, to: Endpoint, frame: &[u8]) {
         let tap = match &self.diversion {
             Some(diversion) if diversion.has(to, from) => Some(&diversion.twins[to.machine]),
@@ -213,17 +248,24 @@ impl Switch {
         }
     }
 
-    /// Puts a frame on the link to one receiver.
+    /// Puts a frame on the link to one receiver, where it meets the faults, and logs the outcome.
     fn forward(&mut self, packet: PacketHeaders, in_ns: u64, frame: &[u8]) {
-        let (machine, bytes) = (packet.from.machine, (frame.len() - HEADERS) as u64);
-        let (to, at) = (packet.to.machine, self.place(machine, packet.to.machine));
+        let from = packet.from.machine;
+        let to = packet.to.machine;
+        let at = self.place(from, to);
+        let bytes = (frame.len() - HEADERS) as u64;
+
+        // Observers see every packet that is sent, even if it is then lost.
         self.sniffer.look(at, frame);
-        self.traffic.iter_mut().for_each(|traffic| traffic.note(&packet, in_ns));
+        if let Some(traffic) = &mut self.traffic {
+            traffic.note(&packet, in_ns);
+        }
         let is_open = self.connections.note(&packet, in_ns);
-        // Packets have no keys, so random decisions depend on their number.
-        let on_link = Frame { from: machine, to, key: b"", bytes, at_ns: in_ns };
-        let fate = self.links[at].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
-        let (what, fault, out_ns) = match fate {
+
+        // Unlike messages, packets have no keys (names), so random decisions depend on how many came before.
+        let on_link = Frame { from, to, key: b"", bytes, at_ns: in_ns };
+        let forwarding = self.links[at].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
+        let (what, fault, out_ns) = match forwarding {
             Forwarding::Lost(id) => {
                 self.connections.lost(&packet, frame);
                 (FrameFate::Dropped, Some(id), None)
@@ -236,6 +278,7 @@ impl Switch {
                 self.reset(&packet, Some((id, at)));
                 (FrameFate::Reset, Some(id), None)
             }
+            // A connection that was reset earlier answers everything with another reset.
             _ if !is_open && packet.segment.is_some_and(|segment| !segment.resets) => {
                 self.reset(&packet, None);
                 (FrameFate::Reset, None, None)
@@ -253,9 +296,14 @@ impl Switch {
     /// Forwards a frame immediately. Returns when it left, in ns.
     fn pass(&mut self, packet: &PacketHeaders, at: usize, in_ns: u64, frame: &[u8], copies: u32) -> u64 {
         self.connections.passed(packet);
-        (0..copies).for_each(|_| self.send(packet.to.machine, frame));
+        for _ in 0..copies {
+            self.send(packet.to.machine, frame);
+        }
+
         let out_ns = self.clock.now_ns();
-        (0..copies).for_each(|_| self.links[at].passed(frame.len(), out_ns - in_ns));
+        for _ in 0..copies {
+            self.links[at].passed(frame.len(), out_ns - in_ns);
+        }
         out_ns
     }
 
@@ -264,7 +312,9 @@ impl Switch {
         if self.waiting.is_empty() {
             return None;
         }
-        let (now_ns, count) = (self.clock.now_ns(), self.taps.len());
+
+        let now_ns = self.clock.now_ns();
+        let count = self.taps.len();
         let Self { taps, links, waiting, losses, diversion, connections, .. } = self;
         let mut next_ns = None;
         waiting.retain(|at| {
@@ -291,9 +341,14 @@ impl Switch {
         for (from, to) in links {
             let fault = ActiveFault::on_link(id, kind, (&self.names[*from], &self.names[*to]));
             let fault = fault.expect("a fault of processes is none of the network's");
-            let (effect, at) = (fault.effect, self.place(*from, *to));
+            let effect = fault.effect;
+            let at = self.place(*from, *to);
             self.links[at].apply(fault);
-            self.ports.get(&id).inspect(|ports| self.links[at].policy.limit(id, ports));
+            if let Some(ports) = self.ports.get(&id) {
+                self.links[at].policy.limit(id, ports);
+            }
+
+            // Some faults also reset the open connections: at both ends, or unknown to the end that opened them.
             let target = match effect {
                 _ if is_silent => ResetTarget::AccepterSilently,
                 FaultEffect::Cut(PartitionMode::Reset) => ResetTarget::Both,
@@ -305,35 +360,51 @@ impl Switch {
         }
     }
 
-    /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns its effects on each
-    /// link.
+    /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns its effects on
+    /// each link.
     pub fn lift(&mut self, id: u32) -> Bites {
-        let (mut bites, count) = (Bites::new(), self.taps.len());
+        let count = self.taps.len();
+        let mut impacts = Bites::new();
         for at in 0..self.links.len() {
             let was_half_open = self.links[at].policy.half_open() == Some(id);
             let Some(marks) = self.links[at].lift(id) else { continue };
-            let (from, to) = (at / count, at % count);
-            bites.push(FaultImpact::new((from, to), &marks));
+            let link = (at / count, at % count);
+            impacts.push(FaultImpact::new(link, &marks));
+            // The ends that were left half open now learn that their connections are gone.
             if was_half_open {
-                self.break_connections(Some(id), (from, to), ResetTarget::Opener);
+                self.break_connections(Some(id), link, ResetTarget::Opener);
             }
         }
+
         self.release();
-        for bite in &bites {
-            if !self.links[self.place(bite.from, bite.to)].policy.cuts_any_port() {
-                let late = self.connections.late(bite.from, bite.to);
-                self.send_all(late);
-                self.forward_resets(self.connections.resets_after_silence((bite.from, bite.to)));
-            }
+        for impact in &impacts {
+            self.wake_connections(impact.from, impact.to);
         }
-        let is_cut = |from: Endpoint, to: Endpoint| {
+        self.release_behind_proxy();
+        impacts
+    }
+
+    /// Spares the connections on a link their retransmission timeouts, unless it is still cut: delivers their last lost
+    /// frames, and resets those that retransmit after a silent drop.
+    fn wake_connections(&mut self, from: usize, to: usize) {
+        if self.links[self.place(from, to)].policy.cuts_any_port() {
+            return;
+        }
+        let late = self.connections.late(from, to);
+        self.send_all(late);
+        self.forward_resets(self.connections.resets_after_silence((from, to)));
+    }
+
+    /// Delivers the frames between the proxy and servers that no cut blocks any more.
+    fn release_behind_proxy(&mut self) {
+        let Some(diversion) = &mut self.diversion else { return };
+        let count = self.taps.len();
+        let unblocked = diversion.unblock(|from, to| {
             self.links[from.machine * count + to.machine].policy.cut_between([from.port, to.port]).is_some()
-        };
-        for (from, to, frame) in self.diversion.as_mut().map(|diversion| diversion.unblock(is_cut)).unwrap_or_default()
-        {
+        });
+        for (from, to, frame) in unblocked {
             self.pass_behind_proxy(from, to, &frame);
         }
-        bites
     }
 
     /// Resets all connections on these links once. Returns the effects on each.
@@ -341,13 +412,14 @@ impl Switch {
         self.reset_for(None, links)
     }
 
-    /// The same within the ports of a fault.
+    /// Resets the connections on these links once, within the ports of the fault `id`. Returns the effects on each.
     pub(super) fn reset_for(&mut self, id: Option<u32>, links: &[(usize, usize)]) -> Bites {
-        let reset = |link: &(usize, usize)| {
+        let mut impacts = Vec::with_capacity(links.len());
+        for link in links {
             let connections = self.break_connections(id, *link, ResetTarget::Both);
-            FaultImpact::new(*link, &Marks { connections, ..Marks::default() })
-        };
-        links.iter().map(reset).collect()
+            impacts.push(FaultImpact::new(*link, &Marks { connections, ..Marks::default() }));
+        }
+        impacts
     }
 
     /// What went over each link, by positions from and to.
@@ -369,20 +441,21 @@ impl Switch {
         self.journal.failure()
     }
 
-    /// The place of a link.
+    /// The index of a link in `links`.
     pub fn place(&self, from: usize, to: usize) -> usize {
         from * self.taps.len() + to
     }
 
-    /// Resets the connection of a packet, because of a fault on this link or an earlier reset.
+    /// Resets the connection of a packet. `by` has the fault and its link's index; `None` after an earlier reset.
     fn reset(&mut self, packet: &PacketHeaders, by: Option<(u32, usize)>) {
         let (sent, was_open) = self.connections.reset(packet);
-        if let (Some((id, at)), true) = (by, was_open) {
+        if was_open && let Some((id, at)) = by {
             self.links[at].policy.close(id, 1);
         }
         self.send_all(sent);
     }
 
+    /// Resets the connections on a link, within the ports of the fault `id`. Returns their number.
     fn break_connections(&mut self, id: Option<u32>, (from, to): (usize, usize), target: ResetTarget) -> u64 {
         let ports = id.and_then(|id| self.ports.get(&id)).map_or(&[][..], Vec::as_slice);
         let (sent, count) = self.connections.reset_on(ports, (from, to), target);
@@ -391,7 +464,9 @@ impl Switch {
     }
 
     fn send_all(&mut self, sent: Vec<RouterFrame>) {
-        sent.into_iter().for_each(|(to, frame)| self.send(to, &frame));
+        for (to, frame) in sent {
+            self.send(to, &frame);
+        }
     }
 
     fn send(&mut self, to: usize, frame: &[u8]) {
@@ -399,9 +474,13 @@ impl Switch {
     }
 }
 
+/// Delivers a frame that has passed its link: to the proxy if its connection is diverted, or else to the machine.
 fn write(tap: &Option<Arc<Tap>>, frame: &[u8], diversion: &mut Option<Diversion>, losses: &mut Losses) {
-    losses.refused += u64::from(
-        !tap.as_ref()
-            .is_some_and(|tap| diversion.as_mut().is_some_and(|of| of.intercept(frame, tap)) || tap.write(frame)),
-    );
+    let is_delivered = tap.as_ref().is_some_and(|tap| {
+        let is_diverted = diversion.as_mut().is_some_and(|diversion| diversion.intercept(frame, tap));
+        is_diverted || tap.write(frame)
+    });
+    if !is_delivered {
+        losses.refused += 1;
+    }
 }

@@ -173,7 +173,7 @@ impl Twins {
             let buffer = &mut self.buffer.borrow_mut()[..];
             match socket.try_read(buffer) {
                 Ok(0) => relay.ended(side, End::Close, &mut self.proxy.registry()),
-                Ok(count) => relay.take(side, &buffer[..count], &mut self.proxy.registry()),
+                Ok(count) => relay.feed(side, &buffer[..count], &mut self.proxy.registry()),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(_) => relay.ended(side, End::Reset, &mut self.proxy.registry()),
             }

@@ -1,4 +1,12 @@
-//! The faults that wait for calls, and their evidence. All connections and the harness share them.
+//! Matches remote *calls* (a request with its reply) to the faults that wait for them, and collects the evidence.
+//!
+//! A call fault, [`Call`], names the nth call of some kind, when the `server` gets it, and what the `caller` gets in
+//! place of the reply. It may first *hold* the caller until something else has happened. The conductor, which executes
+//! the plan, *arms* and *lifts* (ends) faults with [`CallOrder`]s, and reads [`CallNotice`]s. The proxy's connections
+//! all share the [`Registry`], and report each call and reply to it.
+//!
+//! An *operation* is a request of the workload to an *adapter* (a client), and may cause several calls. In protocols
+//! other than HTTP, a call is a *turn*: all that the caller sends until the server responds.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +21,7 @@ use super::protocols::{Head, Identity, likeness};
 const LATE_NS: u64 = 4_000_000_000;
 /// No calls are recorded while so many notices wait to be taken.
 const NOTICES_MAX: usize = 40_000;
-/// So many bytes tell a call from others with its name.
+/// How many bytes of a payload are kept, to distinguish a call from others with its name.
 const CONTENT_MAX: usize = 2_048;
 
 /// The positions of a caller and its server, and the server's port.
@@ -27,12 +35,13 @@ pub(crate) struct Route {
 /// What the conductor wants of the fault with an id.
 #[derive(Debug)]
 pub(crate) enum CallOrder {
+    /// Wait for a call between these pairs of a caller and a server, on one of these ports if any are listed.
     Arm {
         fault: Box<Call>,
         links: Vec<(usize, usize)>,
         ports: Vec<u16>,
     },
-    /// End its hold.
+    /// End the fault's hold.
     Release,
     Lift,
 }
@@ -45,14 +54,16 @@ pub(crate) enum CallNotice {
     Answered {
         id: u64,
         latest: u64,
+        /// A hash that is equal for calls that look alike.
         likeness: u64,
         access: Access,
     },
+    /// The fault `id` has begun to hold its caller.
     Held {
         id: u32,
         caller: usize,
     },
-    /// Another connection has written to the server meanwhile.
+    /// Another call has written while this fault, which waits for that, holds its caller.
     Written(u32),
     /// The fault is over; without an effect, this says why.
     Ended {
@@ -64,8 +75,9 @@ pub(crate) enum CallNotice {
 /// A call that has begun, in a run that records them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SeenCall {
-    /// Its position among all calls, and that of the one before it on its connection.
+    /// The call's position among all calls.
     pub id: u64,
+    /// The id of the call before this one on its connection.
     pub previous: Option<u64>,
     pub route: Route,
     /// The type of the latest request to an adapter.
@@ -74,21 +86,24 @@ pub(crate) struct SeenCall {
     pub is_turn: bool,
 }
 
-/// The evidence of a fault, with the positions of its nodes.
+/// The evidence of a fault, with the positions of its nodes. Its `got` is what the caller got, once that is known.
 type Hit = CallHit<usize>;
 
 /// A call that waits for its reply.
 #[derive(Clone, Debug)]
 pub(super) struct OpenCall {
-    /// Its id, if it is recorded.
+    /// The call's id, if it is recorded.
     id: Option<u64>,
     route: Route,
     identity: Identity,
     at_ns: u64,
+    /// The number of the operation during which the call began; 0 before the first one.
     operation: u64,
-    /// Its retry is known by these: its path, the beginning of its payload, and what a protocol makes of them.
+    /// The HTTP method and path; `None` for a turn.
     line: Option<String>,
+    /// The beginning of the payload.
     content: Vec<u8>,
+    /// A hash by which the protocol recognizes a retry, in place of the two fields above.
     fingerprint: Option<u64>,
     /// Whether the end of its request has yet to come.
     pub is_partial: bool,
@@ -101,36 +116,44 @@ pub(in crate::testbed::machines) struct Registry {
     pub(super) operation: u64,
     during: Option<String>,
     pub(super) faults: BTreeMap<u32, Armed>,
+    /// Whether every call is reported, so that a search can later aim faults at them.
     pub records: bool,
+    /// The number of calls that have been reported.
     recorded: u64,
     pub(super) notices: Vec<CallNotice>,
 }
 
+/// A fault, from its arming until its end has been reported.
 #[derive(Debug, Default)]
 pub(super) struct Armed {
     fault: Call,
     links: Vec<(usize, usize)>,
     ports: Vec<u16>,
+    /// The number of matching calls so far.
     counted: u32,
-    /// Whether a call with its name could not get a status.
+    /// Whether a matching call could not get the fault's HTTP status, because it was not HTTP/1.1.
     lacked_http: bool,
-    /// Its call, while a connection has it or once it has struck.
+    /// The evidence, from the moment when a call is chosen. It is cleared if that call ends without an effect.
     pub hit: Option<Hit>,
+    /// The chosen call, for recognizing its retry.
     pub call: Option<OpenCall>,
-    /// Whether a call like it has been answered since.
+    /// Whether a retry of that call, or a call with the same content, has been answered since.
     pub is_repeated: bool,
+    /// Whether the caller is being held.
     pub is_held: bool,
+    /// Whether the conductor has ended the hold.
     pub is_released: bool,
-    /// Whether its connection still has to do something.
+    /// Whether the call's connection still has to do something for the fault.
     pub is_pending: bool,
     pub lifted_ns: Option<u64>,
 }
 
 impl Registry {
-    pub fn obey(&mut self, id: u32, order: CallOrder) {
+    /// Executes an order for the fault `id`.
+    pub fn execute(&mut self, id: u32, order: CallOrder) {
         match (order, self.faults.get_mut(&id)) {
             (CallOrder::Arm { fault, links, ports }, _) => {
-                _ = self.faults.insert(id, Armed { fault: *fault, links, ports, ..Armed::default() })
+                self.faults.insert(id, Armed { fault: *fault, links, ports, ..Armed::default() });
             }
             (CallOrder::Release, Some(armed)) => armed.is_released = true,
             (CallOrder::Lift, Some(armed)) => _ = armed.lifted_ns.get_or_insert(self.now_ns),
@@ -138,45 +161,44 @@ impl Registry {
         }
     }
 
-    /// An adapter gets a request of this type.
+    /// Records that an adapter gets a request of this type.
     pub fn begin_operation(&mut self, kind: &str) {
-        (self.operation, self.during) = (self.operation + 1, Some(kind.to_owned()));
+        self.operation += 1;
+        self.during = Some(kind.to_owned());
     }
 
-    /// What has happened since the last time.
+    /// Removes the lifted faults that have finished or run out of time, and returns the notices since the last call.
     pub fn take_notices(&mut self) -> Vec<CallNotice> {
         let Self { faults, notices, now_ns, .. } = self;
         faults.retain(|&id, armed| {
             let is_over = armed.lifted_ns.is_some_and(|lifted_ns| !armed.is_pending || *now_ns > lifted_ns + LATE_NS);
-            let why = match armed.hit {
-                Some(_) => "the call was still under way",
-                None if armed.lacked_http => {
-                    "only a call in plain HTTP/1.1 can get a status; HTTP/2 has no statuses yet"
-                }
-                None => "no such call came",
-            };
-            notices.extend(is_over.then(|| CallNotice::Ended {
-                id,
-                hit: armed.hit.take().filter(|hit| hit.got.is_some()).map(Box::new).ok_or(why),
-            }));
+            if is_over {
+                notices.push(CallNotice::Ended { id, hit: armed.take_evidence() });
+            }
             !is_over
         });
         std::mem::take(notices)
     }
 
-    /// Counts a call. Returns the fault that hits it, if its connection is free for one.
+    /// Counts a call for each waiting fault that it matches. Returns the first fault that is due, provided that the
+    /// connection `is_free` of other faults.
     pub(super) fn choose(&mut self, route: Route, head: &Head, is_free: bool) -> Option<(u32, Call)> {
         let mut chosen = None;
-        for (id, armed) in self.faults.iter_mut().filter(|(_, of)| of.hit.is_none() && of.lifted_ns.is_none()) {
-            let Some(name) = armed.name_of(route, head, self.during.as_ref()) else { continue };
+        for (id, armed) in self.faults.iter_mut().filter(|(_, armed)| armed.hit.is_none() && armed.lifted_ns.is_none())
+        {
+            let Some(name) = armed.matching_name(route, head, self.during.as_ref()) else { continue };
+
             let mut fault = armed.fault.clone();
             if matches!(fault.caller, Response::Status(_)) && !head.is_http1() {
-                // A generated fault can't know the protocol.
-                (fault.caller, armed.lacked_http) = (Response::Close, true);
+                // Only HTTP/1.1 can get a status. A fault that names its call skips this one. A generated fault has no
+                // name and can't know the protocol, so it closes the connection instead.
+                fault.caller = Response::Close;
+                armed.lacked_http = true;
                 if fault.name.is_some() {
                     continue;
                 }
             }
+
             armed.counted = armed.counted.saturating_add(1);
             // An exact fault means one call, and no later one takes its place.
             let is_due = armed.counted == fault.nth || armed.counted > fault.nth && !fault.exact;
@@ -197,7 +219,7 @@ impl Registry {
         chosen
     }
 
-    /// Takes a call that begins. If it is recorded, it becomes the `previous` one of its connection.
+    /// Registers a call that begins. If it is recorded, it becomes the `previous` one of its connection.
     pub(super) fn open(&mut self, route: Route, head: Head, previous: &mut Option<u64>) -> OpenCall {
         let Head { identity, line, fingerprint, .. } = head;
         let mut id = None;
@@ -213,47 +235,50 @@ impl Registry {
                 is_turn: line.is_none(),
             })));
         }
-        let (at_ns, operation) = (self.now_ns, self.operation);
-        OpenCall { id, route, identity, at_ns, operation, line, content: Vec::new(), fingerprint, is_partial: true }
+
+        OpenCall {
+            id,
+            route,
+            identity,
+            at_ns: self.now_ns,
+            operation: self.operation,
+            line,
+            content: Vec::new(),
+            fingerprint,
+            is_partial: true,
+        }
     }
 
-    /// Takes the server's reply to any call. It is no retry for a fault that has its connection, which is `hit_by`.
+    /// Handles the server's reply to any call, which may be the write or the retry that a fault waits for. `hit_by` is
+    /// the fault on the call's own connection, for which the call is no retry.
     pub(super) fn answered(&mut self, call: &OpenCall, reply: &str, hit_by: Option<u32>) {
         let access = call.identity.access;
         if let Some(id) = call.id {
             let likeness = likeness(&call.content);
             self.notices.push(CallNotice::Answered { id, latest: self.recorded, likeness, access });
         }
+
         let is_accepted = call.line.is_none() || reply.starts_with('2') || reply == "OK";
         let has_written = is_accepted && access != Access::Reads && call.identity.full_name.is_some();
-        for (id, Armed { fault, hit, call: first, is_held, is_repeated, .. }) in &mut self.faults {
-            let (Some(hit), Some(first)) = (hit, first) else { continue };
+        for (id, armed) in &mut self.faults {
+            let (Some(_), Some(first)) = (&armed.hit, &armed.call) else { continue };
             if call.at_ns <= first.at_ns {
                 continue;
             }
+
             let is_rival = has_written && call.route.port == first.route.port && !call.has_content_of(first);
-            if *is_held && fault.hold == Some(Hold::Write) && is_rival {
+            if armed.is_held && armed.fault.hold == Some(Hold::Write) && is_rival {
                 self.notices.push(CallNotice::Written(*id));
             }
-            if hit_by == Some(*id)
-                || call.route.from != first.route.from
-                || hit.got_ns.is_none_or(|got_ns| call.at_ns < got_ns)
-            {
-                continue;
+            if hit_by != Some(*id) {
+                armed.detect_retry(call, reply);
             }
-            // A retry may have a new id or time in it, or be encrypted.
-            let is_of_same_request = call.identity.name() == first.identity.name()
-                && call.operation == first.operation
-                && call.operation > 0;
-            if is_of_same_request || call.has_content_of(first) {
-                hit.retry.get_or_insert_with(|| CallRetry::new(call.route.to, call.at_ns, Some(reply.to_owned())));
-            }
-            *is_repeated |= hit.retry.is_some() || (&call.line, &call.content) == (&first.line, &first.content);
         }
     }
 }
 
 impl OpenCall {
+    /// Appends to the payload, up to [`CONTENT_MAX`] bytes.
     pub fn add(&mut self, payload: &[u8]) {
         self.content.extend(payload.iter().take(CONTENT_MAX - self.content.len()));
     }
@@ -262,6 +287,7 @@ impl OpenCall {
         self.identity.access = Access::Writes;
     }
 
+    /// Whether two calls have the same request, as far as that is known.
     fn has_content_of(&self, other: &Self) -> bool {
         if self.fingerprint.is_some() {
             return self.fingerprint == other.fingerprint;
@@ -269,15 +295,48 @@ impl OpenCall {
         if self.line.is_none() {
             return self.content == other.content;
         }
+
         // A server of HTTP may reply before it has all of a request.
-        let is_part_of = |part: &Self, whole: &Self| part.is_partial && whole.content.starts_with(&part.content);
         (&self.line, self.identity.name()) == (&other.line, other.identity.name())
-            && (self.content == other.content || is_part_of(self, other) || is_part_of(other, self))
+            && (self.content == other.content || self.is_prefix_of(other) || other.is_prefix_of(self))
+    }
+
+    fn is_prefix_of(&self, whole: &Self) -> bool {
+        self.is_partial && whole.content.starts_with(&self.content)
     }
 }
 
 impl Armed {
-    /// The caller has been waiting since this time. That stands as the evidence if it gives up first.
+    /// Takes the fault's evidence, or says why it had no effect.
+    fn take_evidence(&mut self) -> Result<Box<Hit>, &'static str> {
+        match self.hit.take() {
+            Some(hit) if hit.got.is_some() => Ok(Box::new(hit)),
+            Some(_) => Err("the call was still under way"),
+            None if self.lacked_http => {
+                Err("only a call in plain HTTP/1.1 can get a status; HTTP/2 has no statuses yet")
+            }
+            None => Err("no such call came"),
+        }
+    }
+
+    /// Records an answered call as the retry of the one that was hit, if it is that.
+    fn detect_retry(&mut self, call: &OpenCall, reply: &str) {
+        let (Some(hit), Some(first)) = (&mut self.hit, &self.call) else { return };
+        // A retry comes from the same caller, after it has got the fault's result.
+        if call.route.from != first.route.from || hit.got_ns.is_none_or(|got_ns| call.at_ns < got_ns) {
+            return;
+        }
+
+        // The same name within one operation is enough, since a retry may have a new id or time in it, or be encrypted.
+        let is_of_same_request =
+            call.identity.name() == first.identity.name() && call.operation == first.operation && call.operation > 0;
+        if is_of_same_request || call.has_content_of(first) {
+            hit.retry.get_or_insert_with(|| CallRetry::new(call.route.to, call.at_ns, Some(reply.to_owned())));
+        }
+        self.is_repeated |= hit.retry.is_some() || (&call.line, &call.content) == (&first.line, &first.content);
+    }
+
+    /// Records that the caller has been waiting since this time. That stands as the evidence if it gives up first.
     pub fn keep_waiting(&mut self, since_ns: u64) {
         self.is_pending = true;
         if let Some(hit) = self.hit.as_mut().filter(|hit| hit.got.is_none()) {
@@ -285,23 +344,40 @@ impl Armed {
         }
     }
 
-    /// Whether it has been lifted, and must strike now to do so at all.
+    /// Whether the fault was lifted so long ago that it must act now to do so at all.
     pub fn is_running_out(&self, now_ns: u64) -> bool {
         self.lifted_ns.is_some_and(|lifted_ns| now_ns > lifted_ns + LATE_NS / 2)
     }
 
-    /// The name under which it counts a call, if it does.
-    fn name_of<'h>(&self, Route { from, to, port }: Route, head: &'h Head, during: Option<&String>) -> Option<&'h str> {
+    /// The name under which a call matches the fault, if it does. `during` is the type of the current operation.
+    fn matching_name<'h>(
+        &self,
+        Route { from, to, port }: Route,
+        head: &'h Head,
+        during: Option<&String>,
+    ) -> Option<&'h str> {
         let fault = &self.fault;
         let fits = self.links.contains(&(from, to))
             && (self.ports.is_empty() || self.ports.contains(&port))
-            && fault.port.is_none_or(|its| its == port)
-            && fault.during.as_ref().is_none_or(|its| Some(its) == during);
-        let name = |identity: &'h Identity| {
-            let has_shape = fault.payload.as_ref().is_none_or(|its| *its == identity.payload());
-            let by_path = identity.short_name.as_deref().filter(|_| !fault.exact && fault.name == head.line);
-            by_path.or_else(|| identity.name_for(fault.name.as_deref(), fault.exact)).filter(|_| has_shape)
-        };
-        head.identity.readings().find_map(name).filter(|_| fits)
+            && fault.port.is_none_or(|wanted| wanted == port)
+            && fault.during.as_ref().is_none_or(|wanted| Some(wanted) == during);
+        if !fits {
+            return None;
+        }
+
+        // A call may have two identities: by its whole request, and by its first bytes alone. Either may match.
+        head.identity.readings().find_map(|identity| {
+            if fault.payload.as_ref().is_some_and(|shape| *shape != identity.payload()) {
+                return None;
+            }
+            // A fault may give the actual HTTP method and path instead of a pattern for the name.
+            if !fault.exact
+                && fault.name == head.line
+                && let Some(name) = &identity.short_name
+            {
+                return Some(name.as_str());
+            }
+            identity.name_for(fault.name.as_deref(), fault.exact)
+        })
     }
 }

@@ -1,4 +1,14 @@
-//! One diverted connection, without IO: its calls, and what each side gets.
+//! The state machine of one connection through the proxy that injects faults into single remote *calls*.
+//!
+//! The relay does no I/O. It gets the bytes of each `side` ([`CALLER`] or [`SERVER`]), has them parsed into requests
+//! and replies, and fills an output buffer for each side. In protocols other than HTTP/1.1, a call is a *turn* (all
+//! that the caller sends until the server responds), whose end often has to be guessed from silence.
+//!
+//! The [`Registry`], which all connections share, chooses the call that a fault hits. That call becomes the relay's
+//! [`Target`]. `fault.server` is when the server gets it: now, never, or late. `fault.caller` is what the caller gets:
+//! for example a reset, silence, or the true reply in slices. A fault may first *hold* the caller until something else
+//! has happened. Its entry in the registry, [`Armed`], collects the evidence (`hit`), and is *lifted* when the plan
+//! ends the fault.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,16 +17,19 @@ use temblor_workloads::faults::{Delivery, Response};
 
 use super::protocols::{CALLER, Head, Parser, Partial, Piece, SERVER, Sink, StreamEvent, UPGRADED};
 use super::registry::{Armed, CallNotice, OpenCall, Registry, Route};
-use super::target::{End, Target};
+use super::target::{End, Target, UNNUMBERED};
 
-/// A turn is complete after so much silence, and so is its reply after the second time, in ns.
+/// The request of a turn is complete after this much silence, in ns.
 const TURN_NS: u64 = 20_000_000;
+/// The reply of a turn is complete after this much silence, in ns.
 const QUIET_NS: u64 = 100_000_000;
 /// The longest wait for that silence, in ns. A server may also send what nobody has asked for.
 const UNMARKED_NS: u64 = 300_000_000;
+/// The longest wait for that silence with Redis, in ns.
 const PIPELINE_NS: u64 = 1_000_000_000;
-/// The longest silence within a head, and the longest wait for any other part of a request that names its call, in ns.
+/// The longest silence within the head of an HTTP request, in ns.
 const HEAD_NS: u64 = 2_000_000_000;
+/// The longest wait for any other part of a request that names its call, in ns.
 const NAMING_NS: u64 = 100_000_000;
 /// The longest that the beginning of a turn is held back while more of it keeps coming, in ns.
 const HELD_NS: u64 = 1_000_000_000;
@@ -27,23 +40,28 @@ const ENDLESS_NS: u64 = 5_000_000_000;
 pub(super) struct Relay {
     route: Route,
     parser: Parser,
-    /// By side: what has to be sent to it, how it has ended, whether it takes no more bytes, and when it last sent any, in ns.
+    /// By side: the bytes that have to be sent to it.
     pub output: [Vec<u8>; 2],
+    /// By side: how it has stopped sending, if it has.
     ends: [Option<End>; 2],
+    /// By side: whether it accepts no more bytes.
     is_broken: [bool; 2],
-    spoke_ns: [u64; 2],
+    /// By side: when it last sent bytes, in ns.
+    last_sent_ns: [u64; 2],
     /// When the bytes came that the parser has held back longest, in ns.
     held_ns: u64,
-    /// The calls without a reply: those that are answered in order, and the streams of HTTP/2.
+    /// The unanswered calls that are answered in order.
     open: VecDeque<OpenCall>,
+    /// The unanswered calls of HTTP/2, by their streams.
     streams: BTreeMap<u32, OpenCall>,
-    /// How many of the former have begun, and how many of their replies have ended.
+    /// How many in-order calls have begun. The target's `number` is its position among them.
     calls: u64,
+    /// How many replies to in-order calls have ended.
     replies: u64,
-    /// The id of its latest recorded call.
+    /// The id of the connection's latest recorded call.
     previous: Option<u64>,
     target: Option<Target>,
-    /// Whether calls behind that one were dropped, so that the connection must not go on.
+    /// Whether calls behind the target were dropped, so that the connection must not go on.
     has_dropped: bool,
 }
 
@@ -62,19 +80,21 @@ impl Relay {
         self.ends[side].is_some()
     }
 
-    /// Takes bytes from a side.
-    pub fn take(&mut self, side: usize, bytes: &[u8], registry: &mut Registry) {
+    /// Handles bytes from a side.
+    pub fn feed(&mut self, side: usize, bytes: &[u8], registry: &mut Registry) {
         if side == CALLER && self.is_cut_off() {
             self.has_dropped = true;
             return;
         }
-        // A body that trickles in must not be held back for longer.
+
+        // Bytes of a held-back body don't restart the timeout, or one that trickles in would be held indefinitely.
         if side == SERVER || self.parser.partial() != Some(Partial::Body) {
-            self.spoke_ns[side] = registry.now_ns;
+            self.last_sent_ns[side] = registry.now_ns;
         }
         if side == CALLER && self.parser.partial().is_none() {
             self.held_ns = registry.now_ns;
         }
+
         let operation = registry.operation;
         self.parse(registry, |parser, sink| match side {
             CALLER => parser.request(bytes, operation, sink),
@@ -82,24 +102,30 @@ impl Relay {
         });
     }
 
-    /// A side sends no more.
+    /// Handles an EOF or a reset from a side.
     pub fn ended(&mut self, side: usize, end: End, registry: &mut Registry) {
         self.is_broken[side] |= end == End::Reset;
         self.ends[side] = Some(if self.is_broken[side] { End::Reset } else { end });
         self.parse(registry, Parser::flush);
-        if let Some(target) = self.target.as_mut().filter(|target| side == CALLER && target.awaits_server()) {
-            // Some callers end their half of the connection with the request.
+        if side == CALLER
+            && let Some(target) = &mut self.target
+            && target.awaits_server()
+        {
+            // Only a close well after the reply began means giving up: some callers half-close with the request.
             target.is_abandoned = target.answered_ns.is_some_and(|ns| registry.now_ns > ns + TURN_NS);
         }
     }
 
-    /// A side takes no more. What it has sent before can still be read.
+    /// Records that a side accepts no more bytes. What it has sent before can still be read.
     pub fn write_failed(&mut self, side: usize) {
-        (self.is_broken[side], self.ends[side]) = (true, self.ends[side].map(|_| End::Reset));
+        self.is_broken[side] = true;
+        if self.has_ended(side) {
+            self.ends[side] = Some(End::Reset);
+        }
         self.output[side].clear();
     }
 
-    /// The proxy has reset a side.
+    /// Records that the proxy has reset a side.
     pub fn abandon(&mut self, side: usize) {
         self.is_broken[side] = true;
         self.ends[side].get_or_insert(End::Close);
@@ -107,59 +133,79 @@ impl Relay {
 
     /// How the connection to a side has to end now, if it has to.
     pub fn end_for(&self, side: usize) -> Option<End> {
-        let end = match &self.target {
-            _ if self.ends[side] == Some(End::Reset) => Some(End::Reset),
+        if !self.output[side].is_empty() {
+            return None;
+        }
+        if self.ends[side] == Some(End::Reset) {
+            return Some(End::Reset);
+        }
+
+        match &self.target {
             Some(target) if side == CALLER => target.end,
-            // A server may drop the call of a caller that has gone.
+            // Keep the server's side open, since a server may drop the call of a caller that has gone.
             Some(target) if target.awaits_server() => None,
-            Some(target) if target.end.is_some() && (target.length.is_some() || !target.is_delivered) => {
+            // The fault has ended the caller's side, and the server has replied, or never got the call.
+            Some(target) if target.end.is_some() && (target.reply_length.is_some() || !target.is_delivered) => {
                 Some(End::Close)
             }
             _ => self.ends[1 - side],
-        };
-        end.filter(|_| self.output[side].is_empty())
+        }
     }
 
     /// Does what is due. Returns whether it has to be called again soon, even without new bytes.
     pub fn advance(&mut self, registry: &mut Registry) -> bool {
-        let silent_ns = registry.now_ns.saturating_sub(self.spoke_ns[CALLER]);
-        let is_overdue = |part: Partial| match part {
-            Partial::Head => silent_ns > HEAD_NS,
-            Partial::FirstLine | Partial::Body => silent_ns > NAMING_NS,
-            Partial::Turn => silent_ns > NAMING_NS || registry.now_ns > self.held_ns + HELD_NS,
+        let silent_ns = registry.now_ns.saturating_sub(self.last_sent_ns[CALLER]);
+        let is_overdue = match self.parser.partial() {
+            Some(Partial::Head) => silent_ns > HEAD_NS,
+            Some(Partial::FirstLine | Partial::Body) => silent_ns > NAMING_NS,
+            Some(Partial::Turn) => silent_ns > NAMING_NS || registry.now_ns > self.held_ns + HELD_NS,
+            None => false,
         };
-        if self.parser.partial().is_some_and(is_overdue) {
+        if is_overdue {
             self.parse(registry, Parser::flush);
         }
+
         let mut is_waiting = self.parser.partial().is_some();
         if let Some(mut target) = self.target.take() {
-            target.is_complete |= self.has_ended(CALLER)
-                || !self.parser.is_http() && silent_ns > TURN_NS && target.fault.server != Delivery::Now;
-            target.is_done |= self.is_done(&target, registry.now_ns);
-            if let Some(turns) = self.parser.turns() {
-                // Later calls on its connection would keep the reply from ending. A pipeline to a database has its own end.
-                target.is_complete |= target.answered_ns.is_some() && target.stream.is_none() && !turns.has_pipelines();
-                target.acknowledge(turns, &mut self.output[SERVER]);
-            }
-            if self.has_ended(SERVER) {
-                target.length.get_or_insert(target.reply.len());
-            }
+            self.update_progress(&mut target, silent_ns, registry.now_ns);
             is_waiting |= registry.faults.contains_key(&target.id);
-            if self.follow(&mut target, registry) {
+            if self.advance_fault(&mut target, registry) {
                 self.target = Some(target)
             } else {
+                // The connection goes on normally, so the caller gets what was withheld.
                 self.output[CALLER].append(&mut target.reply)
             }
         }
-        self.output
-            .iter_mut()
-            .zip(self.is_broken)
-            .filter(|(_, is_broken)| *is_broken)
-            .for_each(|(output, _)| output.clear());
+
+        for side in [CALLER, SERVER] {
+            if self.is_broken[side] {
+                self.output[side].clear();
+            }
+        }
         is_waiting
     }
 
-    /// The connection is over. A fault that has not struck waits for the next call.
+    /// Infers the ends of the target's request and reply that the parser can't mark. `silent_ns` is the caller's
+    /// silence.
+    fn update_progress(&mut self, target: &mut Target, silent_ns: u64, now_ns: u64) {
+        // No reply will end a turn that the server does not get, so silence has to.
+        let is_withheld_turn = !self.parser.is_http() && target.fault.server != Delivery::Now;
+        target.is_request_complete |= self.has_ended(CALLER) || is_withheld_turn && silent_ns > TURN_NS;
+        target.is_reply_complete |= self.is_reply_complete(target, now_ns);
+
+        if let Some(turns) = self.parser.turns() {
+            // A turn's request ends when its reply begins, or later calls would keep that reply from ending. A pipeline
+            // to a database has its own end.
+            target.is_request_complete |=
+                target.answered_ns.is_some() && target.stream.is_none() && !turns.has_pipelines();
+            target.acknowledge(turns, &mut self.output[SERVER]);
+        }
+        if self.has_ended(SERVER) {
+            target.reply_length.get_or_insert(target.reply.len());
+        }
+    }
+
+    /// Ends the connection. A fault that has had no effect on the caller waits for the next call.
     pub fn finish(self, registry: &mut Registry) {
         if let Some(armed) = self.target.and_then(|target| registry.faults.get_mut(&target.id)) {
             armed.is_pending = false;
@@ -167,49 +213,70 @@ impl Relay {
         }
     }
 
+    /// Whether the caller's further bytes are dropped, because the fault will end its connection before them.
     fn is_cut_off(&self) -> bool {
         self.target.as_ref().is_some_and(Target::cuts_off_caller)
     }
 
     /// Whether the server has sent all its reply to the call of a fault.
-    fn is_done(&self, target: &Target, now_ns: u64) -> bool {
+    fn is_reply_complete(&self, target: &Target, now_ns: u64) -> bool {
         let Some(answered_ns) = target.answered_ns else { return false };
         let Some(turns) = self.parser.turns() else {
             return self.replies > target.number || self.has_ended(SERVER) && self.parser.is_until_close();
         };
-        // The caller of a turn within an open stream only waits for a message.
-        let ends_with_stream = target.stream.is_some() && (target.is_complete || target.number == u64::MAX);
-        let spoke_ns =
-            if turns.is_of_redis() { self.spoke_ns[CALLER].max(self.spoke_ns[SERVER]) } else { self.spoke_ns[SERVER] };
-        // Nothing marks the end of a pipeline to Redis, which may be long.
-        let longest_ns = if turns.is_of_redis() { PIPELINE_NS } else { UNMARKED_NS };
-        let is_quiet = now_ns > (spoke_ns + QUIET_NS).min(answered_ns + longest_ns);
-        !ends_with_stream && !turns.owes_reply() && (is_quiet || self.has_ended(SERVER))
+
+        // A stream's end is marked, so it need not be guessed. The exception is a turn within a stream that the caller
+        // keeps open, which only waits for a message.
+        let ends_with_stream = target.stream.is_some() && (target.is_request_complete || target.number == UNNUMBERED);
+
+        let deadline_ns = if turns.is_of_redis() {
+            // Nothing marks the end of a pipeline to Redis, which may be long. So both sides have to be quiet.
+            (self.last_sent_ns[CALLER].max(self.last_sent_ns[SERVER]) + QUIET_NS).min(answered_ns + PIPELINE_NS)
+        } else {
+            (self.last_sent_ns[SERVER] + QUIET_NS).min(answered_ns + UNMARKED_NS)
+        };
+        !ends_with_stream && !turns.owes_reply() && (now_ns > deadline_ns || self.has_ended(SERVER))
     }
 
+    /// Runs the parser, and handles each piece that it emits.
     fn parse(&mut self, registry: &mut Registry, work: impl FnOnce(&mut Parser, &mut Sink<'_>)) {
         let mut parser = std::mem::take(&mut self.parser);
         work(&mut parser, &mut |piece| self.handle(piece, registry));
         self.parser = parser;
     }
 
+    /// Forwards or withholds the bytes of a piece, or records the event that it marks.
     fn handle(&mut self, piece: Piece<'_>, registry: &mut Registry) {
-        let (is_cut_off, replies) = (self.is_cut_off(), self.replies);
+        let is_cut_off = self.is_cut_off();
+        // The server is replying to the target while `replies == target.number`.
+        let replies = self.replies;
+
         match (piece, self.target.as_mut()) {
             (Piece::Request([]), _) => {}
             (Piece::Call(_) | Piece::Request(_), _) if is_cut_off => self.has_dropped = true,
             (Piece::Payload(_), _) if is_cut_off => {}
             (Piece::Call(head), _) => self.begin(head, registry),
-            (Piece::Payload(bytes), _) => self.open.back_mut().into_iter().for_each(|call| call.add(bytes)),
-            (Piece::Writes, _) => self.open.back_mut().into_iter().for_each(OpenCall::note_write),
-            (Piece::Request(bytes), Some(target)) => target.take_request(bytes, &mut self.output[SERVER]),
+            (Piece::Payload(bytes), _) => {
+                if let Some(call) = self.open.back_mut() {
+                    call.add(bytes);
+                }
+            }
+            (Piece::Writes, _) => {
+                if let Some(call) = self.open.back_mut() {
+                    call.note_write();
+                }
+            }
+            (Piece::Request(bytes), Some(target)) => target.route_request(bytes, &mut self.output[SERVER]),
             (Piece::Request(bytes), None) => self.output[SERVER].extend_from_slice(bytes),
             (Piece::RequestEnd, target) => end_request(self.open.back_mut(), target),
-            (Piece::Reply(bytes), Some(target)) => target.take_reply(bytes, replies, &mut self.output[CALLER]),
+
+            (Piece::Reply(bytes), Some(target)) => target.route_reply(bytes, replies, &mut self.output[CALLER]),
             (Piece::Reply(bytes), None) => self.output[CALLER].extend_from_slice(bytes),
+            // The caller may need an interim reply, such as `100 Continue`, to finish its request.
             (Piece::Interim, Some(target)) if target.answered_ns.is_none() => {
                 self.output[CALLER].append(&mut target.reply)
             }
+            // After an upgrade to HTTP/2, the open call continues as a stream.
             (Piece::Upgraded, target) => {
                 self.streams.extend(self.open.pop_front().map(|call| (UPGRADED, call)));
                 if let Some(target) =
@@ -219,6 +286,7 @@ impl Relay {
                 }
                 self.replies += 1;
             }
+            // The work of this turn is only done by the next one, so the fault waits for that reply.
             (Piece::GoesOn, Some(target))
                 if replies == target.number && !self.open.is_empty() && target.fault.server == Delivery::Now =>
             {
@@ -227,13 +295,13 @@ impl Relay {
             (Piece::Answer(reply), target) => {
                 let Some(call) = self.open.pop_front() else { return };
                 registry.answered(&call, &reply, target.as_ref().map(|target| target.id));
-                if let Some(target) = target.filter(|target| replies == target.number && !target.is_done) {
-                    target.take_answer(call, reply, registry);
+                if let Some(target) = target.filter(|target| replies == target.number && !target.is_reply_complete) {
+                    target.record_answer(call, reply, registry);
                 }
             }
             (Piece::ReplyEnd, target) => {
                 if let Some(target) = target.filter(|target| replies == target.number) {
-                    target.length = Some(target.reply.len());
+                    target.reply_length = Some(target.reply.len());
                 }
                 self.replies += 1;
             }
@@ -242,11 +310,14 @@ impl Relay {
         }
     }
 
+    /// Records an event on a stream of HTTP/2.
     fn handle_stream(&mut self, stream: u32, event: StreamEvent<'_>, registry: &mut Registry) {
         let hit_by = self.target.as_ref().map(|target| target.id);
         match (event, self.target.as_mut().filter(|target| target.stream == Some(stream))) {
             (StreamEvent::Payload(bytes), _) => {
-                self.streams.get_mut(&stream).into_iter().for_each(|call| call.add(bytes))
+                if let Some(call) = self.streams.get_mut(&stream) {
+                    call.add(bytes);
+                }
             }
             (StreamEvent::RequestEnd, target) => end_request(self.streams.get_mut(&stream), target),
             (StreamEvent::ReplyFrame { is_last }, Some(target)) => target.begin_frame(is_last, registry.now_ns),
@@ -254,20 +325,25 @@ impl Relay {
                 let Some(call) = self.streams.remove(&stream) else { return };
                 registry.answered(&call, &status, hit_by);
                 if let Some(target) = target {
-                    target.take_answer(call, status, registry);
-                    (target.is_done, target.length) = (true, Some(target.reply.len()));
+                    target.record_answer(call, status, registry);
+                    target.is_reply_complete = true;
+                    target.reply_length = Some(target.reply.len());
                 }
             }
             (StreamEvent::Cancelled, target) => {
                 self.streams.remove(&stream);
-                target.into_iter().for_each(|target| target.is_cancelled = true);
+                if let Some(target) = target {
+                    target.is_cancelled = true;
+                }
             }
             (StreamEvent::ReplyFrame { .. }, None) => {}
         }
     }
 
+    /// Registers a new call, and makes it the target if a fault chooses it.
     fn begin(&mut self, head: Head, registry: &mut Registry) {
         if let Some((id, fault)) = registry.choose(self.route, &head, self.target.is_none()) {
+            // The server does not see this request yet, so the proxy has to ask for its body.
             if head.expects_continue && fault.server != Delivery::Now && self.replies == self.calls {
                 self.output[CALLER].extend(b"HTTP/1.1 100 Continue\r\n\r\n");
             }
@@ -275,6 +351,7 @@ impl Relay {
         } else if let Some(target) = &mut self.target {
             target.adopt(&head, registry);
         }
+
         let stream = head.stream;
         let call = registry.open(self.route, head, &mut self.previous);
         match stream {
@@ -286,24 +363,29 @@ impl Relay {
         }
     }
 
-    /// Whether the caller gets what the fault has for it, or begins to wait for that.
+    /// Whether the call has come far enough for the fault to hold the caller or respond to it.
     fn is_due(&self, target: &Target, armed: &Armed, now_ns: u64) -> bool {
+        // If the server does not get the call now, that is after the request and all earlier replies.
         if target.fault.server != Delivery::Now {
             let is_next = self.replies >= target.number || target.stream.is_some();
-            return target.is_complete && (is_next || self.has_ended(SERVER));
+            return target.is_request_complete && (is_next || self.has_ended(SERVER));
         }
+
+        // Otherwise it is after the server's reply, unless its end is not needed or can't be awaited.
         let Some(answered_ns) = target.answered_ns else { return false };
         let cannot_end = self.has_ended(SERVER) || target.is_cancelled || now_ns > answered_ns + ENDLESS_NS;
-        target.is_done || cannot_end || !target.needs_whole_reply() || armed.is_running_out(now_ns)
+        target.is_reply_complete || cannot_end || !target.needs_whole_reply() || armed.is_running_out(now_ns)
     }
 
-    /// Takes the next steps of a fault. Returns whether it still has the connection.
-    fn follow(&mut self, target: &mut Target, Registry { faults, notices, now_ns, .. }: &mut Registry) -> bool {
-        let (is_now, is_gone) = (target.fault.server == Delivery::Now, self.has_ended(SERVER));
+    /// Takes the next steps of a fault. Returns whether it still controls the connection.
+    fn advance_fault(&mut self, target: &mut Target, Registry { faults, notices, now_ns, .. }: &mut Registry) -> bool {
+        let is_now = target.fault.server == Delivery::Now;
         let Some(armed @ Armed { hit: Some(_), .. }) = faults.get_mut(&target.id) else {
-            return target.outlive_fault(self.has_dropped, self.has_ended(CALLER));
+            return target.handle_fault_end(self.has_dropped, self.has_ended(CALLER));
         };
-        if is_now && (is_gone || target.is_cancelled) && target.answered_ns.is_none() {
+
+        // If the server will never answer this call, the fault waits for another one.
+        if is_now && (self.has_ended(SERVER) || target.is_cancelled) && target.answered_ns.is_none() {
             armed.hit = None;
             return false;
         }
@@ -313,45 +395,67 @@ impl Relay {
             }
             return true;
         }
-        let own = || target.stream.map_or(self.open.back(), |stream| self.streams.get(&stream)).cloned();
-        armed.call = armed.call.take().or_else(own);
+
+        // Remember the call, so that the registry can recognize its retry.
+        if armed.call.is_none() {
+            armed.call = target.stream.map_or(self.open.back(), |stream| self.streams.get(&stream)).cloned();
+        }
+        if !target.has_responded
+            && let Some(hit) = &mut armed.hit
+        {
+            hit.unfinished = is_now && !target.is_reply_complete && target.needs_whole_reply();
+        }
+
         let is_held = target.fault.hold.is_some() && !armed.is_released && armed.lifted_ns.is_none();
-        notices
-            .extend((is_held && !armed.is_held).then_some(CallNotice::Held { id: target.id, caller: self.route.from }));
-        (armed.is_held, armed.is_pending) = (is_held, true);
+        if is_held && !armed.is_held {
+            notices.push(CallNotice::Held { id: target.id, caller: self.route.from });
+        }
+        armed.is_held = is_held;
+        armed.is_pending = true;
         if is_held {
             armed.keep_waiting(*now_ns);
-        }
-        let hit = armed.hit.as_mut().expect("it has one");
-        if !target.has_struck {
-            hit.unfinished = is_now && !target.is_done && target.needs_whole_reply();
-        }
-        if is_held {
             return true;
         }
+
+        self.inject(target, armed, *now_ns)
+    }
+
+    /// Gives the caller the fault's response, and the server a late call. Returns whether the fault still controls the
+    /// connection.
+    fn inject(&mut self, target: &mut Target, armed: &mut Armed, now_ns: u64) -> bool {
+        let hit = armed.hit.as_mut().expect("it has one");
         if target.fault.caller == Response::Slices {
-            // The caller may have all that it needs before the last one.
-            hit.set_result(CallerResult::Slices, *now_ns);
+            // Record this from the first slice on, since the caller may have all that it needs before the last one.
+            hit.set_result(CallerResult::Slices, now_ns);
         }
-        if !target.has_struck
-            && let Some(got) = target.respond(&mut self.output[CALLER], *now_ns, self.parser.is_until_close())
+
+        if !target.has_responded
+            && let Some(got) = target.respond(&mut self.output[CALLER], now_ns, self.parser.is_until_close())
         {
+            // A caller that has already retried or given up never saw this response.
             if hit.retry.is_none() && !target.is_abandoned {
-                hit.set_result(got, *now_ns);
+                hit.set_result(got, now_ns);
             }
+            // After the true reply, the connection goes on normally.
             if matches!(target.fault.caller, Response::Slices | Response::Reply) {
                 armed.is_pending = false;
                 return false;
             }
-            (target.has_struck, target.reply) = (true, Vec::new());
-            armed.lifted_ns = armed.lifted_ns.or((target.fault.caller == Response::Kill).then_some(*now_ns));
+            target.has_responded = true;
+            target.reply = Vec::new();
+            // A fault that kills the caller ends by itself.
+            if target.fault.caller == Response::Kill {
+                armed.lifted_ns.get_or_insert(now_ns);
+            }
         }
-        let is_late = target.fault.server == Delivery::Late && !is_gone;
+
+        // A late call arrives after its retry has been answered, or else when the fault is lifted.
+        let is_late = target.fault.server == Delivery::Late && !self.has_ended(SERVER);
         if is_late && !target.is_delivered && (armed.is_repeated || armed.lifted_ns.is_some()) {
             target.deliver(&mut self.output[SERVER]);
-            hit.late_ns = Some(*now_ns);
+            hit.late_ns = Some(now_ns);
         }
-        armed.is_pending = !target.has_struck || is_late && !target.is_done;
+        armed.is_pending = !target.has_responded || is_late && !target.is_reply_complete;
         true
     }
 }
@@ -361,6 +465,6 @@ fn end_request(call: Option<&mut OpenCall>, target: Option<&mut Target>) {
         call.is_partial = false;
     }
     if let Some(target) = target {
-        target.is_complete = true;
+        target.is_request_complete = true;
     }
 }

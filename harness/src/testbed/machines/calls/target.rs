@@ -1,4 +1,11 @@
-//! The call that a fault hits: what is kept from each side, and what the caller gets instead.
+//! Tracks the one remote *call* that a fault hits on a connection: what is withheld, and what the caller gets instead.
+//!
+//! `fault.server` is when the server gets the request: now, never, or *late* (after the caller's retry). `fault.caller`
+//! is what the caller gets: an HTTP status, a close, a reset, silence, a kill, the first bytes of the reply, or the
+//! true reply, whole or in small *slices*. The connection's relay drives a [`Target`], and the evidence goes to the
+//! fault's entry in the [`Registry`].
+//!
+//! A call is an HTTP/1.1 request, an HTTP/2 stream, or a *turn*: all that the caller sends until the server responds.
 
 use std::collections::VecDeque;
 
@@ -9,8 +16,11 @@ use super::protocols::{Head, OPENING, Turns, UPGRADED};
 use super::registry::{Armed, OpenCall, Registry};
 use crate::host::text::counted;
 
-/// The most bytes that wait of a reply and of a late call. Of a longer call, only the end is late.
+/// The `number` of a call on a stream, whose reply has no fixed position.
+pub(super) const UNNUMBERED: u64 = u64::MAX;
+/// The most bytes that are buffered of a reply.
 const REPLY_MAX: usize = 1 << 20;
+/// The most bytes that are withheld of a late call. Of a longer call, only the end is late.
 const LATE_MAX: usize = 16 << 20;
 /// A server of HTTP/2 may stop after so many bytes, until it learns that the caller has them.
 const WINDOW: usize = 16 << 10;
@@ -19,45 +29,55 @@ const SLICES: u64 = 40;
 const SINGLE: u64 = 16;
 const SLICE_NS: u64 = 2_000_000;
 
+/// How one side of a connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Close,
     Reset,
 }
 
+/// The call that a fault hits.
 #[derive(Debug, Default)]
 pub(super) struct Target {
+    /// The id of the fault.
     pub id: u32,
     pub fault: Call,
+    /// Whether the call is an HTTP `HEAD` request, whose reply has no body.
     is_head: bool,
-    /// Its position on the connection, from 0. A stream has none, which is `u64::MAX`, unless it was hit as a part of its turn.
+    /// The call's position on the connection, from 0. A stream is [`UNNUMBERED`], unless it was hit as part of a turn.
     pub number: u64,
     pub stream: Option<u32>,
     /// Whether the server's frames wait. Headers are compressed across streams, so all wait behind one that does.
     withholds_frames: bool,
-    /// Whether its work goes on in a turn that has not begun. Until then, the caller gets all replies.
+    /// Whether the call's work goes on in a turn that has not begun. Until then, the caller gets all replies.
     awaits_turn: bool,
-    /// The bytes that the server has sent since, and how many of them the proxy has acknowledged in the caller's place.
+    /// How many bytes of the server have been withheld.
     received: usize,
+    /// How many of those the proxy has acknowledged in the caller's place.
     acknowledged: usize,
     /// What the server has not got of a late call.
     withheld: VecDeque<u8>,
-    pub is_complete: bool,
+    pub is_request_complete: bool,
+    /// Whether the request is, or has been, passed on to the server.
     pub is_delivered: bool,
+    /// Whether the call's stream ended without a reply.
     pub is_cancelled: bool,
     /// Whether the caller gave up while the end of the reply was awaited.
     pub is_abandoned: bool,
-    /// When its reply began, in ns, and whether that has ended.
+    /// When the reply began, in ns.
     pub answered_ns: Option<u64>,
-    pub is_done: bool,
-    /// What the server has sent since, and how much of it is the reply, once that has ended.
+    pub is_reply_complete: bool,
+    /// The server's bytes that are being withheld. They may go beyond the reply.
     pub reply: Vec<u8>,
-    pub length: Option<usize>,
-    /// The bytes or slices that the caller has got, and when the next slice is due, in ns.
+    /// The length of the reply within those bytes, once it has ended.
+    pub reply_length: Option<usize>,
+    /// The number of bytes or slices that the caller has got.
     sent: u64,
+    /// When the next slice is due, in ns.
     due_ns: u64,
-    /// Once the caller gets nothing more: how its connection ends, unless it stays silent.
-    pub has_struck: bool,
+    /// Whether the caller has got the fault's response, and gets nothing more.
+    pub has_responded: bool,
+    /// How the caller's connection then ends; `None` while it stays open.
     pub end: Option<End>,
 }
 
@@ -66,7 +86,7 @@ impl Target {
         Self {
             id,
             is_head: head.identity.name().starts_with("HEAD /"),
-            number: if head.stream.is_some() { u64::MAX } else { number },
+            number: if head.stream.is_some() { UNNUMBERED } else { number },
             stream: head.stream,
             is_delivered: fault.server == Delivery::Now,
             fault,
@@ -74,7 +94,7 @@ impl Target {
         }
     }
 
-    /// Takes a call that begins. If it is the first stream within the turn that is hit, its reply is the one to wait for.
+    /// Handles a later call. If it is the first stream within the turn that is hit, its reply is the one to wait for.
     pub fn adopt(&mut self, head: &Head, registry: &mut Registry) {
         self.awaits_turn = false;
         if self.stream.is_none() && head.stream.is_some() && self.answered_ns.is_none() {
@@ -85,15 +105,19 @@ impl Target {
         }
     }
 
-    /// Its work goes on in the caller's next turn, so the reply to that is the one to wait for.
+    /// Waits for the reply to the caller's next turn instead, because the call's work goes on there.
     pub fn move_to_next_turn(&mut self) {
-        (self.number, self.awaits_turn, self.is_complete) = (self.number + 1, true, false);
+        self.number += 1;
+        self.awaits_turn = true;
+        self.is_request_complete = false;
     }
 
-    /// Its reply comes on a stream of HTTP/2. A caller that is to get a status must not learn of that.
+    /// Follows an upgrade to HTTP/2, after which the reply comes on a stream.
     pub fn upgrade(&mut self, [to_caller, to_server]: &mut [Vec<u8>; 2]) {
-        (self.number, self.stream) = (u64::MAX, Some(UPGRADED));
+        self.number = UNNUMBERED;
+        self.stream = Some(UPGRADED);
         if let Response::Status(_) = self.fault.caller {
+            // The caller must stay with HTTP/1.1 to get its status, so the proxy opens HTTP/2 in its place.
             self.withholds_frames = true;
             to_server.extend(OPENING);
         } else {
@@ -107,6 +131,7 @@ impl Target {
 
     /// Whether the fault has to wait for the end of the reply.
     pub fn needs_whole_reply(&self) -> bool {
+        // The end would never come if the buffer is full, or if the server waits for the caller's window to grow.
         let is_stalled = self.is_full() || self.stream.is_some() && self.passes_reply() && self.received > WINDOW;
         self.fault.caller != Response::Slices && !is_stalled && self.sent == 0
     }
@@ -119,9 +144,11 @@ impl Target {
     /// Lets a server of HTTP/2 finish a long reply that the caller will never see.
     pub fn acknowledge(&mut self, turns: &Turns, to_server: &mut Vec<u8>) {
         let bytes = self.received - self.acknowledged;
-        let is_due = bytes > WINDOW && self.fault.server == Delivery::Now && !self.passes_reply() && !self.is_done;
-        if let Some(frames) =
-            self.stream.filter(|_| is_due).and_then(|stream| turns.window_update(stream, bytes as u32))
+        let is_due =
+            bytes > WINDOW && self.fault.server == Delivery::Now && !self.passes_reply() && !self.is_reply_complete;
+        if is_due
+            && let Some(stream) = self.stream
+            && let Some(frames) = turns.window_update(stream, bytes as u32)
         {
             to_server.extend(frames);
             self.acknowledged = self.received;
@@ -130,17 +157,23 @@ impl Target {
 
     /// Whether the server must not learn yet that the caller has gone.
     pub fn awaits_server(&self) -> bool {
-        !self.is_done && (self.fault.server == Delivery::Late || self.answered_ns.is_some() && !self.has_struck)
+        !self.is_reply_complete
+            && (self.fault.server == Delivery::Late || self.answered_ns.is_some() && !self.has_responded)
     }
 
-    /// Whether the caller's further bytes come after the end of its connection. A stream's reply may depend on them.
+    /// Whether to drop the caller's further bytes, since they come after the fault has ended its connection.
     pub fn cuts_off_caller(&self) -> bool {
-        let needs_caller = self.stream.is_some() && self.fault.server == Delivery::Now && !self.is_done;
-        (self.is_complete && !needs_caller || self.has_struck)
-            && !matches!(self.fault.caller, Response::Slices | Response::Reply)
+        if matches!(self.fault.caller, Response::Slices | Response::Reply) {
+            return false;
+        }
+
+        // A stream's reply may depend on further frames of the caller.
+        let needs_caller = self.stream.is_some() && self.fault.server == Delivery::Now && !self.is_reply_complete;
+        self.has_responded || self.is_request_complete && !needs_caller
     }
 
-    pub fn take_request(&mut self, bytes: &[u8], to_server: &mut Vec<u8>) {
+    /// Forwards, withholds or drops bytes of the caller, as `fault.server` demands.
+    pub fn route_request(&mut self, bytes: &[u8], to_server: &mut Vec<u8>) {
         if self.is_delivered {
             to_server.extend_from_slice(bytes);
         } else if self.fault.server == Delivery::Late {
@@ -155,21 +188,23 @@ impl Target {
         self.is_delivered = true;
     }
 
-    /// The next bytes of the server are a frame of its reply.
+    /// Notes that the next bytes of the server are an HTTP/2 frame of the reply.
     pub fn begin_frame(&mut self, is_last: bool, now_ns: u64) {
         self.answered_ns.get_or_insert(now_ns);
-        // gRPC only retries by itself if it has seen nothing of the reply. But a caller may need replies to finish its request.
-        self.withholds_frames |= is_last || self.is_complete;
+        // Withhold as early as possible, since gRPC only retries by itself if it has seen nothing of the reply. But a
+        // caller may need replies to finish its request.
+        self.withholds_frames |= is_last || self.is_request_complete;
     }
 
-    /// Takes bytes of the server, which has ended so many replies.
-    pub fn take_reply(&mut self, bytes: &[u8], replies: u64, to_caller: &mut Vec<u8>) {
-        if self.has_struck {
+    /// Forwards bytes of the server that belong to earlier calls, and withholds the rest. `replies` have ended so far.
+    pub fn route_reply(&mut self, bytes: &[u8], replies: u64, to_caller: &mut Vec<u8>) {
+        if self.has_responded {
             return;
         }
         if replies < self.number && !self.withholds_frames || self.awaits_turn {
             return to_caller.extend_from_slice(bytes);
         }
+
         self.received += bytes.len();
         self.reply.extend_from_slice(bytes);
         if !self.passes_reply() {
@@ -177,55 +212,52 @@ impl Target {
         }
     }
 
-    /// Takes the status of its reply.
-    pub fn take_answer(&mut self, call: OpenCall, reply: String, registry: &mut Registry) {
+    /// Records the status of the server's reply in the fault's evidence.
+    pub fn record_answer(&mut self, call: OpenCall, reply: String, registry: &mut Registry) {
         if !self.is_delivered {
             return;
         }
         self.answered_ns.get_or_insert(registry.now_ns);
-        if let Some(Armed { hit: Some(hit), call: its, .. }) = registry.faults.get_mut(&self.id) {
-            (hit.reply, *its) = (Some(reply), Some(call));
+        if let Some(Armed { hit: Some(hit), call: hit_call, .. }) = registry.faults.get_mut(&self.id) {
+            hit.reply = Some(reply);
+            *hit_call = Some(call);
         }
     }
 
-    /// Its fault is over. Returns whether the connection is lost.
-    pub fn outlive_fault(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
+    /// Handles the end of the fault. Returns whether the connection can't go on, because bytes were dropped or faked.
+    pub fn handle_fault_end(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
         let has_dropped_reply = self.acknowledged > 0 || self.received > REPLY_MAX && !self.passes_reply();
-        self.has_struck |= self.fault.server != Delivery::Now || has_dropped_calls || has_dropped_reply;
-        self.is_done = true;
-        // A caller that is being killed must not learn of it.
-        self.end = self.end.or((self.fault.caller != Response::Kill || has_caller_ended).then_some(End::Reset));
-        self.has_struck
+        self.has_responded |= self.fault.server != Delivery::Now || has_dropped_calls || has_dropped_reply;
+        self.is_reply_complete = true;
+
+        // The connection ends with a reset, except that a caller that is being killed must not notice anything.
+        if self.fault.caller != Response::Kill || has_caller_ended {
+            self.end.get_or_insert(End::Reset);
+        }
+        self.has_responded
     }
 
-    /// Gives the caller its next part. Returns what it got, once that is all.
+    /// Gives the caller the next part of the fault's response. Returns what it got, once that is all. `is_until_close`
+    /// is whether only the end of the connection marks the end of the reply.
     pub fn respond(&mut self, output: &mut Vec<u8>, now_ns: u64, is_until_close: bool) -> Option<CallerResult> {
-        let got;
-        (got, self.end) = match self.fault.caller {
+        let (got, end) = match self.fault.caller {
             Response::Status(status) => {
                 output.extend(error_reply(status, self.is_head));
                 (CallerResult::Error(status.to_string()), Some(End::Close))
             }
             Response::Bytes(most) => {
-                let count = (self.length.unwrap_or(self.reply.len()).saturating_sub(1) as u64).min(most - self.sent);
-                output.extend(self.reply.drain(..count as usize));
-                self.sent += count;
-                (self.sent == most || self.length.is_some()).then_some(())?;
+                if !self.send_prefix(output, most) {
+                    return None;
+                }
                 // A close would make a part of such a body look like all of it.
-                (
-                    CallerResult::Error(format!("the first {}", counted(self.sent, "byte", "bytes"))),
-                    Some(if is_until_close { End::Reset } else { End::Close }),
-                )
+                let end = if is_until_close { End::Reset } else { End::Close };
+                (CallerResult::Error(format!("the first {}", counted(self.sent, "byte", "bytes"))), Some(end))
             }
             Response::Slices => {
-                if now_ns >= self.due_ns {
-                    let count =
-                        if self.sent < SINGLE { 1 } else { self.reply.len().div_ceil((SLICES - self.sent) as usize) };
-                    output.extend(self.reply.drain(..count.min(self.reply.len())));
-                    (self.sent, self.due_ns) = (self.sent + 1, now_ns + SLICE_NS);
+                if !self.send_slice(output, now_ns) {
+                    return None;
                 }
-                (self.sent == SLICES || self.length.is_some() && self.reply.is_empty())
-                    .then_some((CallerResult::Slices, None))?
+                (CallerResult::Slices, None)
             }
             Response::Reply => (CallerResult::Reply, None),
             Response::Silence => (CallerResult::NoReply, None),
@@ -233,11 +265,32 @@ impl Target {
             Response::Reset => (CallerResult::Error("a reset".to_owned()), Some(End::Reset)),
             _ => (CallerResult::Error("a close".to_owned()), Some(End::Close)),
         };
+        self.end = end;
         Some(got)
+    }
+
+    /// Sends up to `most` bytes of the reply in total, but never its last one. Returns whether no more will be sent.
+    fn send_prefix(&mut self, output: &mut Vec<u8>, most: u64) -> bool {
+        let available = self.reply_length.unwrap_or(self.reply.len()).saturating_sub(1);
+        let count = (available as u64).min(most - self.sent);
+        output.extend(self.reply.drain(..count as usize));
+        self.sent += count;
+        self.sent == most || self.reply_length.is_some()
+    }
+
+    /// Sends the next slice if it is due: first single bytes, then equal parts. Returns whether that was the last one.
+    fn send_slice(&mut self, output: &mut Vec<u8>, now_ns: u64) -> bool {
+        if now_ns >= self.due_ns {
+            let count = if self.sent < SINGLE { 1 } else { self.reply.len().div_ceil((SLICES - self.sent) as usize) };
+            output.extend(self.reply.drain(..count.min(self.reply.len())));
+            self.sent += 1;
+            self.due_ns = now_ns + SLICE_NS;
+        }
+        self.sent == SLICES || self.reply_length.is_some() && self.reply.is_empty()
     }
 }
 
-/// A reply with an error as S3 has it. Its clients read the code; others go by the status.
+/// An HTTP error reply in the format of S3. Clients of S3 read the code in the body; others go by the status.
 fn error_reply(status: u16, is_head: bool) -> Vec<u8> {
     let (reason, code) = match status {
         409 => ("Conflict", "ConditionalRequestConflict"),

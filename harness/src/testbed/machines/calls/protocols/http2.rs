@@ -1,4 +1,9 @@
-//! Finds the streams in cleartext HTTP/2 (RFC 9113). It only reads: no byte is changed or held back.
+//! Finds the remote calls in a cleartext HTTP/2 connection (RFC 9113), so that a fault can hit a single one.
+//!
+//! Each stream is a call. In a stream that the caller leaves open, as with gRPC streaming, each *message* is a call
+//! too: the caller's data, up to the server's next data. The parser only reads. It emits every byte unchanged as a
+//! [`Piece`], between other pieces that mark where calls and replies begin and end. A `side` is the index of the
+//! sender: [`CALLER`], or else the server.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,29 +44,35 @@ const FIELD_MAX: usize = 2_048;
 const GRPC_STATUSES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
     RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
 
+/// The parser of one connection.
 #[derive(Debug)]
 pub(super) struct Http2 {
     sides: [Side; 2],
     /// The streams whose replies have not ended.
     open: BTreeMap<u32, Stream>,
+    /// The highest stream that the caller has opened.
     latest: u32,
 }
 
 #[derive(Debug)]
 struct Stream {
     name: String,
+    /// The latest gRPC or HTTP status of the reply.
     status: String,
     /// Whether the caller has sent data and left the stream open, and has got no data since.
     has_message: bool,
 }
 
+/// The state of the frames that one side sends.
 #[derive(Default)]
 struct Side {
+    /// The bytes so far of the next frame's header.
     header: Vec<u8>,
     /// The frame whose payload is coming, and how much of that is left.
     frame: Option<(Frame, usize)>,
-    /// The payload so far of a frame with headers, and the block of headers so far with its first frame.
+    /// The payload so far of a frame with HTTP headers.
     payload: Vec<u8>,
+    /// The block of HTTP headers so far, which may span several frames, with the first of them.
     block: Option<(Frame, Vec<u8>)>,
     decoder: Decoder<'static>,
 }
@@ -73,7 +84,14 @@ struct Frame {
     stream: u32,
 }
 
+/// The names and values of decoded HTTP headers.
 type Fields = Vec<(String, Vec<u8>)>;
+
+/// How far a block of HTTP headers has been read.
+enum HeaderBlock {
+    Incomplete,
+    Complete { first: Frame, fields: Fields },
+}
 
 impl fmt::Debug for Side {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -94,65 +112,95 @@ impl Frame {
 impl Http2 {
     pub fn new() -> Self {
         let mut sides = <[Side; 2]>::default();
+        // Skip the preface as if it were the payload of a frame of an unknown type.
         sides[CALLER].frame = Some((Frame { kind: u8::MAX, flags: 0, stream: 0 }, PREFACE));
-        sides.iter_mut().for_each(|side| side.decoder.set_max_allowed_table_size(TABLE_MAX));
+        for side in &mut sides {
+            side.decoder.set_max_allowed_table_size(TABLE_MAX);
+        }
         Self { sides, open: BTreeMap::new(), latest: 0 }
     }
 
-    /// One that began as the HTTP/1.1 request with this name, whose reply comes on stream 1 (RFC 7540, section 3.2).
+    /// A parser for a connection that began as the HTTP/1.1 request with this name, whose reply comes on stream 1
+    /// (RFC 7540, section 3.2).
     pub fn upgraded(name: &str) -> Self {
         let stream = Stream { name: name.to_owned(), status: String::new(), has_message: false };
         Self { open: [(UPGRADED, stream)].into(), latest: UPGRADED, ..Self::new() }
     }
 
-    /// Passes on the bytes of a side up to the end of a frame. Returns how many; `None` if they are no HTTP/2.
-    pub fn take<'b>(&mut self, side: usize, bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) -> Option<usize> {
-        let piece =
-            |count| if side == CALLER { Piece::Request(&bytes[..count]) } else { Piece::Reply(&bytes[..count]) };
+    /// Emits the bytes of a side up to the end of a frame. Returns how many; `None` if they can't be read as HTTP/2.
+    pub fn feed<'b>(&mut self, side: usize, bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) -> Option<usize> {
+        // Split the bytes into the rest of a frame's header, up to `begin`, and payload.
         let own = &mut self.sides[side];
         let begin = if own.frame.is_some() { 0 } else { own.read_header(bytes) };
         let Some((frame, left)) = own.frame.take() else {
-            pieces.push(piece(begin));
+            pieces.push(raw_piece(side, &bytes[..begin]));
             return Some(begin);
         };
         let payload = &bytes[begin..bytes.len().min(begin + left)];
-        own.frame = (payload.len() < left).then_some((frame, left - payload.len()));
-        let mut whole = own.frame.is_none().then_some(frame);
-        if frame.has_headers() {
-            whole = None;
-            if let Some((first, fields)) = own.read_block(frame, payload)?.filter(|(first, _)| first.kind == HEADERS) {
-                self.read_fields(side, first.stream, &fields, pieces)?;
-                whole = Some(first);
-            }
+        if payload.len() < left {
+            own.frame = Some((frame, left - payload.len()));
         }
-        let event = |event| Piece::Stream(frame.stream, event);
+
+        // A HEADERS frame counts as completed only with its last CONTINUATION.
+        let mut completed = None;
+        if frame.has_headers() {
+            if let HeaderBlock::Complete { first, fields } = own.read_block(frame, payload)?
+                && first.kind == HEADERS
+            {
+                self.read_fields(side, first.stream, &fields, pieces)?;
+                completed = Some(first);
+            }
+        } else if own.frame.is_none() {
+            completed = Some(frame);
+        }
+
+        // These events precede the bytes, so that a fault can withhold them.
         match frame.kind {
-            DATA if side == CALLER => pieces.push(event(StreamEvent::Payload(payload))),
+            DATA if side == CALLER => pieces.push(Piece::Stream(frame.stream, StreamEvent::Payload(payload))),
             DATA | HEADERS | RST_STREAM if side != CALLER && begin > 0 => {
-                pieces.push(event(StreamEvent::ReplyFrame { is_last: frame.ends_stream() }));
+                pieces.push(Piece::Stream(frame.stream, StreamEvent::ReplyFrame { is_last: frame.ends_stream() }));
             }
             _ => {}
         }
         self.begin_message(side, frame, payload, pieces);
-        pieces.push(piece(begin + payload.len()));
-        pieces.extend(whole.and_then(|frame| self.end_message(side, frame)));
-        pieces.extend(whole.filter(|frame| frame.ends_stream()).and_then(|frame| self.end(side, frame)).map(event));
-        Some(begin + payload.len())
+
+        let consumed = begin + payload.len();
+        pieces.push(raw_piece(side, &bytes[..consumed]));
+
+        if let Some(completed) = completed {
+            pieces.extend(self.end_message(side, completed));
+            if completed.ends_stream()
+                && let Some(event) = self.end(side, completed)
+            {
+                pieces.push(Piece::Stream(frame.stream, event));
+            }
+        }
+        Some(consumed)
     }
 
     /// Frames that let the server send so many more bytes on a stream; `None` while the caller is within a frame.
     pub fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
         let Side { header, frame, block, .. } = &self.sides[CALLER];
-        let update =
-            |stream: u32| [&[0, 0, 4, WINDOW_UPDATE, 0][..], &stream.to_be_bytes(), &bytes.to_be_bytes()].concat();
-        (header.is_empty() && frame.is_none() && block.is_none()).then(|| [0, stream & !MESSAGE].map(update).concat())
+        if !header.is_empty() || frame.is_some() || block.is_some() {
+            return None;
+        }
+
+        // Both windows have to grow: that of the connection, which is stream 0, and that of the stream.
+        let frames = [0, stream & !MESSAGE]
+            .map(|id| [&[0, 0, 4, WINDOW_UPDATE, 0][..], &id.to_be_bytes(), &bytes.to_be_bytes()].concat());
+        Some(frames.concat())
     }
 
     /// Adds the events of a message that come before these bytes of a frame.
     fn begin_message<'b>(&mut self, side: usize, frame: Frame, payload: &'b [u8], pieces: &mut Vec<Piece<'b>>) {
-        let Some(stream) = self.open.get_mut(&frame.stream).filter(|_| frame.kind == DATA) else { return };
+        if frame.kind != DATA {
+            return;
+        }
+        let Some(stream) = self.open.get_mut(&frame.stream) else { return };
         let id = frame.stream | MESSAGE;
-        if side == CALLER && !frame.ends_stream() && !std::mem::replace(&mut stream.has_message, true) {
+
+        if side == CALLER && !frame.ends_stream() && !stream.has_message {
+            stream.has_message = true;
             let identity = Identity { full_name: Some(format!("{}{OF_MESSAGE}", stream.name)), ..Identity::default() };
             pieces.push(Piece::Call(Head { identity, stream: Some(id), ..Head::default() }));
         }
@@ -175,28 +223,30 @@ impl Http2 {
         Some(Piece::Stream(frame.stream | MESSAGE, event))
     }
 
+    /// Handles a complete block of headers: the caller's begins a call, and the server's may have its status. Returns
+    /// `None` if a request has no method, or too many streams are open.
     fn read_fields(&mut self, side: usize, stream: u32, fields: &Fields, pieces: &mut Vec<Piece<'_>>) -> Option<()> {
-        let text = |name: &str| str::from_utf8(&fields.iter().find(|(its, _)| its == name)?.1).ok();
         if side == CALLER && stream > self.latest {
             self.latest = stream;
             let headers = Vec::from_iter(fields.iter().map(|(name, value)| httparse::Header { name, value }));
-            let (method, target) = (text(":method")?, text(":path").unwrap_or("/"));
+            let method = field_text(fields, ":method")?;
+            let target = field_text(fields, ":path").unwrap_or("/");
             let line = Some(format!("{method} {}", names::path(target)));
             let identity = names::of_stream(method, target, &headers);
             self.open
                 .insert(stream, Stream { name: identity.name().to_owned(), status: String::new(), has_message: false });
             pieces.push(Piece::Call(Head { identity, line, stream: Some(stream), ..Head::default() }));
-        } else if let Some(Stream { status, .. }) = self.open.get_mut(&stream).filter(|_| side != CALLER) {
-            let code = |name| text(name)?.parse::<usize>().ok();
-            let of_grpc = code("grpc-status").map(|code| GRPC_STATUSES.split(' ').nth(code).unwrap_or("UNKNOWN"));
-            if let Some(new) = of_grpc.map(str::to_owned).or(code(":status").map(|code| code.to_string())) {
-                *status = new;
-            }
+        } else if side != CALLER
+            && let Some(open) = self.open.get_mut(&stream)
+            && let Some(status) = reply_status(fields)
+        {
+            open.status = status;
         }
-        (self.open.len() <= OPEN_MAX).then_some(())
+
+        if self.open.len() > OPEN_MAX { None } else { Some(()) }
     }
 
-    /// The event for the last frame of a side.
+    /// The event for the frame with which a side ends a stream.
     fn end(&mut self, side: usize, frame: Frame) -> Option<StreamEvent<'static>> {
         if side == CALLER && frame.kind != RST_STREAM {
             return Some(StreamEvent::RequestEnd);
@@ -223,16 +273,23 @@ impl Side {
         count
     }
 
-    /// Takes payload of a frame with headers. Once their block is complete, returns its first frame and its fields.
-    fn read_block(&mut self, frame: Frame, bytes: &[u8]) -> Option<Option<(Frame, Fields)>> {
+    /// Consumes payload of a frame with HTTP headers. Returns `None` if their block is malformed or too long.
+    fn read_block(&mut self, frame: Frame, bytes: &[u8]) -> Option<HeaderBlock> {
         self.payload.extend(bytes);
         let (_, block) = self.block.get_or_insert((frame, Vec::new()));
-        (block.len() + self.payload.len() <= BLOCK_MAX).then_some(())?;
-        if self.frame.is_some() {
-            return Some(None);
+        if block.len() + self.payload.len() > BLOCK_MAX {
+            return None;
         }
+        if self.frame.is_some() {
+            return Some(HeaderBlock::Incomplete);
+        }
+
         block.extend(fragment(frame, &std::mem::take(&mut self.payload))?);
-        let Some((first, block)) = self.block.take_if(|_| frame.flags & END_HEADERS != 0) else { return Some(None) };
+        if frame.flags & END_HEADERS == 0 {
+            return Some(HeaderBlock::Incomplete);
+        }
+
+        let (first, block) = self.block.take()?;
         let mut fields = Vec::new();
         let result = self.decoder.decode_with_cb(&block, |name, value| {
             if fields.len() < FIELDS_MAX && name.len() <= FIELD_MAX {
@@ -240,11 +297,31 @@ impl Side {
                     .push((String::from_utf8_lossy(&name).into_owned(), value[..value.len().min(FIELD_MAX)].to_vec()));
             }
         });
-        result.ok().map(|()| Some((first, fields)))
+        result.ok()?;
+        Some(HeaderBlock::Complete { first, fields })
     }
 }
 
-/// The headers in the payload of a frame.
+/// The piece that passes on these bytes of a side.
+fn raw_piece(side: usize, bytes: &[u8]) -> Piece<'_> {
+    if side == CALLER { Piece::Request(bytes) } else { Piece::Reply(bytes) }
+}
+
+fn field_text<'f>(fields: &'f Fields, wanted: &str) -> Option<&'f str> {
+    let (_, value) = fields.iter().find(|(name, _)| name == wanted)?;
+    str::from_utf8(value).ok()
+}
+
+/// The name of the gRPC status in a reply's headers, or else the HTTP status.
+fn reply_status(fields: &Fields) -> Option<String> {
+    if let Some(code) = field_text(fields, "grpc-status").and_then(|text| text.parse().ok()) {
+        return Some(GRPC_STATUSES.split(' ').nth(code).unwrap_or("UNKNOWN").to_owned());
+    }
+    let code: usize = field_text(fields, ":status")?.parse().ok()?;
+    Some(code.to_string())
+}
+
+/// The compressed headers in the payload of a frame, without padding, priority or promised stream.
 fn fragment(frame: Frame, mut payload: &[u8]) -> Option<&[u8]> {
     if frame.kind != CONTINUATION && frame.flags & PADDED != 0 {
         let (padding, rest) = payload.split_first()?;

@@ -1,4 +1,11 @@
-//! Finds the calls in the bytes of a connection: by the rules of HTTP/1.1, or else by turns. Every byte comes out again, in its order.
+//! Finds the remote *calls* (a request with its reply) in the bytes of a connection, so that a fault can hit one.
+//!
+//! The [`Parser`] assumes HTTP/1.1. Once that fails, it hands over to [`Turns`], for which a call is a *turn*: all that
+//! the caller sends until the server responds. Either way the output is a series of [`Piece`]s: every byte, in its
+//! order, and marks where calls and replies begin and end.
+//!
+//! Faults select calls by name, and a name may come from the body, as in GraphQL. So a request is held back until its
+//! name is known.
 
 mod databases;
 mod framing;
@@ -21,10 +28,11 @@ pub(crate) use identity::Identity;
 pub(super) use payload::likeness;
 pub(super) use turns::Turns;
 
-/// The two sides.
+/// The indexes of the two sides of a connection.
 pub(super) const CALLER: usize = 0;
 pub(super) const SERVER: usize = 1;
-/// Beyond these, a connection is not treated as HTTP: the bytes of a head, its headers, the letters of a method, and open calls.
+/// Beyond these, a connection is not treated as HTTP: the bytes of a head, its headers, the letters of a method, and
+/// open calls.
 const HEAD_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 200;
 const METHOD_MAX: usize = 12;
@@ -35,34 +43,38 @@ const BODY_MAX: usize = 32 << 10;
 /// A call that begins.
 #[derive(Debug, Default)]
 pub(super) struct Head {
+    /// The call's names, and whether it may write.
     pub identity: Identity,
-    /// For HTTP, its method with its true path. That is only compared, and never recorded.
+    /// For HTTP, the method with the actual path. That is only compared, and never recorded.
     pub line: Option<String>,
-    /// For HTTP/2, its stream.
+    /// For HTTP/2, the call's stream.
     pub stream: Option<u32>,
+    /// Whether the caller waits for `100 Continue` before it sends the body.
     pub expects_continue: bool,
-    /// What its retry has too, if the bytes can't show that.
+    /// A hash that the call shares with its retry, if their bytes may differ.
     pub fingerprint: Option<u64>,
 }
 
+/// The output of the parser.
 #[derive(Debug)]
 pub(super) enum Piece<'b> {
     Call(Head),
-    /// Bytes of the caller, and the payload among them.
+    /// Bytes of the caller, to be forwarded.
     Request(&'b [u8]),
+    /// The part of a request's bytes that is content rather than framing, for recognizing retries.
     Payload(&'b [u8]),
     /// A later part of the turn may write, whatever its first part does.
     Writes,
     RequestEnd,
     /// Bytes of the server.
     Reply(&'b [u8]),
-    /// Those since the last reply were an interim one.
+    /// The server's bytes since the last reply were an interim reply, such as `100 Continue`.
     Interim,
-    /// They switched to HTTP/2, where the reply follows on a stream.
+    /// The server has switched to HTTP/2, where the reply follows on a stream.
     Upgraded,
-    /// The next ones answer the open call, but its work is only done after the caller's next turn.
+    /// The server's next bytes answer the open call, but its work is only done after the caller's next turn.
     GoesOn,
-    /// They were the beginning of a reply, here in words.
+    /// A reply has begun, with this status.
     Answer(String),
     ReplyEnd,
     /// What happens on a stream of HTTP/2. Its connection has turns too.
@@ -73,16 +85,16 @@ pub(super) enum Piece<'b> {
 pub(super) enum StreamEvent<'b> {
     Payload(&'b [u8]),
     RequestEnd,
-    /// The next bytes of the server belong to its reply.
+    /// The next bytes of the server belong to the stream's reply.
     ReplyFrame {
         is_last: bool,
     },
-    /// Its reply has ended with this status.
+    /// The stream's reply has ended with this status.
     Answer(String),
     Cancelled,
 }
 
-/// What takes the pieces.
+/// The consumer of the pieces.
 pub(super) type Sink<'s> = dyn FnMut(Piece<'_>) + 's;
 
 /// What the parser holds back of a request, until it knows the call.
@@ -97,13 +109,15 @@ pub(super) enum Partial {
 
 #[derive(Debug, Default)]
 pub(super) struct Parser {
-    /// Once it is not HTTP/1.1.
+    /// The parser that has taken over, once the connection is not HTTP/1.1.
     turns: Option<Turns>,
-    /// The number of the adapters' operation during which the caller last sent bytes.
+    /// The number of the workload's operation during which the caller last sent bytes. Turns are counted within it.
     operation: u64,
-    /// The request's and the reply's head so far, or their bodies.
+    /// By side: the bytes of an incomplete head (start line and headers).
     heads: [Vec<u8>; 2],
+    /// By side: the progress of the body that is being read.
     bodies: [Option<Body>; 2],
+    /// The request that is held back until its body has been read.
     unnamed: Option<Unnamed>,
     /// The methods of the calls without a reply.
     open: VecDeque<String>,
@@ -126,6 +140,7 @@ impl Head {
 }
 
 impl Parser {
+    /// Which part of a request the parser is waiting for, while it holds bytes back.
     pub fn partial(&self) -> Option<Partial> {
         match &self.heads[CALLER][..] {
             [] if self.turns.as_ref().is_some_and(Turns::holds_request) => Some(Partial::Turn),
@@ -148,11 +163,11 @@ impl Parser {
         self.turns.as_ref()
     }
 
-    /// Waits no longer for the rest of a request.
+    /// Emits the bytes that are held back, without waiting for the rest of their request.
     pub fn flush(&mut self, sink: &mut Sink<'_>) {
         match self.partial() {
-            Some(Partial::Body) => self.name_request(sink),
-            Some(Partial::FirstLine | Partial::Head) => self.give_up(sink),
+            Some(Partial::Body) => self.release_request(sink),
+            Some(Partial::FirstLine | Partial::Head) => self.switch_to_turns(sink),
             Some(Partial::Turn) | None => {}
         }
         if let Some(turns) = &mut self.turns {
@@ -160,27 +175,28 @@ impl Parser {
         }
     }
 
-    /// Takes bytes of the caller, during the operation with this number.
+    /// Parses bytes of the caller, during the operation with this number.
     pub fn request(&mut self, mut bytes: &[u8], operation: u64, sink: &mut Sink<'_>) {
         self.operation = operation;
         while !bytes.is_empty() && self.is_http() {
             let has_body = self.bodies[CALLER].is_some();
             let count = if has_body { self.request_body(bytes, sink) } else { self.request_head(bytes, sink) };
             if self.bodies[CALLER].take_if(|body| body.is_complete()).is_some() {
-                self.name_request(sink);
+                self.release_request(sink);
                 sink(Piece::RequestEnd);
             }
             match count {
                 Some(count) => bytes = &bytes[count..],
-                None => self.give_up(sink),
+                None => self.switch_to_turns(sink),
             }
         }
-        self.by_turns(CALLER, bytes, sink);
+        self.feed_turns(CALLER, bytes, sink);
     }
 
-    /// Takes bytes of the server.
+    /// Parses bytes of the server.
     pub fn reply(&mut self, mut bytes: &[u8], sink: &mut Sink<'_>) {
-        self.name_request(sink);
+        // A call has to begin before its reply, even if its request is incomplete.
+        self.release_request(sink);
         while !bytes.is_empty() && self.is_http() {
             let count = match &mut self.bodies[SERVER] {
                 Some(body) => body.take(bytes).inspect(|count| sink(Piece::Reply(&bytes[..*count]))),
@@ -191,55 +207,62 @@ impl Parser {
             }
             match count {
                 Some(count) => bytes = &bytes[count..],
-                None => self.give_up(sink),
+                None => self.switch_to_turns(sink),
             }
         }
-        self.by_turns(SERVER, bytes, sink);
+        self.feed_turns(SERVER, bytes, sink);
     }
 
-    /// Goes on by turns.
-    fn give_up(&mut self, sink: &mut Sink<'_>) {
-        self.name_request(sink);
+    /// Stops parsing HTTP/1.1, and hands the connection over to [`Turns`], with the bytes that were held back.
+    fn switch_to_turns(&mut self, sink: &mut Sink<'_>) {
+        self.release_request(sink);
         if self.bodies[SERVER].take().is_some() {
             sink(Piece::ReplyEnd);
         }
         self.turns = Some(Turns::new(self.open.len()));
         let held = std::mem::take(&mut self.heads[CALLER]);
-        self.by_turns(CALLER, &held, sink);
+        self.feed_turns(CALLER, &held, sink);
     }
 
-    fn by_turns(&mut self, side: usize, bytes: &[u8], sink: &mut Sink<'_>) {
-        let Some(turns) = self.turns.as_mut().filter(|_| !bytes.is_empty()) else { return };
+    /// Passes bytes to [`Turns`], if that has taken over.
+    fn feed_turns(&mut self, side: usize, bytes: &[u8], sink: &mut Sink<'_>) {
+        if bytes.is_empty() {
+            return;
+        }
+        let Some(turns) = &mut self.turns else { return };
         if side == CALLER { turns.request(bytes, self.operation, sink) } else { turns.reply(bytes, sink) }
     }
 
-    /// The head so far, with these bytes up to the end of a head.
-    fn joined(&self, side: usize, bytes: &[u8]) -> Option<Vec<u8>> {
+    /// The head so far, extended with these bytes up to the end of a head; `None` if that is too long.
+    fn extended_head(&self, side: usize, bytes: &[u8]) -> Option<Vec<u8>> {
         let end = memchr::memmem::find(bytes, b"\r\n\r\n").map_or(bytes.len(), |at| at + 4);
         (self.heads[side].len() + end <= HEAD_MAX).then(|| [&self.heads[side], &bytes[..end]].concat())
     }
 
-    /// Returns how many bytes belong to the head; `None` if it is none.
+    /// Parses the head of a request. Returns how many of the bytes belong to it; `None` if they are not HTTP/1.1.
     fn request_head(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Option<usize> {
-        let blank = |text: &[u8]| text.iter().take_while(|byte| b"\r\n".contains(byte)).count();
         let before = self.heads[CALLER].len();
+
         // Servers ignore empty lines before a request (RFC 9112, section 2.2).
-        if let (0, true, count @ 1..) = (before, self.has_had_request, blank(bytes)) {
+        if before == 0
+            && self.has_had_request
+            && let count @ 1.. = leading_newlines(bytes)
+        {
             sink(Piece::Request(&bytes[..count]));
             return Some(count);
         }
-        let (text, mut headers) = (self.joined(CALLER, bytes)?, [EMPTY_HEADER; HEADERS_MAX]);
-        let is_method = |word: &&[u8]| word.len() <= METHOD_MAX && word.iter().all(u8::is_ascii_uppercase);
-        text[blank(&text)..]
-            .split(|byte| *byte == b' ')
-            .next()
-            .filter(is_method)
-            .filter(|_| self.open.len() < OPEN_MAX)?;
+
+        let text = self.extended_head(CALLER, bytes)?;
+        if !may_begin_with_method(&text) || self.open.len() >= OPEN_MAX {
+            return None;
+        }
+        let mut headers = [EMPTY_HEADER; HEADERS_MAX];
         let mut request = Request::new(&mut headers);
         let Status::Complete(length) = request.parse(&text).ok()? else {
             self.heads[CALLER].clone_from(&text);
             return Some(text.len() - before);
         };
+
         let (method, target) = request.method.zip(request.path)?;
         let body = Body::of(request.headers, Body::Sized(0))?;
         let head = Head {
@@ -248,68 +271,87 @@ impl Parser {
             expects_continue: values(request.headers, "expect").next().is_some(),
             ..Head::default()
         };
-        // What is stored as an object is only data.
-        let is_unread = head.expects_continue
+
+        // Don't wait for the body if the caller waits for the server, if it is only an S3 object's data, or too long.
+        let skips_body = head.expects_continue
             || head.identity.is_to_s3
             || matches!(body, Body::Sized(size) if size > BODY_MAX as u64);
         let is_graphql = values(request.headers, "content-type").any(|kind| kind.starts_with(b"application/graphql"));
+
         self.heads[CALLER].clear();
         self.open.push_back(method.to_owned());
-        (self.bodies[CALLER], self.has_had_request) = (Some(body), true);
+        self.bodies[CALLER] = Some(body);
+        self.has_had_request = true;
         self.unnamed = Some(Unnamed { head, is_graphql, bytes: text[..length].to_vec(), payload: Vec::new() });
-        if is_unread {
-            self.name_request(sink);
+        if skips_body {
+            self.release_request(sink);
         }
         Some(length - before)
     }
 
+    /// Parses the body of a request. Returns how many of the bytes belong to it; `None` if it is malformed.
     fn request_body(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Option<usize> {
         let body = self.bodies[CALLER].as_mut()?;
         let payload = body.payload(bytes);
         let taken = &bytes[..body.take(bytes)?];
         if self.unnamed.as_ref().is_some_and(|unnamed| unnamed.bytes.len() + taken.len() > HEAD_MAX + BODY_MAX) {
-            self.name_request(sink);
+            self.release_request(sink);
         }
+
         match &mut self.unnamed {
             Some(unnamed) => {
                 unnamed.bytes.extend(taken);
                 unnamed.payload.extend(payload);
             }
-            None => [Piece::Payload(payload), Piece::Request(taken)].into_iter().for_each(sink),
+            None => {
+                sink(Piece::Payload(payload));
+                sink(Piece::Request(taken));
+            }
         }
         Some(taken.len())
     }
 
     /// Begins the call whose request is held back, if there is one.
-    fn name_request(&mut self, sink: &mut Sink<'_>) {
+    fn release_request(&mut self, sink: &mut Sink<'_>) {
         let Some(Unnamed { mut head, is_graphql, bytes, payload }) = self.unnamed.take() else { return };
+        // Only a complete body can contribute to the name.
         if self.bodies[CALLER].is_none() {
             names::add_body(&mut head.identity, &payload, is_graphql);
         }
-        [Piece::Call(head), Piece::Payload(&payload), Piece::Request(&bytes)].into_iter().for_each(sink);
+        sink(Piece::Call(head));
+        sink(Piece::Payload(&payload));
+        sink(Piece::Request(&bytes));
     }
 
+    /// Parses the head of a reply. Returns how many of the bytes belong to it; `None` if they are not an HTTP/1.1 reply
+    /// to an open call.
     fn reply_head(&mut self, bytes: &[u8], sink: &mut Sink<'_>) -> Option<usize> {
-        let (before, text) = (self.heads[SERVER].len(), self.joined(SERVER, bytes)?);
+        let before = self.heads[SERVER].len();
+        let text = self.extended_head(SERVER, bytes)?;
+        let method = self.open.front()?;
         let mut headers = [EMPTY_HEADER; HEADERS_MAX];
-        let (method, mut response) = (self.open.front()?, Response::new(&mut headers));
+        let mut response = Response::new(&mut headers);
         let Status::Complete(length) = response.parse(&text).ok()? else {
             self.heads[SERVER].clone_from(&text);
             sink(Piece::Reply(&bytes[..text.len() - before]));
             return Some(text.len() - before);
         };
+
         let code = response.code?;
         let is_tunnel = code == 101 || method == "CONNECT" && code / 100 == 2;
         let has_body = !is_tunnel && method != "HEAD" && !matches!(code, ..200 | 204 | 304);
         let body = if has_body { Body::of(response.headers, Body::UntilClose)? } else { Body::Sized(0) };
         self.heads[SERVER].clear();
         sink(Piece::Reply(&bytes[..length - before]));
+
+        // An upgrade to HTTP/2 is followed only if no other request is under way. Otherwise it is a tunnel like any.
         let is_h2c = code == 101 && values(response.headers, "upgrade").any(|name| name.eq_ignore_ascii_case(b"h2c"));
         if is_h2c && self.open.len() == 1 && self.heads[CALLER].is_empty() && self.bodies[CALLER].is_none() {
             self.turns = Some(Turns::upgraded(method));
             sink(Piece::Upgraded);
             return Some(length - before);
         }
+
         if code < 200 && !is_tunnel {
             sink(Piece::Interim);
         } else {
@@ -317,7 +359,19 @@ impl Parser {
             self.bodies[SERVER] = Some(body);
             sink(Piece::Answer(code.to_string()));
         }
-        is_tunnel.then(|| self.give_up(sink));
+        if is_tunnel {
+            self.switch_to_turns(sink);
+        }
         Some(length - before)
     }
+}
+
+fn leading_newlines(text: &[u8]) -> usize {
+    text.iter().take_while(|byte| b"\r\n".contains(byte)).count()
+}
+
+/// Whether the first word, which may be incomplete, is short and in capitals like an HTTP method.
+fn may_begin_with_method(text: &[u8]) -> bool {
+    let word = text[leading_newlines(text)..].split(|byte| *byte == b' ').next().unwrap_or_default();
+    word.len() <= METHOD_MAX && word.iter().all(u8::is_ascii_uppercase)
 }

@@ -1,4 +1,9 @@
-//! The kinds of SQL statements, and the transactions that they form on one connection.
+//! Classifies the SQL statements on one connection to a database, so that a fault can be aimed at a single *call*
+//! (one request with its reply).
+//!
+//! Each call gets an [`Operation`]: a name such as `COMMIT (INSERT, UPDATE)`, whether it may write, and two hashes. The
+//! *shape* ignores values, and so finds the same call in another run. The *fingerprint* includes them, and so
+//! recognizes a retry. This is no SQL parser: what is not known to only read counts as a write.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +13,13 @@ use temblor_workloads::draw::items::Access;
 use super::identity::Operation;
 use super::payload::{hash_of_set, listed, quoted_length};
 
-/// Only these words get into names.
+/// The next three lists have the *kinds* of statements. Only these words get into names.
 const CHANGES: &str = "INSERT UPDATE DELETE MERGE UPSERT";
 const OTHER_WRITES: &str =
     "COMMIT REPLACE CREATE DROP ALTER TRUNCATE COPY LOAD CALL DO EXECUTE NOTIFY GRANT REVOKE REFRESH";
 const READS: &str = "SELECT SHOW BEGIN ROLLBACK SAVEPOINT RELEASE SET RESET DISCARD DEALLOCATE DECLARE FETCH CLOSE USE";
-/// Any other word before a parenthesis may be a function that writes.
-const HARMLESS: &str = "SELECT FROM WHERE AND OR NOT IN AS ON JOIN USING EXISTS ANY ALL BY OVER FILTER VALUES CAST COUNT SUM MIN \
+/// Keywords and functions that only read. Any other word before a parenthesis may be a function that writes.
+const READ_ONLY_WORDS: &str = "SELECT FROM WHERE AND OR NOT IN AS ON JOIN USING EXISTS ANY ALL BY OVER FILTER VALUES CAST COUNT SUM MIN \
     MAX AVG COALESCE LOWER UPPER LENGTH NOW VERSION ARRAY_AGG CURRENT_SCHEMA CURRENT_SETTING DATABASE";
 /// The most different statements that are remembered of a transaction.
 const STAGED_MAX: usize = 200;
@@ -23,8 +28,9 @@ const STAGED_MAX: usize = 200;
 pub(super) struct Statement {
     kind: &'static str,
     may_write: bool,
-    /// Hashes of its words, and of all its text and parameters.
+    /// A hash of the statement's set of words.
     shape: u32,
+    /// A hash of all the text and the parameters.
     fingerprint: u64,
 }
 
@@ -32,43 +38,46 @@ pub(super) struct Statement {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transaction {
     has_begun: bool,
+    /// One statement of each shape.
     staged: Vec<Statement>,
+    /// A hash of the statements that may write.
     fingerprint: u64,
 }
 
 impl Statement {
-    /// One that was prepared unseen.
+    /// A prepared statement whose text the proxy has not seen.
     pub const UNKNOWN: Self = Self { kind: "EXECUTE", may_write: true, shape: 0, fingerprint: 0 };
 
-    /// Those of a text. In MySQL, strings have escapes, and may have double quotes.
+    /// The statements in a text. In MySQL, strings have escapes, and may have double quotes.
     pub fn all_in(text: &[u8], is_mysql: bool) -> Vec<Self> {
-        let (tokens, fingerprint) = (tokens(text, is_mysql), of_bytes(text));
+        let tokens = tokens(text, is_mysql);
+        let fingerprint = of_bytes(text);
         let statements = tokens.split(|token| token == ";").filter(|tokens| !tokens.is_empty());
-        statements.map(|tokens| Self::of(tokens, fingerprint)).collect()
+        statements.map(|tokens| Self::classify(tokens, fingerprint)).collect()
     }
 
-    fn of(tokens: &[String], fingerprint: u64) -> Self {
+    fn classify(tokens: &[String], fingerprint: u64) -> Self {
         let mut words = tokens.iter().map(String::as_str).filter(|token| *token != "(");
         let kind = match words.next().unwrap_or_default() {
             "START" => "BEGIN",
             "END" => "COMMIT",
             "ABORT" => "ROLLBACK",
             "ROLLBACK" if words.any(|word| word == "TO") => "SAVEPOINT",
-            "WITH" => words.find_map(|word| among(CHANGES, word)).unwrap_or("SELECT"),
-            first => [CHANGES, OTHER_WRITES, READS].into_iter().find_map(|kinds| among(kinds, first)).unwrap_or("SQL"),
+            "WITH" => words.find_map(|word| find_word(CHANGES, word)).unwrap_or("SELECT"),
+            first => {
+                [CHANGES, OTHER_WRITES, READS].into_iter().find_map(|kinds| find_word(kinds, first)).unwrap_or("SQL")
+            }
         };
-        let has_effect = |pair: &[String]| {
-            pair[0] == "INTO" || pair[1] == "(" && pair[0] != "(" && among(HARMLESS, &pair[0]).is_none()
-        };
-        let may_write = among(READS, kind).is_none() || kind == "SELECT" && tokens.windows(2).any(has_effect);
-        // Generated names have digits.
-        let is_fixed = |token: &&String| {
-            !token.contains(|c: char| c.is_ascii_digit()) && among("NULL TRUE FALSE", token).is_none()
-        };
-        Self { kind, may_write, shape: hash_of_set(&tokens.iter().filter(is_fixed).cloned().collect()), fingerprint }
+        let may_write = find_word(READS, kind).is_none() || kind == "SELECT" && select_may_write(tokens);
+
+        // The shape leaves out values, and words with digits, since generated names have those.
+        let fixed_words = tokens.iter().filter(|token| {
+            !token.contains(|c: char| c.is_ascii_digit()) && find_word("NULL TRUE FALSE", token).is_none()
+        });
+        Self { kind, may_write, shape: hash_of_set(&fixed_words.cloned().collect()), fingerprint }
     }
 
-    /// Whether writes wait for a commit after it, if that was so before.
+    /// Whether there are uncommitted writes after this statement. `had_writes` is whether there were any before.
     pub fn leaves_writes(self, had_writes: bool) -> bool {
         !["COMMIT", "ROLLBACK"].contains(&self.kind) && (had_writes || self.may_write)
     }
@@ -79,7 +88,7 @@ impl Statement {
 }
 
 impl Transaction {
-    /// Takes the statements of one call, of which there is at least one.
+    /// Updates the transaction with the statements of one call, at least one, and describes that call.
     pub fn run(&mut self, statements: &[Statement]) -> Operation {
         let mut committed = None;
         let mut access = Access::Reads;
@@ -88,17 +97,21 @@ impl Transaction {
             match statement.kind {
                 "BEGIN" | "ROLLBACK" => *self = Self { has_begun: statement.kind == "BEGIN", ..Self::default() },
                 "COMMIT" => {
-                    let Self { staged, fingerprint: of_all, .. } = std::mem::take(self);
+                    // All commits look alike, so each is identified by the statements that it commits.
+                    let Self { staged, fingerprint: staged_fingerprint, .. } = std::mem::take(self);
                     committed.get_or_insert_with(Vec::new).extend(staged);
-                    fingerprint = of_all;
+                    fingerprint = staged_fingerprint;
                 }
                 _ => self.stage(*statement),
             }
             if statement.may_write {
+                // `Stages` is a write that a later call commits. The strongest access counts.
                 access = access.max(if self.has_begun { Access::Stages } else { Access::Writes });
             }
             fingerprint = mix(fingerprint, &[statement.fingerprint]);
         }
+
+        // The call is named after its statements that may write, or after all if none does.
         let all = committed.as_deref().unwrap_or(statements);
         let has_writes = all.iter().any(|statement| statement.may_write);
         let main = || all.iter().filter(|statement| statement.may_write == has_writes);
@@ -128,29 +141,36 @@ impl Transaction {
     }
 }
 
-fn among(words: &'static str, word: &str) -> Option<&'static str> {
+/// Whether a SELECT has INTO, or calls a function that is not known to only read.
+fn select_may_write(tokens: &[String]) -> bool {
+    tokens.windows(2).any(|pair| {
+        let is_call = pair[1] == "(" && pair[0] != "(";
+        pair[0] == "INTO" || is_call && find_word(READ_ONLY_WORDS, &pair[0]).is_none()
+    })
+}
+
+/// Finds a word in a list that is separated by spaces.
+fn find_word(words: &'static str, word: &str) -> Option<&'static str> {
     words.split(' ').find(|known| *known == word)
 }
 
-/// The words in capitals, `(` and `;`. Strings and comments are left out.
+/// Splits SQL into words, converted to capitals, and the signs `(` and `;`. Strings and comments are left out.
 fn tokens(mut rest: &[u8], is_mysql: bool) -> Vec<String> {
-    let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let mut tokens: Vec<String> = Vec::new();
     while !rest.is_empty() {
-        let through = |from: usize, end: &[u8]| {
-            memchr::memmem::find(&rest[from..], end).map_or(rest.len(), |at| from + at + end.len())
-        };
-        let word = 1 + rest[1..].iter().take_while(|byte| is_of_word(byte)).count();
+        // The length of the first byte with the word that follows it.
+        let word = 1 + rest[1..].iter().take_while(|byte| is_word_byte(byte)).count();
         let length = match rest {
-            [b'-', b'-', ..] => through(2, b"\n"),
-            [b'/', b'*', ..] => through(2, b"*/"),
-            [b'#', ..] if is_mysql => through(1, b"\n"),
+            [b'-', b'-', ..] => length_through(rest, 2, b"\n"),
+            [b'/', b'*', ..] => length_through(rest, 2, b"*/"),
+            [b'#', ..] if is_mysql => length_through(rest, 1, b"\n"),
             [b'E' | b'e', b'\'', ..] => 1 + quoted_length(&rest[1..], true),
             [b'\'', ..] => quoted_length(rest, is_mysql),
             [b'"', ..] if is_mysql => quoted_length(rest, true),
-            [b'$', ..] if !is_mysql && rest.get(word) == Some(&b'$') => through(word + 1, &rest[..=word]),
-            [first, ..] if is_of_word(first) || b"(;".contains(first) => {
-                let length = if is_of_word(first) { word } else { 1 };
+            // PostgreSQL's dollar quoting: $tag$ ... $tag$.
+            [b'$', ..] if !is_mysql && rest.get(word) == Some(&b'$') => length_through(rest, word + 1, &rest[..=word]),
+            [first, ..] if is_word_byte(first) || b"(;".contains(first) => {
+                let length = if is_word_byte(first) { word } else { 1 };
                 tokens.push(String::from_utf8_lossy(&rest[..length]).to_ascii_uppercase());
                 length
             }
@@ -159,4 +179,13 @@ fn tokens(mut rest: &[u8], is_mysql: bool) -> Vec<String> {
         rest = &rest[length..];
     }
     tokens
+}
+
+fn is_word_byte(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || *byte == b'_'
+}
+
+/// The length of `text` through the first `end` at or after `from`; all of it if there is none.
+fn length_through(text: &[u8], from: usize, end: &[u8]) -> usize {
+    memchr::memmem::find(&text[from..], end).map_or(text.len(), |at| from + at + end.len())
 }

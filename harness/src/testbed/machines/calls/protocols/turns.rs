@@ -254,7 +254,7 @@ impl Turns {
     /// Passes on the frames of HTTP/2 with the events of their streams. Returns the bytes that are none.
     fn read_streams<'b>(&mut self, side: usize, mut bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) -> &'b [u8] {
         while let (Protocol::Http2(http2), false) = (&mut self.protocol, bytes.is_empty()) {
-            match http2.take(side, bytes, pieces) {
+            match http2.feed(side, bytes, pieces) {
                 Some(count) => bytes = &bytes[count..],
                 None => self.protocol = Protocol::Unknown,
             }

@@ -16,14 +16,16 @@ const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 fn armed(fault: Value) -> Registry {
     let mut registry = Registry::default();
-    registry
-        .obey(1, CallOrder::Arm { fault: serde_json::from_value(fault).unwrap(), links: vec![(0, 1)], ports: vec![] });
+    registry.execute(
+        1,
+        CallOrder::Arm { fault: serde_json::from_value(fault).unwrap(), links: vec![(0, 1)], ports: vec![] },
+    );
     registry
 }
 
 fn send(relay: &mut Relay, side: usize, text: impl AsRef<[u8]>, registry: &mut Registry) {
     registry.now_ns += 1;
-    relay.take(side, text.as_ref(), registry);
+    relay.feed(side, text.as_ref(), registry);
     relay.advance(registry);
 }
 
@@ -42,7 +44,7 @@ fn recorded(registry: &mut Registry) -> Vec<Identity> {
 }
 
 fn evidence(registry: &mut Registry) -> Value {
-    registry.obey(1, CallOrder::Lift);
+    registry.execute(1, CallOrder::Lift);
     let Some(CallNotice::Ended { hit, .. }) = registry.take_notices().pop() else { return Value::Null };
     hit.map_or_else(|why| json!(why), |hit| json!(hit))
 }

@@ -1,0 +1,165 @@
+//! Tests which resets and late frames the router derives from the packets of a connection.
+
+use super::{Connections, ResetTarget, later};
+use crate::testbed::machines::packet::{Endpoint, IpVersion, PacketHeaders, Segment};
+
+const CLIENT: Endpoint = Endpoint { machine: 1, version: IpVersion::V4, port: 40_000 };
+const SERVER: Endpoint = Endpoint { machine: 0, version: IpVersion::V4, port: 80 };
+
+fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, expects: Option<u32>) -> PacketHeaders {
+    let segment = Segment {
+        sequence,
+        length,
+        expects,
+        opens: expects.is_none(),
+        resets: false,
+        finishes: false,
+        has_zero_window: false,
+    };
+    PacketHeaders { from, to, protocol: 6, segment: Some(segment) }
+}
+
+/// A connection over which the client has sent ten bytes.
+fn established() -> Connections {
+    let mut connections = Connections::default();
+    for packet in [
+        packet(CLIENT, SERVER, 100, 1, None),
+        packet(SERVER, CLIENT, u32::MAX, 1, Some(101)),
+        packet(CLIENT, SERVER, 101, 10, Some(0)),
+    ] {
+        assert!(connections.note(&packet, 0));
+        connections.passed(&packet);
+    }
+    connections
+}
+
+/// The receivers of resets, with their sequence numbers.
+fn resets(sent: &[(usize, Vec<u8>)]) -> Vec<(usize, u32)> {
+    let number = |frame: &[u8]| PacketHeaders::read(frame).and_then(|packet| packet.segment).unwrap();
+    sent.iter().map(|(to, frame)| (*to, number(frame).sequence)).collect()
+}
+
+#[test]
+fn each_end_is_reset_by_the_number_that_it_expects() {
+    for (target, expected) in [
+        (ResetTarget::Both, vec![(0, 111), (1, 0)]),
+        (ResetTarget::Accepter, vec![(0, 111)]),
+        (ResetTarget::Opener, vec![]),
+    ] {
+        let (sent, count) = established().reset_all(1, 0, target);
+        assert_eq!((resets(&sent), count), (expected.clone(), u64::from(!expected.is_empty())), "{target:?}");
+    }
+    assert_eq!(established().reset_all(0, 1, ResetTarget::Both).1, 0, "the server has opened none");
+}
+
+#[test]
+fn what_is_said_on_a_connection_that_was_reset_is_answered_by_a_reset_until_it_is_opened_anew() {
+    let mut connections = established();
+    connections.reset_all(1, 0, ResetTarget::Both);
+    let more = packet(CLIENT, SERVER, 111, 5, Some(7));
+    assert!(!connections.note(&more, 0));
+    let (sent, was_open) = connections.reset(&more);
+    assert_eq!((resets(&sent), was_open), (vec![(1, 7)], false));
+    assert!(connections.note(&packet(CLIENT, SERVER, 900, 1, None), 0));
+}
+
+#[test]
+fn the_last_packet_that_was_lost_is_late_unless_another_has_passed() {
+    let mut connections = established();
+    let (one, other) = (packet(CLIENT, SERVER, 111, 5, Some(0)), packet(CLIENT, SERVER, 116, 5, Some(0)));
+    connections.lost(&one, &[1]);
+    connections.lost(&other, &[2]);
+    assert_eq!(connections.late(0, 1), vec![]);
+    assert_eq!(connections.late(1, 0), vec![(0, vec![2])]);
+    assert_eq!(connections.late(1, 0), vec![], "once");
+    connections.lost(&one, &[1]);
+    connections.passed(&other);
+    assert_eq!(connections.late(1, 0), vec![]);
+}
+
+#[test]
+fn lost_data_is_late_whatever_its_size_and_whatever_acknowledgements_follow() {
+    let mut connections = established();
+    let (data, ack) = (packet(CLIENT, SERVER, 111, 60_000, Some(0)), packet(CLIENT, SERVER, 60_111, 0, Some(0)));
+    let frame = vec![1; 60_000];
+    connections.lost(&data, &frame);
+    connections.passed(&ack);
+    connections.lost(&ack, &[2]);
+    assert_eq!(connections.late(1, 0), [(0, frame), (0, vec![2])]);
+}
+
+#[test]
+fn ports_that_are_used_once_more_have_numbers_of_their_own() {
+    let mut connections = established();
+    let first = packet(CLIENT, SERVER, 50, 1, None);
+    connections.note(&first, 0);
+    connections.passed(&first);
+    let answer = packet(SERVER, CLIENT, 7, 1, Some(51));
+    connections.note(&answer, 0);
+    connections.passed(&answer);
+    let (sent, _) = connections.reset_all(1, 0, ResetTarget::Both);
+    assert_eq!(resets(&sent), [(0, 51), (1, 8)]);
+}
+
+#[test]
+fn a_machine_that_is_gone_has_no_connections() {
+    let mut connections = established();
+    connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+    connections.forget(0);
+    assert!(connections.all.is_empty());
+}
+
+#[test]
+fn an_idle_peer_gets_the_fin_that_was_lost_before_a_restart() {
+    let mut connections = established();
+    connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+    let mut fin = packet(SERVER, CLIENT, 0, 1, Some(111));
+    fin.segment.as_mut().unwrap().finishes = true;
+    connections.lost(&fin, &[7]);
+    connections.forget(0);
+    connections.forget(0);
+    assert_eq!(connections.late(0, 1), [(1, vec![7])]);
+
+    connections.lost(&fin, &[7]);
+    connections.forget_ends(0);
+    connections.forget(0);
+    assert!(connections.all.is_empty());
+}
+
+#[test]
+fn a_peer_is_reset_after_each_boot_until_a_reset_has_passed() {
+    let mut connections = established();
+    connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(110)));
+    connections.forget(0);
+    assert_eq!(connections.reset_all(1, 0, ResetTarget::Both).1, 0);
+    let sent = connections.resets_after_boot(0);
+    assert_eq!(sent, [super::reset(SERVER, CLIENT, 0, 111)]);
+    let answer = PacketHeaders::read(&sent[0]).unwrap();
+    connections.lost(&answer, &sent[0]);
+    connections.forget(0);
+    assert_eq!(connections.resets_after_boot(0), sent);
+    connections.passed(&answer);
+    connections.forget(0);
+    assert!(connections.all.is_empty());
+}
+
+#[test]
+fn a_window_probe_is_answered_after_a_boot_but_a_keepalive_is_not() {
+    for has_zero_window in [true, false] {
+        let mut connections = established();
+        let mut ack = packet(SERVER, CLIENT, 0, 0, Some(111));
+        ack.segment.as_mut().unwrap().has_zero_window = has_zero_window;
+        connections.passed(&ack);
+        connections.forget(0);
+        assert!(connections.resets_after_boot(0).is_empty());
+        connections.note(&packet(CLIENT, SERVER, 110, 0, Some(0)), 0);
+        assert_eq!(connections.resets_after_boot(0).len(), usize::from(has_zero_window));
+    }
+}
+
+#[test]
+fn numbers_begin_anew_behind_the_last() {
+    assert_eq!(later(Some(u32::MAX), Some(3)), Some(3));
+    assert_eq!(later(Some(3), Some(u32::MAX)), Some(3));
+    assert_eq!(later(None, Some(3)), Some(3));
+}
