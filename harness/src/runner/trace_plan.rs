@@ -1,17 +1,18 @@
-//! Concrete plans: a run on real processes, described frame by frame, so that virtual time can repeat it.
+//! Turns a run on real processes into a *concrete plan*, which fixes the outcome of every *frame* (a message between
+//! nodes), so that the deterministic executors can repeat the run in virtual time.
 //!
-//! The history has the times: when each request was sent, when each process was stopped and for how long, and the last line or
-//! frame of each killed node. The trace has every frame: each one that arrived gets its time of arrival, so every node receives
-//! its frames in the same order; each lost one is lost again. This replaces all link faults. Frames that a killed node had not
-//! sent by then are lost too.
+//! The history says when each request was sent, and when each process was paused or killed. The *trace* lists every
+//! frame. One that arrived gets its time of arrival, so every node receives its frames in the same order, and a lost
+//! one is lost again. Each such rule is a [`Bite`], and one fault with all of them replaces the plan's link faults.
+//! Frames that a killed node had not sent are lost too.
 //!
-//! Some details are in neither file: the order in which a node's threads read two connections, and the input that a node had
-//! read but not yet answered when it was killed. So a concrete plan is only an attempt, and `replay` reports its result.
+//! Some details are in neither file: the order in which a node's threads read two connections, and the input that a
+//! node had read but not yet answered when it was killed. So a concrete plan is only an attempt, and `replay` reports
+//! its result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 
-use serde::Deserialize;
 use temblor_checkers::faults::evidence::{self, PauseEvidence};
 use temblor_checkers::faults::{Effect, FaultChange, FaultTimeline};
 use temblor_checkers::op::{Event, Kind as Stage, Op, Process};
@@ -20,6 +21,7 @@ use temblor_workloads::plan::{Anchor, Bite, Fault, Kind, Link, Operation, Plan, 
 use temblor_workloads::shrink::Moments as Timetable;
 
 use crate::run::nemesis::fault_ids;
+use crate::store::trace::{LineReader, TraceLine};
 
 /// The longest line of a trace that temblor writes, in bytes.
 const LINE_MAX: u64 = 1 << 20;
@@ -33,33 +35,52 @@ struct Moments {
     faults: BTreeMap<u64, (u64, Option<u64>)>,
     /// When each node was killed, ns.
     deaths: BTreeMap<String, u64>,
-    /// How many deliveries each node reported, and when the last, ns.
+    /// For each node: how many deliveries it reported before its first exit, and the time of the last, in ns.
     deliveries: BTreeMap<String, (u64, u64)>,
+    /// The nodes that have exited at least once.
+    exited: BTreeSet<String>,
     /// When all faults ended, in ns.
     healed_ns: u64,
 }
 
 /// One frame of the trace.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug)]
 struct Frame {
-    #[serde(rename = "in")]
     sent_ns: u64,
-    #[serde(rename = "out")]
+    /// `None` for a lost frame.
     arrived_ns: Option<u64>,
     from: String,
     to: String,
+    /// The name of the frame, such as `relay/17`. Retransmissions share it.
     key: String,
-    what: String,
+    /// Whether a fault made this frame as a second copy, so that no node sent it.
+    is_duplicate: bool,
+}
+
+impl Frame {
+    fn parse(line: &[u8]) -> Option<Self> {
+        let line: TraceLine<'_> = TraceLine::parse(line)?;
+        Some(Self {
+            sent_ns: line.sent_ns.number()?,
+            arrived_ns: line.arrived_ns.nullable_number()?,
+            from: line.from.text()?.to_owned(),
+            to: line.to.text()?.to_owned(),
+            key: line.key.text()?.to_owned(),
+            is_duplicate: line.outcome.text()? == "doubled",
+        })
+    }
 }
 
 /// The concrete plan of a run, from its `plan`, its history and its trace. `begin_ns` is when its main phase began.
 ///
 /// # Errors
-/// The history is none, or the trace can't be read.
+/// The history is invalid, or the trace can't be read.
 pub fn concrete(plan: &Plan, begin_ns: u64, history: impl Read, trace: impl Read) -> anyhow::Result<Plan> {
-    let moments = moments(history)?;
-    let frames = frames(trace, moments.healed_ns)?;
+    let moments = read_moments(history)?;
+    let frames = read_frames(trace, moments.healed_ns)?;
+    // A plan counts in us from the main phase, which begins after the nodes have started.
     let us = |at_ns: u64| at_ns.saturating_sub(begin_ns) / 1_000;
+    // Keep the requests that were sent, at the times at which they were.
     let operations = plan.operations.iter().filter_map(|operation| {
         let asked_ns = moments.requests.get(&operation.number)?;
         Some(Operation { when: When::AtUs(us(*asked_ns)), ..operation.clone() })
@@ -74,45 +95,55 @@ pub fn concrete(plan: &Plan, begin_ns: u64, history: impl Read, trace: impl Read
         When::AtUs(at_us) => at_us,
         When::After(_) => u64::MAX,
     });
-    concrete.faults.retain_mut(|fault| stays(fault, &moments, &frames, us));
-    let bites = Kind::Bites { frames: bites(&frames, us), silent: moments.deaths.keys().cloned().collect() };
-    let id = fault_ids::unused(plan, 0);
-    concrete.faults.push(Fault { id, when: When::AtUs(0), for_us: None, on: None, fault: bites });
+    // Keep the process faults, and replace all others by the outcomes of the frames.
+    concrete.faults.retain_mut(|fault| pin_process_fault(fault, &moments, &frames, us));
+    let killed_nodes = moments.deaths.keys().cloned().collect();
+    concrete.faults.push(fault_with_rules(plan, frame_rules(&frames, us), killed_nodes));
     Ok(concrete)
 }
 
-/// The same plan, but with the effects of its link faults in virtual time listed frame by frame; `None` if there were none. A
-/// frame that took longer than `usual_ns` was delayed, or was behind a delayed one.
+/// Replaces the link faults of a plan by their effects in a run in virtual time, frame by frame; `None` if there were
+/// none. A frame that took longer than `usual_ns` was delayed, or was behind a delayed one.
 ///
 /// # Errors
 /// The trace can't be read.
 pub fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<Option<Plan>> {
-    let frames = frames(trace, u64::MAX)?;
-    let mut bites = bites(&frames, |at_ns| at_ns / 1_000);
-    for (bite, frame) in bites.iter_mut().zip(&frames) {
-        if let (PlannedFate::AtUs(_), Some(arrived_ns)) = (bite.fate, frame.arrived_ns) {
-            bite.fate = PlannedFate::LateUs((arrived_ns - frame.sent_ns) / 1_000);
+    let frames = read_frames(trace, u64::MAX)?;
+    // Turn times of arrival into delays, and drop the rules for frames that were on time.
+    let mut rules = frame_rules(&frames, |at_ns| at_ns / 1_000);
+    for (rule, frame) in rules.iter_mut().zip(&frames) {
+        if let (PlannedFate::AtUs(_), Some(arrived_ns)) = (rule.fate, frame.arrived_ns) {
+            rule.fate = PlannedFate::LateUs((arrived_ns - frame.sent_ns) / 1_000);
         }
     }
-    bites.retain(|bite| !matches!(bite.fate, PlannedFate::LateUs(late_us) if late_us <= usual_ns / 1_000));
-    let is_of_processes = |kind: &Kind| kind.ends_lives() || matches!(kind, Kind::Pause { .. } | Kind::Stutter { .. });
+    rules.retain(|rule| !matches!(rule.fate, PlannedFate::LateUs(late_us) if late_us <= usual_ns / 1_000));
+
     let mut concrete = plan.clone();
-    concrete.faults.retain(|fault| is_of_processes(&fault.fault));
-    if bites.is_empty() || concrete.faults.len() == plan.faults.len() {
+    concrete.faults.retain(|fault| kills_or_pauses(&fault.fault));
+    if rules.is_empty() || concrete.faults.len() == plan.faults.len() {
         return Ok(None);
     }
-    let id = fault_ids::unused(plan, 0);
-    let fault = Kind::Bites { frames: bites, silent: Vec::new() };
-    concrete.faults.push(Fault { id, when: When::AtUs(0), for_us: None, on: None, fault });
+
+    concrete.faults.push(fault_with_rules(plan, rules, Vec::new()));
     Ok(Some(concrete))
+}
+
+fn kills_or_pauses(kind: &Kind) -> bool {
+    kind.ends_lives() || matches!(kind, Kind::Pause { .. } | Kind::Stutter { .. })
+}
+
+/// A fault that applies `rules` throughout the run. The `silent` nodes lose every frame that has no rule.
+fn fault_with_rules(plan: &Plan, rules: Vec<Bite>, silent: Vec<String>) -> Fault {
+    let fault = Kind::Bites { frames: rules, silent };
+    Fault { id: fault_ids::unused(plan, 0), when: When::AtUs(0), for_us: None, on: None, fault }
 }
 
 /// The times of the requests and faults of a run in virtual time.
 ///
 /// # Errors
-/// The history is none.
+/// The history is invalid.
 pub fn came_about(history: impl Read) -> Result<Timetable, HistoryError> {
-    let Moments { requests, faults, .. } = moments(history)?;
+    let Moments { requests, faults, .. } = read_moments(history)?;
     Ok(Timetable {
         requests: requests.into_iter().map(|(message, asked_ns)| (message, asked_ns / 1_000)).collect(),
         faults: faults
@@ -122,20 +153,21 @@ pub fn came_about(history: impl Read) -> Result<Timetable, HistoryError> {
     })
 }
 
-/// Sets a process fault to its actual course. Returns whether it is such a fault and took place.
-fn stays(fault: &mut Fault, moments: &Moments, frames: &[Frame], us: impl Fn(u64) -> u64) -> bool {
+/// Gives a kill or pause the times that it had in the run. Returns false for other faults, and if it never began.
+fn pin_process_fault(fault: &mut Fault, moments: &Moments, frames: &[Frame], us: impl Fn(u64) -> u64) -> bool {
     let Some((began_ns, ended_ns)) = moments.faults.get(&fault.id.into()) else { return false };
     let comes_back = fault.for_us.is_some();
+
     match &mut fault.fault {
         Kind::Kill { node } if !comes_back => match moments.deaths.get(node) {
-            Some(killed_ns) => fault.when = last_sign(node, moments, frames, us(*killed_ns)),
+            Some(killed_ns) => fault.when = kill_trigger(node, moments, frames, us(*killed_ns)),
             None => return false,
         },
         Kind::Pause { .. } | Kind::Stutter { .. } => {
             fault.when = When::AtUs(us(*began_ns));
             fault.for_us = ended_ns.map(|ended_ns| ended_ns.saturating_sub(*began_ns) / 1_000);
         }
-        // Its course is fixed; only its beginning depends on the run.
+        // Any other fault that kills nodes has a fixed course; only its beginning depends on the run.
         kind if kind.ends_lives() => {
             if !fault.when.needs_virtual_time() {
                 fault.when = When::AtUs(us(*began_ns));
@@ -146,17 +178,18 @@ fn stays(fault: &mut Fault, moments: &Moments, frames: &[Frame], us: impl Fn(u64
     true
 }
 
-/// The last sign of a killed node: a delivery, a frame, or just the time.
-fn last_sign(node: &str, moments: &Moments, frames: &[Frame], killed_us: u64) -> When {
+/// The trigger that repeats a kill: the node's last delivery or frame, whichever is later, or else the time.
+fn kill_trigger(node: &str, moments: &Moments, frames: &[Frame], killed_us: u64) -> When {
     let delivered = moments.deliveries.get(node).copied();
-    let sent = frames.iter().filter(|frame| frame.from == node && frame.what != "doubled").max_by_key(|f| f.sent_ns);
+    let sent = frames.iter().filter(|frame| frame.from == node && !frame.is_duplicate).max_by_key(|f| f.sent_ns);
+
     let seen = match (delivered, sent) {
         (Some((count, delivered_ns)), sent) if sent.is_none_or(|frame| frame.sent_ns <= delivered_ns) => {
             Seen::Deliveries { node: node.to_owned(), count }
         }
         (_, Some(last)) => {
-            let same = |frame: &&Frame| frame.from == node && frame.to == last.to && frame.key == last.key;
-            let nth = frames.iter().filter(same).filter(|frame| frame.what != "doubled").count() as u64;
+            let on_link = frames.iter().filter(|frame| frame.from == node && frame.to == last.to);
+            let nth = on_link.filter(|frame| frame.key == last.key && !frame.is_duplicate).count() as u64;
             Seen::Frame { from: node.to_owned(), to: last.to.clone(), key: last.key.clone(), nth }
         }
         (_, None) => return When::AtUs(killed_us),
@@ -164,84 +197,96 @@ fn last_sign(node: &str, moments: &Moments, frames: &[Frame], killed_us: u64) ->
     When::After(Anchor { seen, delay_us: 0 })
 }
 
-/// The fate of each frame. No two frames reach a node in the same microsecond, to keep their order.
-fn bites(frames: &[Frame], us: impl Fn(u64) -> u64) -> Vec<Bite> {
-    let mut seen: BTreeMap<(&str, &str, &str), u32> = BTreeMap::new();
-    let mut arrivals: BTreeMap<(&str, u64, usize), ()> = BTreeMap::new();
-    let mut bites = Vec::with_capacity(frames.len());
+/// One rule for each frame, which repeats its outcome. `us` converts a time of the run to one of the plan.
+fn frame_rules(frames: &[Frame], us: impl Fn(u64) -> u64) -> Vec<Bite> {
+    let mut sent_counts: BTreeMap<(&str, &str, &str), u32> = BTreeMap::new();
+    // The receiver, the time of arrival and the position of the rule, sorted in that order.
+    let mut arrivals: BTreeSet<(&str, u64, usize)> = BTreeSet::new();
+    let mut rules = Vec::with_capacity(frames.len());
     for frame in frames {
-        let nth = seen.entry((&frame.from, &frame.to, &frame.key)).or_default();
-        let link: Link = (frame.from.clone(), frame.to.clone());
-        let fate = match frame.arrived_ns {
-            _ if frame.what == "doubled" => PlannedFate::Doubled,
+        // A rule identifies its frame as the nth with that key on the link. A duplicate refers to its original.
+        let nth = sent_counts.entry((&frame.from, &frame.to, &frame.key)).or_default();
+        if !frame.is_duplicate {
+            *nth += 1;
+        }
+
+        let outcome = match frame.arrived_ns {
+            _ if frame.is_duplicate => PlannedFate::Doubled,
             Some(arrived_ns) => {
-                arrivals.insert((&frame.to, arrived_ns, bites.len()), ());
+                arrivals.insert((&frame.to, arrived_ns, rules.len()));
                 PlannedFate::AtUs(us(arrived_ns))
             }
             None => PlannedFate::Lost,
         };
-        *nth += u32::from(frame.what != "doubled");
-        bites.push(Bite { link, key: frame.key.clone(), nth: (*nth).max(1), fate });
+        let link: Link = (frame.from.clone(), frame.to.clone());
+        rules.push(Bite { link, key: frame.key.clone(), nth: (*nth).max(1), fate: outcome });
     }
-    let mut last: BTreeMap<&str, u64> = BTreeMap::new();
-    for (to, _, at) in arrivals.into_keys() {
-        if let (PlannedFate::AtUs(at_us), earliest_us) = (&mut bites[at].fate, last.entry(to).or_default()) {
+
+    // Spread out the frames that reach a node in the same microsecond, to keep their order.
+    let mut next_free_us: BTreeMap<&str, u64> = BTreeMap::new();
+    for (to, _, at) in arrivals {
+        let earliest_us = next_free_us.entry(to).or_default();
+        if let PlannedFate::AtUs(at_us) = &mut rules[at].fate {
             *at_us = (*at_us).max(*earliest_us);
             *earliest_us = *at_us + 1;
         }
     }
-    bites
+    rules
 }
 
-/// The frames that reached the proxy before the heal, in their order.
-fn frames(trace: impl Read, until_ns: u64) -> std::io::Result<Vec<Frame>> {
-    let (mut trace, mut frames, mut line) = (BufReader::new(trace), Vec::new(), Vec::new());
-    loop {
-        line.clear();
-        if trace.by_ref().take(LINE_MAX).read_until(b'\n', &mut line)? == 0 {
-            frames.sort_by_key(|frame: &Frame| frame.sent_ns);
-            return Ok(frames);
-        }
-        // The first line has the format, and the last one may be incomplete.
-        if let Ok(frame) = serde_json::from_slice::<Frame>(&line)
+/// The frames that were sent before `until_ns`, oldest first.
+fn read_frames(trace: impl Read, until_ns: u64) -> std::io::Result<Vec<Frame>> {
+    let mut reader = LineReader::new(trace, LINE_MAX);
+    let mut frames = Vec::new();
+    while let Some(line) = reader.next_line()? {
+        // Lines that don't parse are skipped: the first has the format, and the last may be incomplete.
+        if let Some(frame) = Frame::parse(line)
             && frame.sent_ns < until_ns
         {
             frames.push(frame);
         }
     }
+
+    frames.sort_by_key(|frame| frame.sent_ns);
+    Ok(frames)
 }
 
-fn moments(history: impl Read) -> Result<Moments, HistoryError> {
-    let (mut reader, mut moments) = (Reader::new(history), Moments { healed_ns: u64::MAX, ..Moments::default() });
-    let (mut last_ns, mut over) = (0, BTreeSet::new());
+fn read_moments(history: impl Read) -> Result<Moments, HistoryError> {
+    let mut reader = Reader::new(history);
+    let mut moments = Moments { healed_ns: u64::MAX, ..Moments::default() };
+    let mut last_ns = 0;
     let mut timeline = FaultTimeline::default();
+
     while let Some(op) = reader.next()? {
         last_ns = op.time;
         let name = match op.process {
             Process::Node(node) => Some(reader.names().name(node).to_owned()),
             _ => None,
         };
-        moments.take(&op, name, &mut over);
+        moments.record(&op, name);
         for change in timeline.observe(&op, reader.names()) {
             moments.follow_fault(change, &op);
         }
     }
+    // Without a heal, the faults lasted until just after the last op.
     moments.healed_ns = moments.healed_ns.min(last_ns.saturating_add(1));
     Ok(moments)
 }
 
 impl Moments {
-    fn take(&mut self, op: &Op, node: Option<String>, over: &mut BTreeSet<String>) {
+    /// Records a request, a delivery, an exit or the heal. `node` is the op's process, if that is a node.
+    fn record(&mut self, op: &Op, node: Option<String>) {
         match (&op.event, node) {
             (Event::Request { message, .. }, _) if op.kind == Stage::Invoke => {
                 self.requests.entry(*message).or_insert(op.time);
             }
-            (Event::Deliver { .. }, Some(node)) if !over.contains(&node) => {
+            (Event::Deliver { .. }, Some(node)) if !self.exited.contains(&node) => {
                 let (count, last_ns) = self.deliveries.entry(node).or_default();
-                (*count, *last_ns) = (*count + 1, op.time);
+                *count += 1;
+                *last_ns = op.time;
             }
             (Event::Other(other), Some(node)) if other.f == "exit" => {
-                over.insert(node.clone());
+                self.exited.insert(node.clone());
                 // Faults that end after the heal end with the run.
                 if self.healed_ns == u64::MAX {
                     self.deaths.insert(node, op.time);

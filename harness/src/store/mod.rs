@@ -25,3 +25,4 @@ pub(crate) mod shrunk;
 pub(crate) mod sparse;
 pub(crate) mod test_cases;
 pub(crate) mod test_output;
+pub(crate) mod trace;

@@ -1,14 +1,16 @@
-//! The frames that carried the messages of a witness, from the trace `messages.jsonl`.
+//! Finds the *frames* (messages between nodes) that carried the broadcast messages of a *witness*, the few ops that
+//! prove a violation. The diagram draws them as arrows. They come from the *trace*, which temblor's proxy writes.
 //!
-//! A frame belongs to a message if its key ends with the message's number (`relay/17`) and it is not an acknowledgement
-//! (`ack/relay/17`). If no frame has such a key, the diagram shows the [traffic](super::traffic) instead.
+//! A sender names each frame with a *key*. A frame belongs to a message if its key ends with the message's number
+//! (`relay/17`) and it is not an acknowledgement (`ack/relay/17`). If no frame has such a key, the diagram shows the
+//! [traffic](super::traffic) instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt as _;
 
-use serde::Deserialize;
+use crate::store::trace::{LineReader, TraceLine, peek_key, peek_sent_ns};
 
 /// The most arrived frames to keep for each message and receiver.
 const KEPT: usize = 64;
@@ -16,7 +18,7 @@ const KEPT: usize = 64;
 const LINE_MAX: u64 = 1 << 16;
 /// The precision of a search in a trace, in bytes: a few lines.
 const NEAR: u64 = 1 << 16;
-/// How far to read the trace after the last step, in ns: its lines are in the order in which the frames arrived or were lost.
+/// How far to read beyond the times of interest, in ns: lines are ordered by arrival or loss, not by sending.
 const SLACK_NS: u64 = 1_000_000_000;
 /// How long a process may take from a fatal frame to its exit, in ns.
 const DYING_NS: u64 = 50_000_000;
@@ -43,17 +45,17 @@ pub struct TracedFrame {
     pub to: usize,
     /// The frame's key.
     pub key: String,
-    /// When it reached the proxy, ns.
+    /// When the frame reached the proxy, in ns.
     pub sent: u64,
-    /// When it left the proxy, in ns; `None` for a lost frame.
+    /// When the frame left the proxy, in ns; `None` if it was lost.
     pub arrived: Option<u64>,
-    /// What became of it: `passed`, `dropped`, `held`, `delayed`, `doubled`, `down`, `reset`.
+    /// The outcome: `passed`, `dropped`, `held`, `delayed`, `doubled`, `down` or `reset`.
     pub fate: String,
     /// The number of the responsible fault in the history.
     pub fault: Option<u64>,
-    /// Its length.
+    /// The length of the frame.
     pub bytes: u64,
-    /// The beginning of its body; empty if it has a key of its own.
+    /// The beginning of the body; empty if the sender gave the frame a key.
     pub body: String,
 }
 
@@ -68,19 +70,19 @@ pub struct Lost {
     pub last: u64,
 }
 
-/// What was found.
+/// The frames that a search of the trace has found.
 #[derive(Clone, Debug, Default)]
 pub struct Frames {
-    /// By message and receiver, in the order of the trace.
+    /// The frames that arrived, by message and receiver, in the order of the trace.
     pub arrived: BTreeMap<(u64, usize), Vec<TracedFrame>>,
-    /// By message and receiver.
+    /// The frames that were lost, by message and receiver.
     pub lost: BTreeMap<(u64, usize), Vec<Lost>>,
-    /// For each of [`Sought::last_before`].
+    /// The frame that was found for each entry of [`Sought::last_before`].
     pub last_before: Vec<Option<TracedFrame>>,
 }
 
 /// The steps whose one number is a term, a ballot, a view or an epoch, and not a message.
-const OF_TERMS: &[&str] = &[
+const TERM_STEPS: &[&str] = &[
     "request-vote",
     "vote",
     "request-pre-vote",
@@ -117,92 +119,65 @@ enum Carried {
     Step,
 }
 
-#[derive(Deserialize)]
-struct Line<'a> {
-    #[serde(rename = "in")]
-    sent: u64,
-    #[serde(rename = "out")]
-    arrived: Option<u64>,
-    from: &'a str,
-    to: &'a str,
-    key: &'a str,
-    what: &'a str,
-    fault: Option<u64>,
-    #[serde(default)]
-    bytes: u64,
-    #[serde(default)]
-    body: String,
-}
-
 /// Reads a trace; `nodes` are the names in the history. Skips all lines that are not frames between these nodes.
 pub fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<Frames> {
     let names: BTreeMap<&str, usize> = nodes.iter().enumerate().map(|(at, name)| (name.as_str(), at)).collect();
     let mut frames = Frames { last_before: vec![None; sought.last_before.len()], ..Frames::default() };
-    let mut input = BufReader::with_capacity(1 << 18, input);
-    let mut line = Vec::new();
-    loop {
-        line.clear();
-        if input.by_ref().take(LINE_MAX).read_until(b'\n', &mut line)? == 0 {
-            return Ok(frames);
+    let mut reader = LineReader::new(input, LINE_MAX);
+    while let Some(line) = reader.next_line()? {
+        if peek_sent_ns(line).is_some_and(|sent| sent > sought.until.saturating_add(SLACK_NS)) {
+            break;
         }
-        if sent_of(&line).is_some_and(|sent| sent > sought.until.saturating_add(SLACK_NS)) {
-            return Ok(frames);
-        }
-        let matters = |carried: &Carried| match carried {
-            Carried::Message(message) | Carried::Acknowledgement(message) => sought.messages.contains(message),
-            Carried::Step => false,
-        };
-        let carried = carried_by(&line).filter(matters);
+
+        // Most lines are about other messages, and their keys show that without a full parse.
+        let carried = peek_key(line).and_then(Carried::of_key).filter(|carried| carried.concerns(&sought.messages));
         if carried.is_none() && sought.last_before.is_empty() {
             continue;
         }
-        let Ok(parsed) = serde_json::from_slice::<Line<'_>>(&line) else { continue };
-        let (Some(from), Some(to)) = (names.get(parsed.from), names.get(parsed.to)) else { continue };
-        let frame = parsed.into_frame(*from, *to);
-        frames.note_last(&frame, sought);
+
+        let Some(frame) = parse_frame(line, |name| names.get(name).copied()) else { continue };
+        frames.update_last_before(&frame, sought);
         match carried {
-            Some(Carried::Message(message)) => frames.note(frame, message),
+            Some(Carried::Message(message)) => frames.record(frame, message),
             Some(Carried::Acknowledgement(message)) if sought.acknowledgements && frame.arrived.is_none() => {
-                frames.note(frame, message);
+                frames.record(frame, message);
             }
             _ => {}
         }
     }
+    Ok(frames)
 }
 
-/// Passes on every frame between these nodes, in the order of the trace, until `take` returns false.
+/// Passes on every frame between these nodes, in the order of the trace, until `visit` returns false.
 ///
 /// # Errors
 /// The trace can't be read.
-pub fn each(input: impl Read, nodes: &[String], mut take: impl FnMut(TracedFrame) -> bool) -> io::Result<()> {
-    let mut input = BufReader::with_capacity(1 << 18, input);
-    let mut line = Vec::new();
-    let node = |name: &str| nodes.iter().position(|node| node == name);
-    while input.by_ref().take(LINE_MAX).read_until(b'\n', &mut line)? > 0 {
-        let frame = serde_json::from_slice::<Line<'_>>(&line).ok().and_then(|parsed| {
-            let (from, to) = (node(parsed.from)?, node(parsed.to)?);
-            Some(parsed.into_frame(from, to))
-        });
-        if frame.is_some_and(|frame| !take(frame)) {
+pub fn each(input: impl Read, nodes: &[String], mut visit: impl FnMut(TracedFrame) -> bool) -> io::Result<()> {
+    let mut reader = LineReader::new(input, LINE_MAX);
+    while let Some(line) = reader.next_line()? {
+        let Some(frame) = parse_frame(line, |name| nodes.iter().position(|node| node == name)) else { continue };
+        if !visit(frame) {
             break;
         }
-        line.clear();
     }
     Ok(())
 }
 
-/// The position in a trace of the first frames from this time on, in ns. The lines are almost in the order of time.
+/// The byte offset at which to start reading for the frames from this time on, in ns. The lines are almost in the order
+/// of time, so this is a binary search.
 ///
 /// # Errors
 /// The file can't be read.
 pub fn begin(file: &File, from: u64) -> io::Result<u64> {
     let from = from.saturating_sub(SLACK_NS);
-    let (mut low, mut high) = (0, file.metadata()?.len());
+    let mut low = 0;
+    let mut high = file.metadata()?.len();
+
     // All lines before `low` are older.
     while high - low > NEAR {
         let middle = low + (high - low) / 2;
-        match known_at(file, middle)? {
-            Some((line, known)) if known < from => low = line,
+        match first_line_from(file, middle)? {
+            Some((line, ended_ns)) if ended_ns < from => low = line,
             _ => high = middle,
         }
     }
@@ -210,76 +185,80 @@ pub fn begin(file: &File, from: u64) -> io::Result<u64> {
 }
 
 /// The first line from a position on: where it begins, and when its frame arrived or was lost, in ns.
-fn known_at(file: &File, place: u64) -> io::Result<Option<(u64, u64)>> {
+fn first_line_from(file: &File, place: u64) -> io::Result<Option<(u64, u64)>> {
     let mut bytes = vec![0; NEAR as usize];
     let count = file.read_at(&mut bytes, place)?;
     let begins = if place == 0 { Some(0) } else { memchr::memchr(b'\n', &bytes[..count]).map(|at| at + 1) };
     let Some(begins) = begins else { return Ok(None) };
-    let line = &bytes[begins..count];
-    let known = line.split(|byte| *byte == b'\n').find_map(|line| {
-        let parsed: Line<'_> = serde_json::from_slice(line).ok()?;
-        Some(parsed.arrived.unwrap_or(parsed.sent).max(parsed.sent))
-    });
-    Ok(known.map(|known| (place + begins as u64, known)))
+    // Only the times matter here, so any node's name is accepted.
+    let frame = bytes[begins..count].split(|byte| *byte == b'\n').find_map(|line| parse_frame(line, |_| Some(0)));
+    Ok(frame.map(|frame| (place + begins as u64, frame.arrived.unwrap_or(frame.sent).max(frame.sent))))
 }
 
-/// When the frame of a line reached the proxy, without parsing the whole line.
-fn sent_of(line: &[u8]) -> Option<u64> {
-    let number = line.strip_prefix(b"{\"in\":")?;
-    let digits = number.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    std::str::from_utf8(&number[..digits]).ok()?.parse().ok()
-}
-
-/// The content of a frame according to its key, without parsing the whole line.
-fn carried_by(line: &[u8]) -> Option<Carried> {
-    const KEY: &[u8] = b"\"key\":\"";
-    let key = &line[memchr::memmem::find(line, KEY)? + KEY.len()..];
-    let key = &key[..memchr::memchr(b'"', key)?];
-    Carried::of_key(std::str::from_utf8(key).ok()?)
+/// Parses a line of the trace; `None` if it is damaged, or names a node that `find_node` doesn't know.
+fn parse_frame(line: &[u8], find_node: impl Fn(&str) -> Option<usize>) -> Option<TracedFrame> {
+    let line = TraceLine::<String>::parse(line)?;
+    Some(TracedFrame {
+        from: find_node(line.from.plain_text()?)?,
+        to: find_node(line.to.plain_text()?)?,
+        key: line.key.plain_text()?.to_owned(),
+        sent: line.sent_ns.number()?,
+        arrived: line.arrived_ns.nullable_number()?,
+        fate: line.outcome.plain_text()?.to_owned(),
+        fault: line.fault.nullable_number()?,
+        bytes: line.bytes.number_or_zero()?,
+        body: line.body,
+    })
 }
 
 impl Carried {
     fn of_key(key: &str) -> Option<Self> {
         let (step, number) = key.rsplit_once('/')?;
         let number = number.parse().ok()?;
-        // A term and an index are two numbers.
-        if OF_TERMS.contains(&step) || step.split('/').any(|part| part.parse::<u64>().is_ok()) {
+        // A key with two numbers has a term and a log index, so it names no message either.
+        if TERM_STEPS.contains(&step) || step.split('/').any(|part| part.parse::<u64>().is_ok()) {
             return Some(Carried::Step);
         }
         let acknowledges = step.split('/').any(|part| part == "ack");
         Some(if acknowledges { Carried::Acknowledgement(number) } else { Carried::Message(number) })
     }
-}
-
-impl Line<'_> {
-    fn into_frame(self, from: usize, to: usize) -> TracedFrame {
-        let (key, fate) = (self.key.to_owned(), self.what.to_owned());
-        TracedFrame {
-            from,
-            to,
-            key,
-            sent: self.sent,
-            arrived: self.arrived,
-            fate,
-            fault: self.fault,
-            bytes: self.bytes,
-            body: self.body,
+    fn concerns(self, messages: &BTreeSet<u64>) -> bool {
+        match self {
+            Self::Message(message) | Self::Acknowledgement(message) => messages.contains(&message),
+            Self::Step => false,
         }
     }
 }
 
 impl TracedFrame {
-    /// The message or value that its key names.
+    /// The message or value that the frame's key names.
     pub fn message(&self) -> Option<u64> {
         match Carried::of_key(&self.key)? {
             Carried::Message(message) => Some(message),
             Carried::Acknowledgement(_) | Carried::Step => None,
         }
     }
+    /// Whether two lost frames have the same sender, content and reason.
+    fn is_same_loss(&self, other: &Self) -> bool {
+        self.from == other.from
+            && Carried::of_key(&self.key) == Carried::of_key(&other.key)
+            && self.fate == other.fate
+            && self.fault == other.fault
+    }
+
+    /// How likely this frame is to have caused what its receiver did at `time`; greater is likelier.
+    ///
+    /// An arrival at that very time is best. Next comes a recent frame that a fault touched, because a real process
+    /// takes a moment to die. Otherwise the latest arrival wins.
+    fn suspicion(&self, time: u64) -> impl Ord {
+        let was_just_hit = self.fault.is_some() && self.arrived >= Some(time.saturating_sub(DYING_NS));
+        (self.arrived == Some(time), was_just_hit, self.arrived)
+    }
 }
 
 impl Frames {
-    fn note(&mut self, frame: TracedFrame, message: u64) {
+    /// Records a frame that carried or acknowledged `message`.
+    fn record(&mut self, frame: TracedFrame, message: u64) {
         let place = (message, frame.to);
         if frame.arrived.is_some() {
             let arrived = self.arrived.entry(place).or_default();
@@ -288,10 +267,9 @@ impl Frames {
             }
             return;
         }
-        let kind = |frame: &TracedFrame| (frame.from, Carried::of_key(&frame.key), frame.fate.clone(), frame.fault);
-        let alike = |lost: &&mut Lost| kind(&lost.first) == kind(&frame);
+
         let lost = self.lost.entry(place).or_default();
-        match lost.iter_mut().find(alike) {
+        match lost.iter_mut().find(|lost| lost.first.is_same_loss(&frame)) {
             Some(lost) => {
                 lost.count += 1;
                 lost.last = frame.sent;
@@ -300,15 +278,12 @@ impl Frames {
         }
     }
 
-    fn note_last(&mut self, frame: &TracedFrame, sought: &Sought) {
+    /// Puts a frame into each entry of `last_before` for which it is the best candidate so far.
+    fn update_last_before(&mut self, frame: &TracedFrame, sought: &Sought) {
         let Some(arrived) = frame.arrived else { return };
         for ((node, before), last) in sought.last_before.iter().zip(&mut self.last_before) {
-            // A real process takes a moment to die, so a frame that a fault touched just before is more suspect than the last one.
-            let is_suspect =
-                |frame: &TracedFrame| frame.fault.is_some() && frame.arrived >= Some(before.saturating_sub(DYING_NS));
-            let weight = |frame: &TracedFrame| (frame.arrived == Some(*before), is_suspect(frame), frame.arrived);
-            let later = last.as_ref().is_none_or(|last| weight(last) <= weight(frame));
-            if *node == frame.to && arrived <= *before && later {
+            let is_candidate = *node == frame.to && arrived <= *before;
+            if is_candidate && last.as_ref().is_none_or(|last| last.suspicion(*before) <= frame.suspicion(*before)) {
                 *last = Some(frame.clone());
             }
         }

@@ -1,18 +1,19 @@
-//! The whole trace inside the page: the original lines of `history.jsonl` and `messages.jsonl`, compressed.
+//! Packs the whole run into the HTML report, for its viewer: the original lines of `history.jsonl` (ops) and
+//! `messages.jsonl` (*frames*, the messages between nodes), compressed.
 //!
-//! A run may have millions of lines, but a page should open quickly. So a long trace is sampled: every k-th line, plus all
+//! A run may have millions of lines, but a page must open quickly. So a long run is sampled: every k-th line, plus all
 //! lines around the violation, all faults, and all starts and ends of nodes. The page says so.
 //!
-//! The compressed text has the lines of the history, then `=`, then those of the messages, then `=`, then a line of JSON about
-//! the whole. Each line follows the previous one in its file, unless `@17` before it says that it is number 17. A single
-//! reading produces all of it.
+//! The compressed text has the lines of the history, then `=`, then those of the messages, then `=`, then a line of
+//! JSON about the whole. Each line follows the previous one in its file, unless `@17` before it gives its number.
 //!
-//! **Why does a page have the run's original lines, and not a special format for drawing?** The page can show the original line
-//! of each event as evidence. gzip compresses the lines to a tenth, and a browser parses a hundred thousand lines of JSON in a
-//! fraction of a second. A trace of more than 2 MB is sampled, but never around the violation, and the page says so.
+//! **Why the original lines, and not a special format for drawing?** The page can show the line of each event as
+//! evidence. gzip compresses the lines to a tenth, and a browser parses a hundred thousand lines of JSON in a fraction
+//! of a second.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use base64::Engine;
@@ -27,17 +28,19 @@ use temblor_checkers::faults::{FaultChange, FaultTimeline};
 #[allow(deprecated, reason = "a released name")]
 pub use crate::compat::nested::{About, Shown};
 use crate::store::export::moments::Op;
+use crate::store::trace::peek_sent_ns_saturating;
 
 /// The greatest size of a compressed trace, in bytes.
 const PACKED_MAX: usize = 2_000_000;
-/// The usual compression of neighbouring lines, and of distant ones. With these values the first attempt nearly always fits.
+/// How many bytes of consecutive lines usually compress to [`PACKED_MAX`], so the first attempt nearly always fits.
 const RAW_MAX: u64 = 8 * PACKED_MAX as u64;
+/// Like [`RAW_MAX`], for sampled lines, which have less in common.
 const RAW_MAX_SAMPLED: u64 = 4 * PACKED_MAX as u64;
 /// The longest line that temblor writes; longer ones are skipped.
 const LINE_MAX: usize = 1 << 20;
 /// The number of bytes within which a line written by temblor names its process.
 const HEAD: usize = 80;
-/// The number of lines to keep around each step of the first violation.
+/// The number of lines to keep on either side of each step (an op that proves a violation).
 const AROUND: u64 = 400;
 /// The number of frames to keep around the first violation.
 const FRAMES_WHOLE: u64 = 20_000;
@@ -88,35 +91,23 @@ const END: &[u8] = b"=\n";
 const PACKS_WHOLE: u32 = 6;
 const PACKS_SAMPLE: u32 = 3;
 
-/// Compresses a history and its messages; `about` is their approximate size in bytes.
+/// Compresses a history and its messages; `bytes` is their approximate size.
 ///
 /// # Errors
 /// One of them can't be read.
 pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: TraceInfo) -> io::Result<Packed> {
     about.every = if bytes > RAW_MAX { bytes.div_ceil(RAW_MAX_SAMPLED) } else { 1 };
     for attempt in 0.. {
-        let choice = Choice::of(&about, attempt < TRIES);
+        let sampler = Sampler::new(&about, if attempt < TRIES { Context::Kept } else { Context::Sampled });
         let mut faults = FaultEnds::default();
-        let ops = || {
-            copy(history, |number, line| {
-                let is_kept = choice.keeps_op(number, line);
-                if is_telling(line) {
-                    faults.read(number, line);
-                    if !is_kept {
-                        faults.leave_out(number);
-                    }
-                }
-                is_kept
-            })
-        };
-        let mut whole = FRAMES_WHOLE;
-        let mut frames = || copy(messages, |index, line| choice.keeps_frame(index, line, &mut whole));
         let (frames, ops) = std::thread::scope(|scope| {
-            let ops = scope.spawn(ops);
-            (frames(), ops.join().expect("copying lines does not panic"))
+            let ops = scope.spawn(|| sampler.copy_ops(history, &mut faults));
+            (sampler.copy_frames(messages), ops.join().expect("copying lines does not panic"))
         });
-        let (ops, frames) = (ops?, frames?);
+        let ops = ops?;
+        let frames = frames?;
         about.lines = (ops.lines, frames.lines);
+
         let level = if about.every == 1 { PACKS_WHOLE } else { PACKS_SAMPLE };
         let mut packer = GzEncoder::new(Vec::new(), Compression::new(level));
         for part in [&ops.kept, END, &frames.kept, END] {
@@ -124,6 +115,7 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
         }
         serde_json::to_writer(&mut packer, &LastLine { about: &about, faults: faults.by_line })?;
         let packed = packer.finish()?;
+        // Stop if the sample fits or can't get any sparser. Otherwise try again with fewer lines.
         if packed.len() <= PACKED_MAX || about.every > about.lines.0 + about.lines.1 {
             return Ok(Packed { text: STANDARD.encode(packed), about });
         }
@@ -150,6 +142,7 @@ struct FaultEnds {
 }
 
 impl FaultEnds {
+    /// Records the faults that begin or end with the line of this number.
     fn read(&mut self, number: u64, line: &[u8]) {
         let Ok(line) = serde_json::from_slice(line) else { return };
         let op = Op { index: number, ..Op::of(&line) };
@@ -182,15 +175,18 @@ struct Copied {
     lines: u64,
 }
 
+/// Copies the lines of a file that `keeps` selects by their number and content.
 fn copy(again: Again<'_>, mut keeps: impl FnMut(u64, &[u8]) -> bool) -> io::Result<Copied> {
     let Some(input) = again()? else { return Ok(Copied::default()) };
-    let (mut copied, mut next) = (Copied::default(), 1);
+    let mut copied = Copied::default();
+    let mut next = 1;
     let lines = each_line(input, |number, line| {
         // Incomplete or invalid lines are ignored here; `check` reports them.
-        let sound = line.last() == Some(&b'\n') && line.first() == Some(&b'{');
-        if !sound || !keeps(number, line) || std::str::from_utf8(line).is_err() {
+        let is_complete = line.last() == Some(&b'\n') && line.first() == Some(&b'{');
+        if !is_complete || !keeps(number, line) || std::str::from_utf8(line).is_err() {
             return;
         }
+
         if number != next {
             copied.kept.extend_from_slice(format!("@{number}\n").as_bytes());
         }
@@ -200,94 +196,126 @@ fn copy(again: Again<'_>, mut keeps: impl FnMut(u64, &[u8]) -> bool) -> io::Resu
     Ok(Copied { lines, ..copied })
 }
 
-/// Calls `take` with the number of each line, from 1, and its bytes including the LF; without bytes if the line is too long.
-/// Returns the number of lines.
-fn each_line(mut input: impl Read, mut take: impl FnMut(u64, &[u8])) -> io::Result<u64> {
+/// Calls `visit` with the number of each line, from 1, and its bytes including the LF; without bytes if the line is too
+/// long. Returns the number of lines. Lines are passed on in place, without a copy.
+fn each_line(mut input: impl Read, mut visit: impl FnMut(u64, &[u8])) -> io::Result<u64> {
     let mut buffer = vec![0; 2 * LINE_MAX];
     // How much of the buffer the beginning of a line fills; nothing is kept of a line that is too long.
-    let (mut filled, mut number, mut too_long) = (0, 0, false);
+    let mut filled = 0;
+    let mut too_long = false;
+    let mut number = 0;
     loop {
         let count = input.read(&mut buffer[filled..])?;
         if count == 0 {
             break;
         }
-        let (end, mut begin) = (filled + count, 0);
+        let end = filled + count;
+        let mut begin = 0;
         for at in memchr::memchr_iter(b'\n', &buffer[filled..end]).map(|at| filled + at) {
             number += 1;
             let line = &buffer[begin..=at];
-            take(number, if too_long || line.len() > LINE_MAX { b"" } else { line });
-            (begin, too_long) = (at + 1, false);
+            visit(number, if too_long || line.len() > LINE_MAX { b"" } else { line });
+            begin = at + 1;
+            too_long = false;
         }
+        // Move the unfinished line to the front of the buffer.
         too_long |= end - begin > LINE_MAX;
         filled = if too_long { 0 } else { end - begin };
         buffer.copy_within(end - filled..end, 0);
     }
+
     if filled > 0 || too_long {
         number += 1;
-        take(number, &buffer[..filled]);
+        visit(number, &buffer[..filled]);
     }
     Ok(number)
 }
 
-/// The selection of lines.
-struct Choice {
+/// What a sample does with faults, starts, exits, leaders, and the lines around violations.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Context {
+    Kept,
+    /// The context alone was too large, so it is sampled like any other line.
+    Sampled,
+}
+
+/// Chooses the lines to keep.
+struct Sampler {
+    /// The distance between two sampled lines.
     every: u64,
-    faults: bool,
-    /// The lines of the first violation's steps.
+    context: Context,
+    /// The lines of the steps of all violations, which are always kept so that the viewer can find each.
     steps: Vec<u64>,
-    /// The time of the first violation, ns.
-    time: (u64, u64),
+    /// The time around the first violation.
+    violation_ns: RangeInclusive<u64>,
 }
 
-impl Choice {
-    fn of(about: &TraceInfo, faults: bool) -> Self {
-        let steps = about.violations.first().map_or(&[][..], |first| first.steps.as_slice());
-        let times = || steps.iter().map(|(_, time)| *time);
-        let time = (
-            times().min().unwrap_or(0).saturating_sub(MARGIN_NS),
-            times().max().unwrap_or(0).saturating_add(MARGIN_NS),
-        );
-        // The steps of the other violations, so that the viewer can find each.
-        let steps =
-            about.violations.iter().flat_map(|violation| violation.steps.iter().map(|(line, _)| *line)).collect();
-        Self { every: about.every, faults, steps, time }
+impl Sampler {
+    fn new(about: &TraceInfo, context: Context) -> Self {
+        let times = about.violations.iter().take(1).flat_map(|first| &first.steps).map(|(_, time)| *time);
+        let begin_ns = times.clone().min().unwrap_or(0).saturating_sub(MARGIN_NS);
+        let end_ns = times.max().unwrap_or(0).saturating_add(MARGIN_NS);
+
+        let steps = about.violations.iter().flat_map(|violation| &violation.steps).map(|(line, _)| *line).collect();
+        Self { every: about.every, context, steps, violation_ns: begin_ns..=end_ns }
     }
 
-    fn keeps_op(&self, number: u64, line: &[u8]) -> bool {
-        let telling = || self.faults && is_telling(line);
-        let around = |step: &u64| number.abs_diff(*step) <= if self.faults { AROUND } else { 0 };
-        number % self.every == 1 % self.every || self.steps.iter().any(around) || telling()
+    /// Samples the history, and records in `faults` when the faults in the sample end.
+    fn copy_ops(&self, history: Again<'_>, faults: &mut FaultEnds) -> io::Result<Copied> {
+        let keeps_context = self.context == Context::Kept;
+        let margin = if keeps_context { AROUND } else { 0 };
+        copy(history, |number, line| {
+            let mut is_kept = self.is_sampled(number) || self.steps.iter().any(|step| number.abs_diff(*step) <= margin);
+            if is_landmark(line) {
+                is_kept |= keeps_context;
+                // Even a line that is left out may end a fault that is in the sample.
+                faults.read(number, line);
+                if !is_kept {
+                    faults.leave_out(number);
+                }
+            }
+            is_kept
+        })
     }
 
-    fn keeps_frame(&self, number: u64, line: &[u8], whole: &mut u64) -> bool {
-        if number % self.every == 1 % self.every {
-            return true;
-        }
-        let sent = line.strip_prefix(b"{\"in\":").map(|rest| {
-            rest.iter()
-                .take_while(|byte| byte.is_ascii_digit())
-                .fold(0_u64, |n, byte| n.saturating_mul(10).saturating_add(u64::from(byte - b'0')))
-        });
-        let within = self.faults && sent.is_some_and(|sent| (self.time.0..=self.time.1).contains(&sent));
-        let kept = within && *whole > 0;
-        *whole -= u64::from(kept);
-        kept
+    /// Samples the frames, and keeps up to [`FRAMES_WHOLE`] more from the time of the first violation.
+    fn copy_frames(&self, messages: Again<'_>) -> io::Result<Copied> {
+        let mut budget = if self.context == Context::Kept { FRAMES_WHOLE } else { 0 };
+        copy(messages, |number, line| {
+            if self.is_sampled(number) {
+                return true;
+            }
+
+            let is_kept =
+                budget > 0 && peek_sent_ns_saturating(line).is_some_and(|sent| self.violation_ns.contains(&sent));
+            if is_kept {
+                budget -= 1;
+            }
+            is_kept
+        })
+    }
+
+    /// Whether a line is the first one, or a multiple of `every` after it.
+    fn is_sampled(&self, number: u64) -> bool {
+        number % self.every == 1 % self.every
     }
 }
 
-/// Whether a line of a history is about a fault, the start or end of a node, or a leader. A line written by temblor names its
-/// process at the beginning; any other line is searched.
-fn is_telling(line: &[u8]) -> bool {
+/// Whether a line of a history is about a fault, the start or end of a node, or a leader. A line written by temblor
+/// names its process at the beginning; any other line is searched.
+fn is_landmark(line: &[u8]) -> bool {
     const PROCESS: &str = ",\"process\":";
     static FINDERS: LazyLock<[Finder<'static>; 6]> =
         LazyLock::new(|| [PROCESS, "\"f\":", "\"nemesis\"", "\"start\"", "\"exit\"", "\"leader\""].map(Finder::new));
+
     let [process, f, words @ ..] = &*FINDERS;
     let Some(at) = process.find(&line[..line.len().min(HEAD)]) else {
         return words.iter().any(|word| word.find(line).is_some());
     };
+    let [nemesis, node_events @ ..] = words;
     let rest = &line[at + PROCESS.len()..];
     let f = f.find(rest).map_or(&[][..], |at| &rest[at + 4..]);
-    rest.starts_with(words[0].needle()) || words[1..].iter().any(|word| f.starts_with(word.needle()))
+    rest.starts_with(nemesis.needle()) || node_events.iter().any(|word| f.starts_with(word.needle()))
 }
 
 #[cfg(test)]

@@ -5,13 +5,15 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 
 use serde::Deserialize;
 use serde_json::Value;
 use temblor_checkers::faults::{self, FaultChange, FaultOp, FaultTimeline};
 use temblor_checkers::op::Kind;
 use temblor_checkers::reader::LINE_MAX;
+
+use crate::store::trace::{LineReader, TraceLine};
 
 /// An op, as its line says it.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -142,6 +144,22 @@ impl Op {
 }
 
 impl Frame {
+    /// Parses a line of the trace, leaving its number at 0; `None` if the line is not a frame.
+    fn parse(line: &[u8]) -> Option<Self> {
+        let line: TraceLine<'_> = TraceLine::parse(line)?;
+        Some(Self {
+            line: 0,
+            sent: line.sent_ns.number()?,
+            arrived: line.arrived_ns.nullable_number()?,
+            from: line.from.text()?.to_owned(),
+            to: line.to.text()?.to_owned(),
+            key: line.key.text_or_empty()?.to_owned(),
+            bytes: line.bytes.number_or_zero()?,
+            fate: line.outcome.text_or_empty()?.to_owned(),
+            fault: line.fault.nullable_number()?,
+        })
+    }
+
     /// In words: `relay/17 to n3, dropped by fault 4`.
     pub fn what(&self) -> String {
         let fate = match (self.fate.as_str(), self.fault) {
@@ -232,7 +250,7 @@ impl<R: Read> Frames<R> {
     /// Reads frames until one was sent after `time`.
     fn fill(&mut self, time: u64) -> io::Result<()> {
         while let Some(line) = self.lines.next()? {
-            let Ok(mut frame) = serde_json::from_slice::<Frame>(line) else { continue };
+            let Some(mut frame) = Frame::parse(line) else { continue };
             self.count += 1;
             frame.line = self.lines.number;
             let sent = frame.sent;
@@ -245,28 +263,27 @@ impl<R: Read> Frames<R> {
     }
 }
 
-/// Whole lines; a torn one at the end is none.
+/// Reads and counts whole lines. A torn line at the end is ignored, and an overlong one is an error.
 struct Lines<R> {
-    input: BufReader<R>,
-    line: Vec<u8>,
+    reader: LineReader<R>,
     number: u64,
 }
 
 impl<R: Read> Lines<R> {
     fn new(input: R) -> Self {
-        Self { input: BufReader::with_capacity(1 << 18, input), line: Vec::new(), number: 0 }
+        Self { reader: LineReader::new(input, LINE_MAX as u64 + 1), number: 0 }
     }
 
     fn next(&mut self) -> io::Result<Option<&[u8]>> {
-        self.line.clear();
-        self.input.by_ref().take(LINE_MAX as u64 + 1).read_until(b'\n', &mut self.line)?;
+        let line = self.reader.next_line()?.unwrap_or_default();
         self.number += 1;
-        let is_whole = self.line.ends_with(b"\n");
-        if !is_whole && self.line.len() > LINE_MAX {
+
+        let is_whole = line.ends_with(b"\n");
+        if !is_whole && line.len() > LINE_MAX {
             let message = format!("line {} is longer than {LINE_MAX} bytes", self.number);
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        Ok(is_whole.then_some(self.line.as_slice()))
+        Ok(is_whole.then_some(line))
     }
 }
 
