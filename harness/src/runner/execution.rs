@@ -1,4 +1,9 @@
-//! One run, for all commands: from a plan to the files in a run folder and a verdict.
+//! Carries out one run, for all commands: executes a *plan* (requests and faults), checks the history, and writes the
+//! run folder, with `plan.json`, `run.json` (the *facts* of the run), `verdict.json` and, for a violation, a report.
+//!
+//! The *executor* runs the nodes as processes in real time, or in virtual time: as processes in *lockstep*, or
+//! simulated. A *real* system consists of daemons from a description file. A *machine* is a node's own sandbox, with a
+//! network and perhaps a disk that temblor controls. A plan's *surroundings* are such settings, saved with it.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -43,7 +48,7 @@ use crate::systems::{System, upgrade};
 /// The default time for a node to answer `init`, in us.
 pub const INIT_TIMEOUT_US: u64 = 10_000_000;
 
-/// The order for a run: what to execute, and how.
+/// The specification of a run: what to execute, and how.
 pub struct RunSpec<'a> {
     /// The system under test, with its planted bug if there is one.
     pub system: &'a System,
@@ -67,11 +72,11 @@ pub struct RunSpec<'a> {
 
 /// The result of a run.
 pub struct Execution {
-    /// Its folder.
+    /// The run folder.
     pub folder: RunFolder,
-    /// How it ended.
+    /// How the run ended.
     pub ended: RunEnd,
-    /// Its verdict.
+    /// The verdict on the history.
     pub verdict: Verdict,
     /// Files that temblor could not write; the verdict does not depend on them.
     pub failures: Vec<anyhow::Error>,
@@ -80,17 +85,17 @@ pub struct Execution {
 /// A run that this process has just made. [`Execution`] is its public form.
 pub(crate) struct ExecutedRun {
     pub record: RunRecord,
-    /// Whether it ended before the drain was over.
+    /// Whether the run ended before the system had settled after its faults.
     pub is_aborted: bool,
     /// Notes for the user: faults that never began, nodes that were not ready.
     pub notes: Vec<String>,
-    /// What a real system has shown to a search.
+    /// The behaviours of a real system, which a search uses as coverage.
     pub observed: Option<Observed>,
     /// Files that temblor could not write; the verdict does not depend on them.
     pub failures: Vec<anyhow::Error>,
 }
 
-/// A panic in any task ends the controller, and its reaper notices. Otherwise the runtime would only drop the task.
+/// Makes a panic in any task end this process, which its supervisor notices. The runtime would only drop the task.
 pub fn die_of_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -99,97 +104,107 @@ pub fn die_of_panics() {
     }));
 }
 
-/// Runs a future that executes orders, on this thread only.
+/// Runs a future that executes runs, on this thread only.
 ///
 /// # Errors
-/// Those of the work; or there is no runtime to be had.
+/// The work fails, or the runtime can't be started.
 pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    // Make sure of the few file descriptors that any run needs.
     provide_least()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     LocalSet::new().block_on(&runtime.context("failed to start the runtime")?, work)
 }
 
-/// Executes an order in a new run folder, with the plan in it.
+/// Checks that a run is possible, and creates its folder with the plan in it.
 ///
 /// # Errors
-/// It cannot be written, or the run would need more descriptors than are allowed.
-pub fn open(order: &RunSpec<'_>) -> Result<RunFolder> {
-    open_as(order, || RunFolder::create(order.results, &order.system.base_name(), order.plan.seed))
+/// The folder can't be written, or the run would need more file descriptors than are allowed.
+pub fn open(spec: &RunSpec<'_>) -> Result<RunFolder> {
+    open_as(spec, || RunFolder::create(spec.results, &spec.system.base_name(), spec.plan.seed))
 }
 
-/// The same in a folder from the caller.
+/// Like [`open`], with a folder that `make` creates.
 ///
 /// # Errors
 /// As with [`open`].
-pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
-    order.system.check_needs(order.plan, order.executor)?;
-    order.system.check_required(order.executor, order.options.require.as_deref())?;
-    upgrade::check_new_version(order.plan, order.launch)?;
-    if order.executor == Executor::Processes {
+pub fn open_as(spec: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
+    spec.system.check_needs(spec.plan, spec.executor)?;
+    spec.system.check_required(spec.executor, spec.options.require.as_deref())?;
+    upgrade::check_new_version(spec.plan, spec.launch)?;
+    if spec.executor == Executor::Processes {
         // This comes before anything that would need to be cleaned up.
-        provide_descriptors(order.plan.nodes.len(), 1)?;
+        provide_descriptors(spec.plan.nodes.len(), 1)?;
     }
+
     let folder = make()?;
-    folder.write("plan.json", order.plan.to_json().as_bytes())?;
+    folder.write("plan.json", spec.plan.to_json().as_bytes())?;
     Ok(folder)
 }
 
-/// Executes an order. The caller reports the result.
+/// Executes a run. The caller reports the result.
 ///
 /// # Errors
-/// It could not be begun, or left no history that can be judged.
-pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
-    execute_capturing(order, folder, interrupts, None).await.map(Execution::from)
+/// The run could not begin, or left no history that can be judged.
+pub async fn execute(spec: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
+    execute_capturing(spec, folder, interrupts, None).await.map(Execution::from)
 }
 
 /// Like [`execute`], with a typed result. With a `capture`, it keeps copies of a node's disk.
 pub(crate) async fn execute_capturing(
-    order: &RunSpec<'_>,
+    spec: &RunSpec<'_>,
     folder: RunFolder,
     interrupts: &Interrupts,
     capture: Option<&mut Capture>,
 ) -> Result<ExecutedRun> {
-    let RunSpec { system, launch, plan, executor, .. } = *order;
+    let RunSpec { system, launch, plan, executor, .. } = *spec;
+    // The plan selects a variant of the system, which may bring further nodes.
     let Selected { system, mut launch, added_nodes } = system.selected_by(plan, launch)?;
-    let (system, mut plan) = (&*system, Cow::Borrowed(plan));
+    let system = &*system;
+    let mut plan = Cow::Borrowed(plan);
     if !added_nodes.is_empty() {
         plan.to_mut().nodes.extend(added_nodes);
     }
+    // Fill in what the system needs and the plan leaves open.
     if system.needs_machines(&plan, executor) {
         launch.in_machines = true;
         plan.to_mut().surroundings.disk = system.disk(&plan, executor);
     }
     launch.in_machines |= plan.surroundings.machines && executor == Executor::Processes;
-    let init_timeout_us = match plan.surroundings.init_timeout_us {
-        Some(us) if order.init_timeout_us == INIT_TIMEOUT_US.max(system.ready_us()) => {
-            us.min(TIME_MAX_US).max(system.ready_us())
-        }
-        _ => order.init_timeout_us,
-    };
+    let init_timeout_us = choose_init_timeout_us(spec.init_timeout_us, &plan, system);
     let lease_ms = system.real().and_then(|real| real.description.features().lease_ms);
     if lease_ms.is_some() && plan.surroundings.lease_ms.is_none() {
         plan.to_mut().surroundings.lease_ms = lease_ms;
     }
-    // A smaller plan may have lost its upgrades. Its run is one of the old version.
+    // Shrinking may have removed the plan's upgrades. The run then uses only the old version.
     let launch = launch.for_plan(&plan);
-    let foreign = if launch.upgrade.is_some() {
-        order.foreign.cloned()
-    } else {
-        order.foreign.and_then(NodeCommand::old_version)
-    };
-    let order = RunSpec { system, launch: &launch, plan: &plan, foreign: foreign.as_ref(), init_timeout_us, ..*order };
-    execute_as_is(&order, folder, interrupts, capture).await
+    let foreign =
+        if launch.upgrade.is_some() { spec.foreign.cloned() } else { spec.foreign.and_then(NodeCommand::old_version) };
+
+    let spec = RunSpec { system, launch: &launch, plan: &plan, foreign: foreign.as_ref(), init_timeout_us, ..*spec };
+    execute_as_is(&spec, folder, interrupts, capture).await
 }
 
-/// Executes an order that records crash points, or goes on from one. Its folder gets only the history and the logs.
+/// The time that a node gets to start. The plan's own value applies only if the caller has asked for the default.
+fn choose_init_timeout_us(requested_us: u64, plan: &Plan, system: &System) -> u64 {
+    match plan.surroundings.init_timeout_us {
+        Some(planned_us) if requested_us == INIT_TIMEOUT_US.max(system.ready_us()) => {
+            planned_us.min(TIME_MAX_US).max(system.ready_us())
+        }
+        _ => requested_us,
+    }
+}
+
+/// Executes a run that records crash points (disk calls at which a node could crash), or continues from the files at
+/// one. The folder gets only the history and the logs.
 pub(crate) async fn execute_continued(
-    order: &RunSpec<'_>,
+    spec: &RunSpec<'_>,
     folder: RunFolder,
     interrupts: &Interrupts,
     continuation: &mut Continuation<'_>,
 ) -> Result<ExecutedRun> {
-    let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *order;
-    let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
+    let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *spec;
+    let header = header(spec)?;
+    let bound_ms = system.bound_ms(plan);
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let earlier_oom_kills = info::oom_kills();
     let mut ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
@@ -198,7 +213,7 @@ pub(crate) async fn execute_continued(
     add_host_troubles(&mut ending, Some(earlier_oom_kills), None);
     if ending.facts.oom_kills > 0 {
         // The cause of a crash is read from the folder.
-        RunFile { run: Some(ending.facts.clone()), ..run_file(order)? }.write(&folder)?;
+        RunFile { run: Some(ending.facts.clone()), ..run_file(spec)? }.write(&folder)?;
     }
 
     let judged = History::open(folder.path())?.judge_typed(options)?;
@@ -206,26 +221,30 @@ pub(crate) async fn execute_continued(
 }
 
 /// Adds the files that the folder of a [continued](execute_continued) run lacks.
-pub(crate) fn complete(order: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &ExecutedRun) -> Result<()> {
+pub(crate) fn complete(spec: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &ExecutedRun) -> Result<()> {
     let folder = &record.folder;
-    folder.write("plan.json", order.plan.to_json().as_bytes())?;
+    folder.write("plan.json", spec.plan.to_json().as_bytes())?;
     let file = RunFile {
         run: Some(record.facts().clone()),
         notes: Some(notes.clone()),
         reasons: record.judged.reasons().to_vec(),
-        ..run_file(order)?
+        ..run_file(spec)?
     };
     file.write(folder)?;
+
     let history = History::open(folder.path())?.with_verdict(&record.judged);
     write_verdict(folder, &history, record.verdict())?;
     write_page(folder, &history, record.verdict())
 }
 
+/// The first line of the run's history, which tells the checker what the system promises.
 pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &RunSpec<'_>) -> Result<Header> {
     let mut header = system.header_on(plan, *executor, options)?;
     header.versions = launch.version_texts()?;
-    // The user has started the description, or has trusted it.
-    header.checker.iter().for_each(|checker| Program::of(checker).trust());
+    // A custom checker may run, because the user has started its description, or has trusted it.
+    if let Some(checker) = &header.checker {
+        Program::of(checker).trust();
+    }
     Ok(header)
 }
 
@@ -243,24 +262,28 @@ fn write_page(folder: &RunFolder, history: &History, verdict: &Verdict) -> Resul
     }
 }
 
+/// Executes and judges a run whose specification needs no more adjustments.
 async fn execute_as_is(
-    order: &RunSpec<'_>,
+    spec: &RunSpec<'_>,
     folder: RunFolder,
     interrupts: &Interrupts,
     capture: Option<&mut Capture>,
 ) -> Result<ExecutedRun> {
-    let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
-    let mut file = run_file(order)?;
-    if order.foreign.is_some() || launch.is_described() {
-        // This makes it possible to replay the run.
+    let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *spec;
+    let mut file = run_file(spec)?;
+    if spec.foreign.is_some() || launch.is_described() {
+        // Record that the user has started this program, so that a replay may start it too.
         remember(launch);
     }
     file.write(&folder)?;
-    let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
+    let header = header(spec)?;
+    let bound_ms = system.bound_ms(plan);
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
-    let watch = order.foreign.filter(|_| launch.real.is_some()).map(BinWatch::begin);
+    // Watch whether a real system opens the files of `--bin` at all. If not, the verdict is not about them.
+    let watch = if launch.real.is_some() { spec.foreign.map(BinWatch::begin) } else { None };
     let mut free_space = FreeSpace::of(folder.path());
     let earlier_oom_kills = (executor == Executor::Processes).then(info::oom_kills);
+
     let ended = match executor {
         Executor::Processes => {
             let setting = system.real().map(|_| system.setting(plan.nodes.clone()));
@@ -270,31 +293,28 @@ async fn execute_as_is(
         Executor::Sim => virtual_time::run_in(&setup, system.simulated(&plan.nodes)?),
     };
     folder.tidy();
-    if ended.as_ref().is_err_and(|error| error.is::<UsageError>()) {
-        // Nothing ran, so nobody needs the folder.
-        std::fs::remove_dir_all(folder.path())
-            .with_context(|| format!("failed to remove {}", folder.path().display()))?;
-    }
-    let mut ended = ended.map_err(|error| match error.is::<UsageError>() {
-        true => error,
-        false => error.context(format!("the run in {} failed", folder.path().display())),
-    })?;
+    let mut ended = ended.map_err(|error| handle_failed_run(error, &folder))?;
     ended.facts.find_errors_of_exits(folder.path());
     add_host_troubles(&mut ended, earlier_oom_kills, watch.as_ref());
+
     // The facts are written now, in case judging fails or is killed.
     file.run = Some(ended.facts.clone());
     file.notes = Some(ended.notes.clone());
-    let mut kept = file.write(&folder);
+    let mut saved = file.write(&folder);
     let history = History::open(folder.path())?;
     let judged = history.judge_typed(options)?;
     let verdict = &judged.verdict;
-    // Virtual time doesn't tell when the disk filled up. A node that meets a full disk usually exits.
-    if executor == Executor::Lockstep && violations(verdict).first().is_some_and(|(of, _)| of.property == "survives") {
+    // If a node crashed in lockstep, rule out a full disk. Virtual time doesn't tell when the disk filled up, and a
+    // node that meets a full disk usually exits.
+    if executor == Executor::Lockstep
+        && violations(verdict).first().is_some_and(|(first, _)| first.property == "survives")
+    {
         free_space.check();
         free_space.check_logs();
         free_space.error().map_or(Ok(()), Err)?;
     }
-    // The conductor also counts the requests by which it waits for a node. The figures of the verdict don't.
+    // Update `run.json` with the checker's results. The note that most requests failed goes if the verdict disagrees:
+    // the note also counts the requests by which temblor waits for a node.
     let refuted_note = ended.error_note.take_if(|_| 2 * verdict.counts.acknowledged >= verdict.counts.invoked);
     if refuted_note.is_some() || judged.outages.is_some() || !judged.reasons().is_empty() {
         ended.notes.retain(|note| Some(note) != refuted_note.as_ref());
@@ -302,26 +322,45 @@ async fn execute_as_is(
         file.run = Some(ended.facts.clone());
         file.notes = Some(ended.notes.clone());
         file.reasons = judged.reasons().to_vec();
-        kept = kept.and_then(|()| file.write(&folder));
+        saved = saved.and_then(|()| file.write(&folder));
     }
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(verdict)) {
         watch.check(verdict)?;
     }
-    let (written, shown) = (write_verdict(&folder, &history, verdict), write_page(&folder, &history, verdict));
-    // A real system leaves hundreds of megabytes, which explain nothing where nothing is wrong.
-    let forgotten = match Exit::from(verdict) {
-        Exit::Clean if launch.real.is_some() => folder.forget_data(&plan.nodes),
-        _ => Ok(()),
-    };
-    if launch.real.is_some() {
-        punch_holes(&folder.file("nodes"));
-    }
+    let failures = finish_folder(spec, &folder, &history, verdict);
     let mut run = ExecutedRun::new(folder, judged, ended);
-    run.failures.extend([kept, written, shown, forgotten].into_iter().filter_map(Result::err));
+    run.failures.extend(saved.err().into_iter().chain(failures));
     Ok(run)
 }
 
-/// Records what the kernel has done to a run, or refused to do for it.
+/// The error to report for a run that failed. After a usage error nothing ran, so the folder is removed.
+fn handle_failed_run(error: anyhow::Error, folder: &RunFolder) -> anyhow::Error {
+    if !error.is::<UsageError>() {
+        return error.context(format!("the run in {} failed", folder.path().display()));
+    }
+
+    let removed =
+        std::fs::remove_dir_all(folder.path()).with_context(|| format!("failed to remove {}", folder.path().display()));
+    removed.err().unwrap_or(error)
+}
+
+/// Writes the verdict and the report, and frees disk space. Tries every step, and returns the errors.
+fn finish_folder(spec: &RunSpec<'_>, folder: &RunFolder, history: &History, verdict: &Verdict) -> Vec<anyhow::Error> {
+    let mut failures = Vec::new();
+    failures.extend(write_verdict(folder, history, verdict).err());
+    failures.extend(write_page(folder, history, verdict).err());
+
+    // A real system leaves hundreds of megabytes. They are deleted if nothing is wrong, and otherwise made sparse.
+    if spec.launch.real.is_some() {
+        if Exit::from(verdict) == Exit::Clean {
+            failures.extend(folder.forget_data(&spec.plan.nodes).err());
+        }
+        punch_holes(&folder.file("nodes"));
+    }
+    failures
+}
+
+/// Records the processes that the kernel killed for lack of memory, and the files that it refused to watch.
 fn add_host_troubles(ending: &mut Ending, earlier_oom_kills: Option<u64>, watch: Option<&BinWatch>) {
     ending.facts.oom_kills = earlier_oom_kills.map_or(0, |earlier| info::oom_kills().saturating_sub(earlier));
     if ending.facts.oom_kills > 0 {
@@ -351,7 +390,7 @@ impl From<ExecutedRun> for Execution {
 }
 
 impl Execution {
-    /// Its exit code.
+    /// The exit code that the run calls for.
     pub fn exit(&self) -> Exit {
         exit(&self.verdict, &self.failures, self.ended.aborted)
     }
@@ -375,10 +414,10 @@ fn lockstep(setup: &Setup<'_>) -> Lockstep {
 }
 
 /// The content of `run.json` before the run begins: enough for a replay, even if the rest is never added.
-fn run_file(order: &RunSpec<'_>) -> Result<RunFile> {
-    let foreign = order.foreign.cloned().unwrap_or_default();
+fn run_file(spec: &RunSpec<'_>) -> Result<RunFile> {
+    let foreign = spec.foreign.cloned().unwrap_or_default();
     let identity = |launch: &Launch| SystemIdentity(launch.real.as_ref().map_or(Value::Null, |real| real.identity()));
-    let upgrade = match &order.launch.upgrade {
+    let upgrade = match &spec.launch.upgrade {
         Some(new) => Some(NewVersion {
             bin: foreign.upgrade_to.clone(),
             node: facts::Program(info::program(&new.program)?),
@@ -387,24 +426,25 @@ fn run_file(order: &RunSpec<'_>) -> Result<RunFile> {
         }),
         None => None,
     };
-    let script = order.system.script();
+
+    let script = spec.system.script();
     Ok(RunFile {
         format: 1,
         temblor: Some(env!("CARGO_PKG_VERSION").to_owned()),
         command: Some(std::env::args().collect()),
         // JSON has no way to write a path that isn't UTF-8.
         folder: std::env::current_dir().ok().filter(|folder| folder.to_str().is_some()),
-        init_timeout_us: Some(order.init_timeout_us),
-        bug: order.system.bug().map(str::to_owned),
-        seed: Some(order.plan.seed),
-        executor: Some(order.executor.name().to_owned()),
-        in_machines: order.launch.in_machines,
+        init_timeout_us: Some(spec.init_timeout_us),
+        bug: spec.system.bug().map(str::to_owned),
+        seed: Some(spec.plan.seed),
+        executor: Some(spec.executor.name().to_owned()),
+        in_machines: spec.launch.in_machines,
         bin: foreign.named_bin(),
         bin_args: foreign.args,
         bin_env: foreign.env,
-        node: facts::Program(order.program.clone()),
-        node_command: Some(order.launch.to_string()),
-        system: identity(order.launch),
+        node: facts::Program(spec.program.clone()),
+        node_command: Some(spec.launch.to_string()),
+        system: identity(spec.launch),
         machine: info::describe(),
         script: script.map(|script| ScriptCommand { command: script.command.clone(), is_plain: script.is_plain }),
         upgrade,

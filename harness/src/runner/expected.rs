@@ -1,6 +1,11 @@
-//! Tells the failures that a user expects from all others, witness by witness: a run may have both.
+//! Separates the violations that a user expects (the `[[expected]]` entries for known bugs) from all others. A run may
+//! have both. Violations that merely follow from an expected crash count as expected too.
 //!
-//! The key `witness` of an entry is the user's pattern for the checker's sentence. That is why witnesses keep their wording.
+//! A violation is a property with a *witness*: the ops that prove it (its *steps*), a sentence, and a *shape* that
+//! names the way in which the property broke. An entry can match the property, the shape, the sentence (which is why
+//! witnesses keep their wording) and a line of a log, and can be limited to one *variant* of the system.
+//!
+//! A node that crashes breaks the property `survives`, and one that doesn't serve after the faults breaks `recovers`.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +20,7 @@ use super::engine::cause::{Cause, without_suite};
 use crate::config::search::ExpectedFailure;
 use crate::host::files::{PLAN_MAX, open_regular, read_text, read_within};
 use crate::host::pattern::contains;
-use crate::store::crashes::{crash_behind, is_crash};
+use crate::store::crashes::{Crash, crash_behind, is_crash};
 use crate::store::history::History;
 use crate::store::logs::{TIMES, TIMES_MS, names};
 use crate::store::ranking::{Violation, broken, is_broken, violations};
@@ -24,7 +29,7 @@ use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::systems::selection::selection_of;
 
-/// A node that has crashed or never came back breaks these too.
+/// The properties that say that the system keeps serving. A node that has crashed or never came back breaks these too.
 pub(crate) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
 /// The shape of `recovers` in which a node exits when it is restarted after an I/O error.
 const NEVER_OPENS: &str = "never-opens";
@@ -33,7 +38,7 @@ const LINE_MAX: u64 = 1 << 16;
 /// How much a sentence quotes, in characters.
 const QUOTED: usize = 200;
 
-/// The violations of a run, sorted.
+/// The violations of a run, divided into expected ones and others.
 #[derive(Debug, Default)]
 pub(crate) struct Sorted<'v> {
     /// For the label of each expected failure, 1 if the run has it.
@@ -51,65 +56,124 @@ impl Sorted<'_> {
     }
 }
 
-/// Sorts the violations of the run in this folder.
+/// Divides the violations of the run in this folder into expected ones and others.
 pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, run: &Path) -> Sorted<'v> {
     let verdict = &judged.verdict;
-    // An assertion that fails also keeps its test from passing.
-    let is_open = |of: &&PropertyVerdict| match &*of.property {
-        TESTS_PASS => is_broken(of),
-        name => name == ASSERTIONS_HOLD && of.standing == Standing::Promised && of.judgement != Judgement::Valid,
+    let mut sorted = Sorted {
+        undecided: undecided_reason(judged),
+        met: expected.iter().map(|entry| (entry.label(), 0)).collect(),
+        others: violations(verdict),
     };
-    let undecided = verdict.properties.iter().filter(is_open).find_map(|of| of.reason.as_deref());
-    let undecided = judged.checker_error.as_deref().or(undecided);
-    let mut sorted =
-        Sorted { undecided, met: expected.iter().map(|of| (of.label(), 0)).collect(), others: violations(verdict) };
     // Nothing can be known of a violation without a witness.
     if sorted.others.is_empty() || broken(verdict).iter().any(|property| property.witnesses.is_empty()) {
         return sorted;
     }
+    // The history is only read if the details of a crash are needed.
     let events = LazyCell::new(|| events::read(&History::open(run).ok()?).ok());
     let crash = |violation: Violation<'_>| crash_behind(violation, run, || events.as_ref());
-    let says = |violation: Violation<'_>, text: &str| {
-        sentences(violation).iter().any(|sentence| contains(sentence, text))
-            || crash(violation).is_some_and(|crash| contains(&crash.in_sentence(&violation.1.sentence), text))
-    };
-    let mut down_ns = u64::MAX;
-    let mut back_ns = 0;
-    let mut crashed = BTreeSet::new();
-    let mut unexplained = judged.down.last_starts.clone();
-    // A crash state that is being explored has no plan in its folder, and its system has left out the entries of other variants.
-    let selection = expected.iter().any(|entry| entry.variant.is_some()).then(|| selection_in(run)).flatten();
-    for failure in expected.iter().filter(|entry| selection.as_ref().is_none_or(|selection| entry.fits(selection))) {
-        let logged_ns = failure.log.as_ref().map_or(Some(0), |text| first_logged_ns(&run.join("nodes"), text));
-        let is_it = |(property, witness): &Violation<'_>| {
-            failure.property.as_ref().is_none_or(|name| *name == property.property)
-                && failure.shape.as_ref().is_none_or(|shape| shapes((property, witness)).contains(shape))
-                && failure.witness.as_ref().is_none_or(|text| says((property, witness), text))
-                && logged_ns.is_some_and(|logged_ns| logged_ns <= end_ns(witness))
+    // Without a plan in the folder, all entries apply. That is so while a crash state is being explored, and its
+    // system has already left out the entries of other variants.
+    let selection = if expected.iter().any(|entry| entry.variant.is_some()) { selection_in(run) } else { None };
+
+    let mut outage = ExpectedOutage::new(judged);
+    for entry in expected.iter().filter(|entry| selection.as_ref().is_none_or(|selection| entry.fits(selection))) {
+        // An entry with `log` only matches violations that end after that text was logged.
+        let logged_ns = entry.log.as_ref().map_or(Some(0), |text| first_logged_ns(&run.join("nodes"), text));
+        let Some(logged_ns) = logged_ns else { continue };
+        let is_match = |violation: &Violation<'_>| {
+            matches_entry(entry, *violation, || crash(*violation)) && logged_ns <= end_ns(violation.1)
         };
-        for (property, witness) in violations(verdict).into_iter().filter(is_it) {
-            sorted.met.insert(failure.label(), 1);
+
+        for (property, witness) in violations(verdict).into_iter().filter(is_match) {
+            sorted.met.insert(entry.label(), 1);
+            // A node that has only logged a forbidden line is still up.
             if ["survives", "recovers"].contains(&&*property.property)
                 && !crash((property, witness)).is_some_and(|crash| crash.is_only_logged)
             {
-                down_ns = down_ns.min(begin_ns(witness));
-                back_ns = back_ns.max(end_of_outage_ns((property, witness), judged));
-                crashed.extend(witness.node.as_deref().filter(|_| is_crash(&property.property, &witness.shape)));
-                unexplained.retain(|node, start| !is_of_life(witness, node, *start));
+                outage.add((property, witness));
             }
         }
-        sorted.others.retain(|violation| !is_it(violation));
+        sorted.others.retain(|violation| !is_match(violation));
     }
-    let is_back = are_back(judged, &crashed);
-    let follows = |(property, witness): &Violation<'_>| {
-        OF_SERVICE.contains(&&*property.property)
-            && end_ns(witness) >= down_ns
-            && !is_after((property, witness), back_ns)
-            && !is_other_crash(witness, &crashed, is_back)
-            || unexplained.is_empty() && judged.down.properties.contains(&property.property)
-    };
-    sorted.others.retain(|violation| !follows(violation));
+
+    outage.remove_consequences(&mut sorted.others);
     sorted
+}
+
+/// What a failed checker, the tests or the assertions have left undecided.
+fn undecided_reason(judged: &TypedVerdict) -> Option<&str> {
+    let mut open = judged.verdict.properties.iter().filter(|property| may_be_undecided(property));
+    judged.checker_error.as_deref().or_else(|| open.find_map(|property| property.reason.as_deref()))
+}
+
+fn may_be_undecided(property: &PropertyVerdict) -> bool {
+    // An assertion that fails also keeps its test from passing.
+    match &*property.property {
+        TESTS_PASS => is_broken(property),
+        ASSERTIONS_HOLD => property.standing == Standing::Promised && property.judgement != Judgement::Valid,
+        _ => false,
+    }
+}
+
+/// Whether a violation has the property, shape and sentence of an entry. The sentence may include the crash's error.
+fn matches_entry(
+    entry: &ExpectedFailure,
+    violation: Violation<'_>,
+    read_crash: impl FnOnce() -> Option<Crash>,
+) -> bool {
+    let (property, witness) = violation;
+    entry.property.as_ref().is_none_or(|name| *name == property.property)
+        && entry.shape.as_ref().is_none_or(|shape| shapes(violation).contains(shape))
+        && entry.witness.as_ref().is_none_or(|text| {
+            sentences(violation).iter().any(|sentence| contains(sentence, text))
+                || read_crash().is_some_and(|crash| contains(&crash.in_sentence(&witness.sentence), text))
+        })
+}
+
+/// The time for which expected failures have kept nodes down.
+struct ExpectedOutage<'v> {
+    judged: &'v TypedVerdict,
+    /// When the first node went down; `u64::MAX` if none did.
+    down_ns: u64,
+    /// When the last node served again; `u64::MAX` if one never did.
+    back_ns: u64,
+    /// The nodes with an expected crash.
+    crashed: BTreeSet<&'v str>,
+    /// The nodes that are down in the end without an expected failure, each with the index of its last start.
+    unexplained: BTreeMap<String, u64>,
+}
+
+impl<'v> ExpectedOutage<'v> {
+    fn new(judged: &'v TypedVerdict) -> Self {
+        let unexplained = judged.down.last_starts.clone();
+        Self { judged, down_ns: u64::MAX, back_ns: 0, crashed: BTreeSet::new(), unexplained }
+    }
+
+    /// Extends the outage by an expected violation of `survives` or `recovers`.
+    fn add(&mut self, (property, witness): Violation<'v>) {
+        self.down_ns = self.down_ns.min(begin_ns(witness));
+        self.back_ns = self.back_ns.max(end_of_outage_ns((property, witness), self.judged));
+        if is_crash(&property.property, &witness.shape) {
+            self.crashed.extend(witness.node.as_deref());
+        }
+        self.unexplained.retain(|node, start| !is_since_start(witness, node, *start));
+    }
+
+    /// Removes the violations that the outage explains.
+    fn remove_consequences(&self, violations: &mut Vec<Violation<'_>>) {
+        // A loss of service during the outage follows from it, unless another node failed by itself.
+        let are_back = are_back(self.judged, &self.crashed);
+        violations.retain(|&(property, witness)| {
+            let overlaps = end_ns(witness) >= self.down_ns && !is_after((property, witness), self.back_ns);
+            let is_lost_service = OF_SERVICE.contains(&&*property.property) && overlaps;
+            !is_lost_service || is_other_crash(witness, &self.crashed, are_back)
+        });
+
+        // The checker lists the properties that would hold if a fault had killed the nodes that are down.
+        if self.unexplained.is_empty() {
+            violations.retain(|(property, _)| !self.judged.down.properties.contains(&property.property));
+        }
+    }
 }
 
 /// When the node of an expected crash had restarted and served again, in ns; `u64::MAX` if it never did.
@@ -130,30 +194,31 @@ fn is_after((property, witness): Violation<'_>, time_ns: u64) -> bool {
     }
 }
 
-/// Whether there are such nodes, and all of them are up and serving in the end.
+/// Whether `crashed` has any nodes, and all of them are up and serving in the end.
 fn are_back(judged: &TypedVerdict, crashed: &BTreeSet<&str>) -> bool {
-    let may_be_theirs = |(property, witness): &Violation<'_>| {
-        let is_of_other_node = witness.node.as_deref().is_some_and(|node| !crashed.contains(node));
-        property.property == "recovers" && !(is_of_other_node && is_crash("recovers", &witness.shape))
-    };
-    !crashed.is_empty()
-        && !crashed.iter().any(|node| judged.down.last_starts.contains_key(*node))
-        && !violations(&judged.verdict).iter().any(may_be_theirs)
+    if crashed.is_empty() || crashed.iter().any(|node| judged.down.last_starts.contains_key(*node)) {
+        return false;
+    }
+
+    // Any failure to recover may be theirs, unless it is the crash of another node.
+    violations(&judged.verdict).iter().filter(|(property, _)| property.property == "recovers").all(|(_, witness)| {
+        witness.node.as_deref().is_some_and(|node| !crashed.contains(node)) && is_crash("recovers", &witness.shape)
+    })
 }
 
-/// Whether a witness is the failed restart of a node other than these. One that only hangs may be waiting for them, until
-/// they are back.
+/// Whether a witness is the failed restart of a node outside `crashed`. A node that only hangs may be waiting for
+/// those, so it counts only once they are back.
 fn is_other_crash(witness: &Witness, crashed: &BTreeSet<&str>, are_back: bool) -> bool {
     let is_own_failure = witness.shape == NEVER_OPENS || are_back && is_crash("recovers", &witness.shape);
     is_own_failure && witness.node.as_deref().is_some_and(|node| !crashed.contains(node))
 }
 
-/// Whether a witness is about this node, in the life that began with the op at this index.
-fn is_of_life(witness: &Witness, node: &str, start: u64) -> bool {
+/// Whether a witness is about this node, after the start whose op has this index.
+fn is_since_start(witness: &Witness, node: &str, start: u64) -> bool {
     witness.node.as_deref() == Some(node) && witness.steps.iter().any(|step| step.index >= start)
 }
 
-/// The selection of the plan in this run folder, if it has one.
+/// The variant and values that the plan in this run folder selects, if there is a plan.
 fn selection_in(run: &Path) -> Option<Selection> {
     let plan = Plan::parse(&read_text(&run.join("plan.json"), PLAN_MAX).ok()?).ok()?;
     Some(selection_of(&plan))
@@ -172,22 +237,31 @@ fn shapes((judged, witness): Violation<'_>) -> Vec<String> {
     [witness.shape.clone()].into_iter().chain(without_suite(&judged.property, &witness.shape)).collect()
 }
 
-/// The sentence of a witness, and that of earlier releases, which quoted the message of the case or the last line of the test.
-fn sentences((of, witness): Violation<'_>) -> Vec<String> {
-    let former = || {
-        let (head, _) = witness.sentence.split_once(": \"").filter(|_| of.property == TESTS_PASS)?;
-        let mut lines = witness.steps.iter().rfind(|step| step.process != "nemesis")?.fact.lines();
-        let case = head.rsplit_once(" of the test ").map(|(case, _)| case);
-        let message = case
-            .and_then(|case| lines.next()?.strip_prefix(case)?.strip_prefix(": "))
-            .filter(|message| !message.is_empty());
-        let words = Vec::from_iter(message.or(lines.next_back())?.split_whitespace()).join(" ");
-        Some(match words.char_indices().nth(QUOTED) {
-            Some((end, _)) => format!("{head}: \"{}...\"", &words[..end]),
-            None => format!("{head}: \"{words}\""),
-        })
-    };
-    [witness.sentence.clone()].into_iter().chain(former()).collect()
+/// The sentences that an entry may match: the witness's own and, for a failed test, that of earlier releases.
+fn sentences((property, witness): Violation<'_>) -> Vec<String> {
+    let mut sentences = vec![witness.sentence.clone()];
+    if property.property == TESTS_PASS {
+        sentences.extend(former_test_sentence(witness));
+    }
+    sentences
+}
+
+/// The sentence of a failed test in earlier releases, which quoted the case's message, or else the test's last line.
+fn former_test_sentence(witness: &Witness) -> Option<String> {
+    let (head, _) = witness.sentence.split_once(": \"")?;
+
+    // The test's step has its output, which begins with `CASE: MESSAGE` if the sentence names a case.
+    let mut lines = witness.steps.iter().rfind(|step| step.process != "nemesis")?.fact.lines();
+    let case = head.rsplit_once(" of the test ").map(|(case, _)| case);
+    let message = case
+        .and_then(|case| lines.next()?.strip_prefix(case)?.strip_prefix(": "))
+        .filter(|message| !message.is_empty());
+
+    let words = Vec::from_iter(message.or(lines.next_back())?.split_whitespace()).join(" ");
+    Some(match words.char_indices().nth(QUOTED) {
+        Some((end, _)) => format!("{head}: \"{}...\"", &words[..end]),
+        None => format!("{head}: \"{words}\""),
+    })
 }
 
 fn begin_ns(witness: &Witness) -> u64 {
@@ -201,23 +275,29 @@ fn end_ns(witness: &Witness) -> u64 {
 /// The earliest time of the run at which a log in this folder may have got a line with this text, in ns.
 fn first_logged_ns(folder: &Path, text: &str) -> Option<u64> {
     let times = read_within(folder, TIMES).unwrap_or_default();
-    let of_log = |name: String| {
-        let offset = first_line(&folder.join(&name), text)?;
-        let entries = times.lines().filter_map(|line| {
-            let mut words = line.splitn(3, ' ');
-            Some((words.next()?.parse::<u64>().ok()?, words.next()?.parse::<u64>().ok()?, words.next()?))
-        });
-        // The lengths are recorded at intervals, and those may be late.
-        let grown_ms = entries.clone().find(|(_, length, its)| *its == name && *length > offset).map(|(ms, ..)| ms);
-        let grown_ms = grown_ms.or_else(|| entries.map(|(ms, ..)| ms).max()).unwrap_or(0);
-        Some(grown_ms.saturating_sub(4 * TIMES_MS).saturating_mul(1_000_000))
-    };
-    names(folder).into_iter().filter_map(of_log).min()
+    let logs = names(folder).into_iter();
+    logs.filter_map(|name| Some(earliest_write_ns(&times, &name, first_line(&folder.join(&name), text)?))).min()
 }
 
-/// The position of the first line with this text.
+/// The earliest time at which the log `name` may have grown beyond `offset`. `times` has lines `MS LENGTH NAME`.
+fn earliest_write_ns(times: &str, name: &str, offset: u64) -> u64 {
+    let entries = times.lines().filter_map(|line| {
+        let mut words = line.splitn(3, ' ');
+        Some((words.next()?.parse::<u64>().ok()?, words.next()?.parse::<u64>().ok()?, words.next()?))
+    });
+    let grown_ms = entries.clone().find(|(_, length, log)| *log == name && *length > offset).map(|(ms, ..)| ms);
+    let grown_ms = grown_ms.or_else(|| entries.map(|(ms, ..)| ms).max()).unwrap_or(0);
+
+    // Go back a few intervals: the lengths are recorded every `TIMES_MS`, and that may be late.
+    grown_ms.saturating_sub(4 * TIMES_MS).saturating_mul(1_000_000)
+}
+
+/// The byte offset of the first line with this text.
 fn first_line(log: &Path, text: &str) -> Option<u64> {
-    let (mut reader, mut line, mut offset) = (BufReader::new(open_regular(log).ok()?), Vec::new(), 0);
+    let mut reader = BufReader::new(open_regular(log).ok()?);
+    let mut line = Vec::new();
+    let mut offset = 0;
+
     while reader.by_ref().take(LINE_MAX).read_until(b'\n', &mut line).ok()? > 0 {
         if contains(&String::from_utf8_lossy(&line), text) {
             return Some(offset);

@@ -1,4 +1,9 @@
-//! A finished run: everything in its folder that is needed to repeat it.
+//! Reads the folder of a finished run, so that commands can repeat or shrink it.
+//!
+//! `plan.json` has the requests and faults, and `run.json` says how the nodes were started. The nodes were a bundled
+//! algorithm, the user's own (*foreign*) program, or daemons from a *description* file. A run may come from a stranger,
+//! so its programs must be *admitted* first: the user has started them before, or consents now. A [`Launch`] is the
+//! command that starts a node, with a second version if the run upgrades its nodes.
 
 mod archive;
 pub(crate) mod returns;
@@ -35,7 +40,7 @@ use crate::systems::selection::selection_of;
 use crate::systems::trust::{Consent, admit, admit_checker};
 use crate::systems::{Subject, System, upgrade};
 
-/// A run folder, read.
+/// A finished run, as read from its folder.
 #[derive(Debug)]
 pub struct PastRun {
     /// The folder.
@@ -48,31 +53,31 @@ pub struct PastRun {
     pub executor: Executor,
     /// The bug that was planted.
     pub bug: Option<String>,
-    /// Whether each node had its own machine.
+    /// Whether each node had its own sandbox.
     pub in_machines: bool,
-    /// Somebody else's node.
+    /// The user's program, from `--bin`.
     pub foreign: Option<NodeCommand>,
-    /// When the main phase began, in ns since the run began; `None` if the controller was killed before it could record that.
+    /// When the plan's clock started, in ns since the run began; `None` if temblor was killed before recording that.
     pub main_phase_ns: Option<u64>,
     /// The hash of the program that the nodes ran.
     hash: Option<String>,
-    /// The same for the new version of an upgrade.
+    /// The hash of the new version of an upgrade.
     new_hash: Option<String>,
     /// The version of temblor that made the run.
     version: Option<String>,
     /// The folder in which temblor was started, if that was recorded.
     started_in: Option<PathBuf>,
-    /// The folder to which this process went for the run's sake.
+    /// The folder that this process has changed to, so that the run's relative paths work.
     entered: Option<PathBuf>,
     /// How long a node could take to answer `init`, in us, if that was recorded.
     pub(crate) init_timeout_us: Option<u64>,
-    /// The command that has asked for its faults, if it is a run of `temblor up` with one.
+    /// The user's command that requested the faults, in a run of `temblor up`.
     pub(crate) script: Option<Script>,
     /// What `run.json` says of the images of each version.
     images: [Value; 2],
     /// What the system said of its version.
     system_version: Option<String>,
-    /// The files of its system, if they came with it.
+    /// The list of the system's files that were packed with the run, if any.
     pub(crate) manifest: Option<Manifest>,
     /// Whether the user has chosen other programs, and allowed them.
     is_admitted: bool,
@@ -83,6 +88,7 @@ pub struct PastRun {
 /// Which files of its system a run from an archive uses.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Files {
+    /// The copies in the archive.
     Packed,
     /// Those at the paths that the run names.
     Original,
@@ -92,7 +98,7 @@ impl PastRun {
     /// Reads a run folder, or the archive of one.
     ///
     /// # Errors
-    /// There is none, or its `plan.json` or `run.json` is not what a run writes.
+    /// The folder holds no run, or its `plan.json` or `run.json` is invalid.
     pub fn open(folder: &Path) -> Result<Self> {
         Self::open_with(folder, Files::Packed)
     }
@@ -109,76 +115,80 @@ impl PastRun {
                 folder.display()
             )));
         }
-        let (plan, record) = (folder.join("plan.json"), folder.join(RUN_FILE));
-        let text = read_text(&plan, PLAN_MAX).with_context(|| format!("failed to read {}", plan.display()))?;
-        let plan = Plan::parse(&text).map_err(|error| usage(format!("{}: {error}", plan.display())))?;
-        let text = read_text(&record, RECORD_MAX).with_context(|| format!("failed to read {}", record.display()))?;
-        let read: Result<RunFile, _> = serde_json::from_str(&text);
-        let invalid = |error: String| usage(format!("{} is not a valid run.json: {error}", record.display()));
-        let read = read.map_err(|error| invalid(error.to_string()))?;
-        let executor = read.executor.ok_or_else(|| invalid("missing field `executor`".to_owned()))?;
-        let executor = Executor::from_str(&executor, false)
-            .map_err(|_| usage(format!("{} specifies an unknown executor, {executor}", record.display())))?;
-        let new_version = read.upgrade.unwrap_or_default();
-        let images = [read.system.images().clone(), new_version.system.images().clone()];
-        let foreign = NodeCommand::of(read.bin, new_version.bin);
-        let script = read.script.filter(|script| !script.command.is_empty());
+        let plan = read_plan(&folder.join("plan.json"))?;
+        let (run_file, executor) = read_run_file(&folder.join(RUN_FILE))?;
+        let new_version = run_file.upgrade.unwrap_or_default();
+        let images = [run_file.system.images().clone(), new_version.system.images().clone()];
+        let foreign = NodeCommand::of(run_file.bin, new_version.bin);
+        let script = run_file.script.filter(|script| !script.command.is_empty());
         let mut past = Self {
             folder: folder.to_owned(),
             origin: folder.to_owned(),
             plan,
             executor,
-            bug: read.bug,
-            in_machines: read.in_machines,
-            foreign: foreign.map(|node| NodeCommand { args: read.bin_args, env: read.bin_env, ..node }),
-            main_phase_ns: read.run.and_then(|facts| facts.main_phase_ns),
-            hash: read.node.hash().map(str::to_owned),
+            bug: run_file.bug,
+            in_machines: run_file.in_machines,
+            foreign: foreign.map(|node| NodeCommand { args: run_file.bin_args, env: run_file.bin_env, ..node }),
+            main_phase_ns: run_file.run.and_then(|facts| facts.main_phase_ns),
+            hash: run_file.node.hash().map(str::to_owned),
             new_hash: new_version.node.hash().map(str::to_owned),
-            version: read.temblor,
-            started_in: read.folder,
+            version: run_file.temblor,
+            started_in: run_file.folder,
             entered: None,
-            init_timeout_us: read.init_timeout_us.map(|us| us.min(TIME_MAX_US)),
+            init_timeout_us: run_file.init_timeout_us.map(|us| us.min(TIME_MAX_US)),
             script: script.map(|script| Script { command: script.command, is_plain: script.is_plain }),
             images,
-            system_version: read.system.version().map(str::to_owned),
+            system_version: run_file.system.version().map(str::to_owned),
             manifest: if files == Files::Packed { Manifest::read(folder)? } else { None },
             is_admitted: false,
             _unpacked: None,
         };
+        // Point the run's paths at the packed files, if there are any.
         past.relocate()?;
         Ok(past)
     }
 
-    /// Goes to the folder from which the run's relative paths count. `out` keeps its meaning.
+    /// Changes to the folder that the run's paths are relative to. `out` is made absolute first.
     pub(crate) fn enter_its_folder(&mut self, out: &mut PathBuf) -> Result<()> {
         let folder = match self.start_of_packed()? {
             Some(folder) => Some(folder),
             None => self.likely_start()?,
         };
         if let Some(folder) = folder {
-            (self.folder, *out) = (self.folder.canonicalize()?, absolute(&*out)?);
+            let run_folder = self.folder.canonicalize()?;
+            *out = absolute(&*out)?;
+            self.folder = run_folder;
             std::env::set_current_dir(&folder).with_context(|| format!("failed to enter {}", folder.display()))?;
             self.entered = Some(folder);
         }
         Ok(())
     }
 
-    /// The folder from which most of its paths lead to files, unless that is the current one.
+    /// The folder from which most of the run's paths lead to files, unless that is the current one.
     fn likely_start(&self) -> Result<Option<PathBuf>> {
-        let (here, run) = (std::env::current_dir()?, self.origin.canonicalize()?);
+        let here = std::env::current_dir()?;
+        let run = self.origin.canonicalize()?;
         let description = self.description();
         if description.is_none() && self.foreign.is_none() && self.script.is_none() {
             return Ok(None);
         }
+
         let programs = self.foreign.iter().flat_map(NodeCommand::all_files);
         let arguments = self.foreign.iter().flat_map(|node| &node.args).map(PathBuf::from);
         let paths: Vec<PathBuf> = description.into_iter().chain(programs).chain(arguments).collect();
+        // List the candidates by preference. A project that was copied with its results has programs of its own, so
+        // there the current folder comes before the recorded one.
         let recorded = self.recorded_start();
-        // A project that was copied with its results has programs of its own.
-        let is_copy = run.starts_with(&here) && !recorded.is_some_and(|folder| run.starts_with(folder));
-        let folders =
-            is_copy.then_some(&*here).into_iter().chain(recorded).chain([&*here]).chain(run.ancestors().skip(1));
-        let best = folders.min_by_key(|folder| paths.iter().filter(|path| !folder.join(path).exists()).count());
+        let mut folders: Vec<&Path> = Vec::new();
+        if run.starts_with(&here) && !recorded.is_some_and(|folder| run.starts_with(folder)) {
+            folders.push(&here);
+        }
+        folders.extend(recorded);
+        folders.push(&here);
+        folders.extend(run.ancestors().skip(1));
+
+        let best =
+            folders.into_iter().min_by_key(|folder| paths.iter().filter(|path| !folder.join(path).exists()).count());
         Ok(best.filter(|folder| *folder != here).map(Path::to_owned))
     }
 
@@ -187,7 +197,7 @@ impl PastRun {
         self.started_in.as_deref().filter(|folder| folder.join(".").is_dir())
     }
 
-    /// The file of its description, if that is the user's own.
+    /// The file of the system's description, if that is the user's own.
     pub(crate) fn description(&self) -> Option<PathBuf> {
         is_description(&self.plan.algorithm).then(|| PathBuf::from(&self.plan.algorithm))
     }
@@ -203,11 +213,15 @@ impl PastRun {
         found.map_err(|error| usage(format!("{} can't run again: {error}", self.origin.display())))
     }
 
-    /// Checks that its plan is what has made its faults.
+    /// Fails if the run's faults came from a script, and not from its plan.
     pub(crate) fn check_planned(&self) -> Result<()> {
+        if self.script.is_none() {
+            return Ok(());
+        }
+
         let why = "a script injected this run's faults, so they are not in its plan; use `temblor replay` \
              to rerun the script";
-        self.script.as_ref().map_or(Ok(()), |_| Err(usage(format!("{}: {why}", self.origin.display()))))
+        Err(usage(format!("{}: {why}", self.origin.display())))
     }
 
     /// The arguments that select the system.
@@ -221,10 +235,13 @@ impl PastRun {
         let SystemArgs { algorithm, over, fanout, http } = self.system_args();
         let is_real = executor == Executor::Processes;
         let node = self.foreign.clone().unwrap_or_default();
-        let (bin, NodeCommand { args, env, upgrade_to, .. }) = (node.named_bin(), node);
-        // A smaller plan may have lost its upgrades.
-        let upgrades = |text: String| Plan::parse(&text).is_ok_and(|plan| upgrade::upgrades(&plan));
-        let upgrade_to = upgrade_to.filter(|_| read_text(plan, PLAN_MAX).is_ok_and(upgrades));
+        let bin = node.named_bin();
+        let NodeCommand { args, env, mut upgrade_to, .. } = node;
+        // Shrinking may have removed the plan's upgrades.
+        if upgrade_to.is_some() && !read_plan(plan).is_ok_and(|plan| upgrade::upgrades(&plan)) {
+            upgrade_to = None;
+        }
+
         let options = [
             ("--over", over),
             ("--fanout", fanout.map(|fanout| fanout.to_string())),
@@ -234,37 +251,60 @@ impl PastRun {
             ("--plan", Some(plan.display().to_string())),
             ("--executor", (!is_real).then(|| executor.name().to_owned())),
         ];
-        let options = options.into_iter().filter_map(|(name, value)| Some([name.to_owned(), value?]));
-        let variables = env.into_iter().map(|(name, value)| ["--env".to_owned(), format!("{name}={value}")]);
-        let flags = [("--http", http), ("--machines", self.in_machines && is_real), ("--", !args.is_empty())];
-        let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned());
-        let words = ["temblor".to_owned(), "run".to_owned(), algorithm].into_iter();
-        let words = words.chain(options.chain(variables).flatten()).chain(flags).chain(args);
-        let command = words.map(|word| quoted(&word)).collect::<Vec<_>>().join(" ");
+        let mut words = vec!["temblor".to_owned(), "run".to_owned(), algorithm];
+        for (name, value) in options {
+            if let Some(value) = value {
+                words.extend([name.to_owned(), value]);
+            }
+        }
+        for (name, value) in env {
+            words.extend(["--env".to_owned(), format!("{name}={value}")]);
+        }
+        for (flag, is_set) in [("--http", http), ("--machines", self.in_machines && is_real), ("--", !args.is_empty())]
+        {
+            if is_set {
+                words.push(flag.to_owned());
+            }
+        }
+        words.extend(args);
+
+        let command = words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
         match &self.entered {
             Some(folder) => format!("(cd {} && {command})", quoted_path(folder)),
             None => command,
         }
     }
 
-    /// The command that starts one of its nodes now.
+    /// The command that starts one of the run's nodes now.
     ///
     /// # Errors
-    /// The program is gone; or it is somebody else's, the run may be too, and nobody has said that it may be started.
+    /// The program is gone, or it is not temblor's own and the user has not agreed to start it.
     pub fn launch(&self, system: &System, consent: Consent) -> Result<Launch> {
         let launch = system.untrusted_launch(self.foreign.as_ref())?;
-        // Before the question of trust, which has this reason.
-        self.changed_images(&launch).iter().for_each(|text| note(&wrap(text, 0)));
-        let is_asked = !self.is_admitted && (self.foreign.is_some() || launch.is_described());
-        let script = self.script.as_ref().and_then(Script::launch);
-        admit(is_asked.then_some(&launch).into_iter().chain(&script), &self.origin, consent)?;
-        if let (true, Ok(history)) = (!self.plan.requests.is_empty(), History::open(&self.folder)) {
+        // Report changed images first, because they explain why consent is needed again.
+        for text in self.changed_images(&launch) {
+            note(&wrap(&text, 0));
+        }
+        self.admit_programs(&launch, consent)?;
+
+        // A description that defines its own requests may also bring its own checker.
+        if !self.plan.requests.is_empty()
+            && let Ok(history) = History::open(&self.folder)
+        {
             admit_checker(&history, consent);
         }
         Ok(Launch { in_machines: self.in_machines, ..system.launch(self.foreign.as_ref())? })
     }
 
-    /// The settings that repeat it, with its nodes as they start now.
+    /// Fails unless the user allows the run's script, and its nodes if they are not temblor's own.
+    fn admit_programs(&self, launch: &Launch, consent: Consent) -> Result<()> {
+        let needs_consent = !self.is_admitted && (self.foreign.is_some() || launch.is_described());
+        let nodes = needs_consent.then_some(launch);
+        let script = self.script.as_ref().and_then(Script::launch);
+        admit(nodes.into_iter().chain(&script), &self.origin, consent)
+    }
+
+    /// The settings that repeat the run, with its nodes as they start now.
     pub(crate) fn settings(&self, Subject { system, launch }: Subject<'_>) -> Result<RunSettings> {
         Ok(RunSettings {
             system: system.clone(),
@@ -298,46 +338,52 @@ impl PastRun {
 
     /// A sentence if the system names another version than in the run.
     pub(crate) fn changed_version(&self, launch: &Launch) -> Option<String> {
-        let (then, identity) = (self.system_version.as_ref()?, launch.real.as_ref()?.identity());
+        let then = self.system_version.as_ref()?;
+        let identity = launch.real.as_ref()?.identity();
         let now = identity["version"].as_str().filter(|now| now != then)?;
         Some(format!("the run used version \"{then}\", but this is \"{now}\"; use --bin to choose a version"))
     }
 
     /// A sentence for each image whose content is not that of the run.
     fn changed_images(&self, launch: &Launch) -> Vec<String> {
-        let today = launch
-            .versions()
-            .zip(&self.images)
-            .flat_map(|(of, then)| of.images().into_iter().map(move |it| (it, then)));
-        let changed = today.filter_map(|((name, now), then)| {
-            let then = then[&name]["content"].as_str().filter(|then| *then != now)?;
-            Some(format!("the image {name} has changed since the run: it was {then:.19}, and is {now:.19}"))
-        });
-        changed.collect()
+        let mut sentences = Vec::new();
+        for (version, recorded) in launch.versions().zip(&self.images) {
+            for (name, now) in version.images() {
+                let Some(then) = recorded[&name]["content"].as_str().filter(|then| *then != now) else { continue };
+                sentences
+                    .push(format!("the image {name} has changed since the run: it was {then:.19}, and is {now:.19}"));
+            }
+        }
+        sentences
     }
 
-    /// Whether its nodes were upgraded.
+    /// Whether the run has a new version to upgrade its nodes to.
     pub(crate) fn has_upgrade(&self) -> bool {
         self.foreign.as_ref().is_some_and(|node| node.upgrade_to.is_some())
     }
 
-    /// Whether another temblor made the run. Its own nodes also tell two builds of one version apart.
+    /// Whether another temblor made the run. With bundled nodes, their hash also tells two builds of a version apart.
     pub(crate) fn is_of_another_temblor(&self, launch: &Launch) -> Result<bool> {
         let is_other_version = self.version.as_ref().is_some_and(|version| version != env!("CARGO_PKG_VERSION"));
         Ok(is_other_version || self.foreign.is_none() && !self.is_same_program(launch)?)
     }
 
-    /// The plan that earlier shrinking has left, if it is another plan for this system. It counts only once it has failed again.
+    /// The plan that earlier shrinking has left, if it is another valid plan for the same system, workload and variant.
+    /// It counts only once it has failed again.
     pub(crate) fn shrunk_plan(&self, system: &System) -> Option<Plan> {
-        let plan = Plan::parse(&read_text(&self.folder.join(SHRUNK), PLAN_MAX).ok()?).ok()?;
+        let plan = read_plan(&self.folder.join(SHRUNK)).ok()?;
         let is_alike = (&plan.algorithm, &plan.workload) == (&self.plan.algorithm, &self.plan.workload)
             && selection_of(&plan).base == selection_of(&self.plan).base
             && system.with_choices(selection_of(&plan).choices).is_ok();
-        (is_alike && plan != self.plan && check_against(&plan, &system.setting(plan.nodes.clone())).is_ok())
-            .then_some(plan)
+        if !is_alike || plan == self.plan {
+            return None;
+        }
+
+        check_against(&plan, &system.setting(plan.nodes.clone())).ok()?;
+        Some(plan)
     }
 
-    /// The plan of a past run on real processes, said frame by frame.
+    /// A plan that repeats this run on real processes in virtual time, by fixing the outcome of every message.
     pub fn concretised(&self, system: &System) -> Result<Plan> {
         let history = History::open(&self.folder)?;
         let trace = history.trace().map(Path::to_owned);
@@ -348,11 +394,29 @@ impl PastRun {
             ))
         })?;
         let file = File::open(&trace).with_context(|| format!("failed to open {}", trace.display()))?;
+
         let begin_ns = self.main_phase_ns.unwrap_or(0);
         let mut plan = concrete(&self.plan, begin_ns, history.bytes()?, unpacked(&file)?)?;
-        // What a fault outside of links had lost is lost by a fault of links here.
+        // The new plan uses a link fault to drop what other faults had lost, which may exceed the system's fault model.
         let within = check_against(&plan, &system.setting(plan.nodes.clone())).is_ok();
         plan.beyond_model = plan.beyond_model || !within;
         Ok(plan)
     }
+}
+
+fn read_plan(path: &Path) -> Result<Plan> {
+    let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
+    Plan::parse(&text).map_err(|error| usage(format!("{}: {error}", path.display())))
+}
+
+/// Reads `run.json`, which must name a known executor.
+fn read_run_file(path: &Path) -> Result<(RunFile, Executor)> {
+    let invalid = |error: &str| usage(format!("{} is not a valid run.json: {error}", path.display()));
+    let text = read_text(path, RECORD_MAX).with_context(|| format!("failed to read {}", path.display()))?;
+    let file: RunFile = serde_json::from_str(&text).map_err(|error| invalid(&error.to_string()))?;
+
+    let executor = file.executor.as_deref().ok_or_else(|| invalid("missing field `executor`"))?;
+    let executor = Executor::from_str(executor, false)
+        .map_err(|_| usage(format!("{} specifies an unknown executor, {executor}", path.display())))?;
+    Ok((file, executor))
 }

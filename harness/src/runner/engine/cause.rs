@@ -1,4 +1,11 @@
-//! The causes of violations. Crashes and tests differ by their own message, and all others by property and shape.
+//! Decides whether two violations are the same failure, so that commands can group runs and recognise a bug again.
+//!
+//! A violation has a property and a *witness*: its proof, with a sentence and a *shape* (the way in which the property
+//! broke). A [`Cause`] keeps what stays the same between runs. Crashes and failed tests differ by their own message,
+//! with its data masked, and all others by property and shape.
+//!
+//! Some properties have rules of their own: `survives` (no node crashes or logs a forbidden line), [`copies::PROPERTY`]
+//! (replicas end up equal), and those in [`OF_SERVICE`] (the system keeps serving).
 
 mod masking;
 
@@ -26,9 +33,10 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 const WITH_SIGNATURE: [&str; 3] = [TESTS_PASS, ASSERTIONS_HOLD, "survives"];
 /// The properties whose shapes name a test or an assertion, so that another shape is another failure.
 const NAMING: [&str; 2] = [TESTS_PASS, ASSERTIONS_HOLD];
-/// So many words of a test's message count. Its witness cuts it at a place that depends on the length of its numbers.
+/// How many words of a test's message are compared. A witness cuts the message at a place that depends on the length
+/// of its numbers.
 const TEST_WORDS: usize = 12;
-/// What a process logs so soon after a forbidden line, and its exit, belong to the same crash, in ns.
+/// What a process logs within this time after a forbidden line, and its exit, belong to the same crash, in ns.
 const DYING_NS: u64 = 3_000_000_000;
 
 /// Separates the error of a crash from its place. Regressions store both as one text.
@@ -66,17 +74,18 @@ pub(crate) struct Signature {
 impl Signature {
     pub fn of(details: &Details) -> Self {
         // The exit code of a test runner may count its failed cases, so it only matters without a message.
-        let is_telling = |status: &String| match ProcessStatus::parse(status) {
+        let status = details.status.clone().filter(|status| match ProcessStatus::parse(status) {
             ProcessStatus::Signal(_) => true,
             ProcessStatus::Code(_) => details.message.is_none(),
             _ => false,
-        };
-        // The names of saved regressions are hashes of errors that were masked with a closing quote.
+        });
+
+        // Append a quote: the names of saved regressions are hashes of errors that were masked with one.
         let message = details.message.as_ref().map_or(String::new(), |message| format!("{message}\""));
         Self {
             is_before_faults: details.is_before_faults,
             is_unreachable: details.is_unreachable,
-            status: details.status.clone().filter(is_telling),
+            status,
             message: without_data(&message, "[{", "]}"),
         }
     }
@@ -92,7 +101,7 @@ impl Signature {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Likeness {
     Different,
-    /// It breaks the same property in another way, and no error tells the two apart. In real time that is a matter of chance.
+    /// The same property broke in another way, and no error tells the two apart. In real time the way is up to chance.
     Similar,
     Same,
 }
@@ -112,6 +121,7 @@ impl Cause {
         let property = judged.property.clone();
         let details = run.details(witness);
         let signature = Signature::of(&details);
+
         let error = match crash {
             Some(Crash { error: Some(error), place: Some(place), .. }) => {
                 Some(format!("{}{PLACE}{place}", without_data(error, "[", "]")))
@@ -123,58 +133,56 @@ impl Cause {
             None if property == copies::PROPERTY => details.message.as_deref().map(fields_without_data),
             None => (property == TESTS_PASS).then(|| signature.test_error()),
         };
+
         let mut sentence = crash.map_or(witness.sentence.clone(), |crash| crash.in_sentence(&witness.sentence));
         if let Some(place) = crash.and_then(|crash| crash.place.as_ref()).filter(|place| !sentence.contains(*place)) {
             sentence = format!("{sentence} (in {place})");
         }
+
         let signature = WITH_SIGNATURE.contains(&&*property).then_some(signature);
         Self { property, shape: witness.shape.clone(), sentence, error, signature }
     }
 
-    /// Its error, if it is a crash. One crash can break several properties, in several shapes.
+    /// The error of this failure, if it is a crash. One crash can break several properties, in several shapes.
     pub(crate) fn crash(&self) -> Option<&str> {
-        self.error.as_deref().filter(|_| is_crash(&self.property, &self.shape))
+        if is_crash(&self.property, &self.shape) { self.error.as_deref() } else { None }
     }
 
-    /// Compares a violation of another run with this failure. Every command decides by this whether a failure has returned.
+    /// Compares a violation of another run with this failure. Every command uses this to see if a failure has returned.
     pub(crate) fn compare(&self, now: &Self) -> Likeness {
-        if let (Some(error), Some(its)) = (self.crash(), now.crash()) {
-            let are_segfaults = error.starts_with(SEGFAULT) && its.starts_with(SEGFAULT);
-            return match error {
-                _ if error == its => Likeness::Same,
-                // A failure that was saved without a function may be any of them.
-                SEGFAULT if are_segfaults => Likeness::Same,
-                // A corrupt heap shows in another function each time.
-                _ if are_segfaults => Likeness::Similar,
-                _ => compare_places(error, its),
-            };
+        if let (Some(known_error), Some(new_error)) = (self.crash(), now.crash()) {
+            return compare_crashes(known_error, new_error);
         }
-        // Which fields one bug leaves different, and whether a replica gets stuck over it, depends on the requests that came after it.
-        if self.property == copies::PROPERTY && now.property == self.property && self.shares_a_field(now) {
-            return if (&self.shape, &self.error) == (&now.shape, &now.error) {
-                Likeness::Same
-            } else {
-                Likeness::Similar
-            };
-        }
-        // Earlier releases saved no errors, and runs in memory have no logs to read one from.
-        let has_other_error = self.error.is_some() && now.error.is_some() && self.error != now.error;
-        let has_shape = self.shape == now.shape
-            || has_random_shape(&self.property)
-            || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
-        if self.property != now.property
-            || has_other_error
-            || is_crash(&self.property, &self.shape) != is_crash(&now.property, &now.shape)
-            || NAMING.contains(&&*self.property) && !has_shape
-        {
+        if self.property != now.property {
             return Likeness::Different;
         }
-        if has_shape && self.has_signature_of(now) { Likeness::Same } else { Likeness::Similar }
+
+        // For replicas, one common field is enough to be similar. Which fields a bug leaves different, and whether a
+        // replica gets stuck over it, depends on the requests that came after it.
+        if self.property == copies::PROPERTY && self.shares_a_field(now) {
+            let is_identical = self.shape == now.shape && self.error == now.error;
+            return if is_identical { Likeness::Same } else { Likeness::Similar };
+        }
+
+        // A missing error matches any: earlier releases saved none, and runs in memory have no logs to read one from.
+        let has_other_error = self.error.is_some() && now.error.is_some() && self.error != now.error;
+        if has_other_error || is_crash(&self.property, &self.shape) != is_crash(&now.property, &now.shape) {
+            return Likeness::Different;
+        }
+
+        let shapes_match = self.shape == now.shape
+            || has_random_shape(&self.property)
+            || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
+        if !shapes_match && NAMING.contains(&&*self.property) {
+            return Likeness::Different;
+        }
+        if shapes_match && self.has_signature_of(now) { Likeness::Same } else { Likeness::Similar }
     }
 
+    /// Whether two failures of replicas have a differing field in common.
     fn shares_a_field(&self, other: &Self) -> bool {
-        let (Some(own), Some(its)) = (&self.error, &other.error) else { return false };
-        own.split(' ').any(|field| its.split(' ').any(|other| other == field))
+        let (Some(fields), Some(other_fields)) = (&self.error, &other.error) else { return false };
+        fields.split(' ').any(|field| other_fields.split(' ').any(|other| other == field))
     }
 
     /// Whether the signatures agree, as far as both are known.
@@ -200,17 +208,31 @@ impl Cause {
     }
 }
 
-/// Whether one bug gives violations of this property in any shape. A lost write looks stale or out of order, depending on the
-/// requests that follow it.
+/// Whether one bug gives violations of this property in any shape. A lost write looks stale or out of order, depending
+/// on the requests that follow it.
 pub(crate) fn has_random_shape(property: &str) -> bool {
     property == "linearizable"
+}
+
+/// Compares the errors of two crashes. That of a segfault is [`SEGFAULT`], followed by the function if it is known.
+fn compare_crashes(known: &str, new: &str) -> Likeness {
+    if known == new {
+        return Likeness::Same;
+    }
+
+    if known.starts_with(SEGFAULT) && new.starts_with(SEGFAULT) {
+        // A segfault that was saved without a function matches any. Others are similar, because a corrupt heap shows
+        // in another function each time.
+        return if known == SEGFAULT { Likeness::Same } else { Likeness::Similar };
+    }
+    compare_places(known, new)
 }
 
 /// Compares the errors of two crashes that differ, perhaps only in their places.
 fn compare_places(error: &str, other: &str) -> Likeness {
     match (split_place(error), split_place(other)) {
         ((message, _), (other, _)) if message != other => Likeness::Different,
-        // Lines move as a file is edited.
+        // Two places in one Rust file are similar, because lines move as a file is edited.
         ((_, Some(place)), (_, Some(other))) => match (place.split_once(".rs:"), other.split_once(".rs:")) {
             (Some((file, _)), Some((other, _))) if file == other => Likeness::Similar,
             _ => Likeness::Different,
@@ -224,7 +246,7 @@ fn split_place(error: &str) -> (&str, Option<&str>) {
     error.rsplit_once(PLACE).map_or((error, None), |(message, place)| (message, Some(place)))
 }
 
-/// The names of the fields in which replicas differ, each once, and without their numbers: a field may be named after a key.
+/// The fields in which replicas differ, each once, and without digits: a field may be named after a key.
 fn fields_without_data(fields: &str) -> String {
     let names = BTreeSet::from_iter(fields.split(' ').map(|field| field.replace(|c: char| c.is_ascii_digit(), "")));
     Vec::from_iter(names).join(" ")
@@ -241,14 +263,8 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
     for (judged, witness) in violations.iter().copied() {
         let crash = crash((judged, witness), run);
         let is_further = crash.as_ref().is_some_and(|crash| {
-            let mut earlier = seen.iter().filter(|(node, _)| **node == witness.node).map(|(_, earlier)| earlier);
-            match &*judged.property {
-                "survives" => {
-                    !earlier.any(|known| known.life == crash.life && known.time_ns.abs_diff(crash.time_ns) < DYING_NS)
-                }
-                // A node that only waits may wait for the one that has crashed.
-                _ => crash.status.is_some() && crash.error.is_some() && earlier.next().is_none(),
-            }
+            let earlier = seen.iter().filter(|(node, _)| **node == witness.node).map(|(_, earlier)| earlier);
+            is_separate_crash(&judged.property, crash, earlier)
         });
         let cause = Cause::new((judged, witness), run, crash.as_ref());
         if all.is_empty() || is_further && !all.iter().any(|known| known.is(&cause)) {
@@ -256,11 +272,13 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
         }
         seen.extend(crash.map(|crash| (&witness.node, crash)));
     }
-    // Without the node that has crashed, the service may be gone before the crash counts as a violation.
+    // Drop a leading loss of service in favour of the crashes behind it, unless it is itself a crash with an exit.
+    // Without the crashed node, the service may be gone before the crash counts as a violation.
     let has_ended = seen.first().is_some_and(|(_, crash)| crash.status.is_some());
     if all.len() > 1 && OF_SERVICE.contains(&&*all[0].property) && !(all[0].crash().is_some() && has_ended) {
         all.remove(0);
     }
+    // An outage must not hide wrong or lost data.
     if all.iter().all(|cause| is_outage(&cause.property)) {
         let anomaly = violations.iter().find(|violation| is_anomaly(**violation, run));
         all.extend(anomaly.map(|violation| Cause::of(*violation, run)));
@@ -268,15 +286,27 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
     all
 }
 
+/// Whether a crash is a failure of its own, given the `earlier` crashes of the same node.
+fn is_separate_crash<'a>(property: &str, crash: &Crash, mut earlier: impl Iterator<Item = &'a Crash>) -> bool {
+    if property == "survives" {
+        // `life` identifies the process: a node gets a new one with each start.
+        return !earlier.any(|known| known.life == crash.life && known.time_ns.abs_diff(crash.time_ns) < DYING_NS);
+    }
+
+    // The node must have exited with an error. One that only hangs may be waiting for another that has crashed.
+    crash.status.is_some() && crash.error.is_some() && earlier.next().is_none()
+}
+
 /// Whether a violation is about wrong or lost data, which a node that is merely down would not cause.
 fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
     let property = judged.property.as_str();
     let may_need_all_nodes = property == TESTS_PASS || property == copies::PROPERTY && witness.shape != "diverged";
+    let is_explained_by_down_nodes = run.judged.down.properties.contains(&judged.property);
     !is_outage(property)
         && !OF_SERVICE.contains(&property)
         && !may_need_all_nodes
         && witness.consequence_of.is_none()
-        && !run.judged.down.properties.contains(&judged.property)
+        && !is_explained_by_down_nodes
 }
 
 /// The failures of a whole run, without those that the user expects.
@@ -290,7 +320,7 @@ pub(crate) fn main_cause(run: &RunRecord, system: &System) -> Option<Cause> {
     Some(Cause::of(unexpected.into_iter().chain(violations(run.verdict())).next()?, run))
 }
 
-/// The shape of a failed test case as earlier releases wrote it.
+/// The shape of a failed test case as earlier releases wrote it: `test: [suite] case` becomes `test: case`.
 pub(crate) fn without_suite(property: &str, shape: &str) -> Option<String> {
     if property != TESTS_PASS {
         return None;

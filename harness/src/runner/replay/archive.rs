@@ -1,4 +1,9 @@
-//! A run that came in an archive, perhaps from another machine.
+//! Prepares the replay of a run that came in an archive, perhaps from another computer.
+//!
+//! The run names paths that only its sender has. An archive may hold the system's files, such as its *description*
+//! (how to start it), in the folder [`SYSTEM`], listed in a *manifest*. This module points the run at those, and finds
+//! local stand-ins for the programs that were not packed. In a [`PastRun`], the paths are in `plan.algorithm` (the
+//! description), `foreign` (the programs of `--bin`) and `script` (the user's command that injected faults).
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -13,34 +18,43 @@ use crate::host::text::{quoted_path, wrap};
 use crate::store::checker::sha256;
 use crate::store::history::{is_archive, unzipped_in};
 use crate::store::manifest::{Manifest, SYSTEM};
-use crate::systems::daemons::test_commands::Script;
 use crate::systems::program::searched;
 use crate::systems::sources::relative;
-use crate::systems::trust::{Consent, admit};
+use crate::systems::trust::Consent;
 
 /// The folder among the results in which archives are unpacked.
 const UNPACKED: &str = "unpacked";
 
 impl PastRun {
-    /// Opens a run for a command that makes new runs in `out`. These name the files of an archive, so it stays unpacked there:
-    /// always if `is_written`, because the command leaves its result in the run's folder.
+    /// Opens a run for a command that makes new runs in `out`. Those refer to an archive's packed files, so it stays
+    /// unpacked there. It also stays if `is_written`: the command leaves its result in the run's folder.
     pub(crate) fn open_to_repeat(run: &Path, out: &Path, is_written: bool, consent: Consent) -> Result<Self> {
-        let (mut past, mut files) = (Self::open(run)?, Files::Packed);
+        let mut past = Self::open(run)?;
+        let mut files = Files::Packed;
+
+        // Packed files need the user's consent, while originals that the user has started before do not.
         if past.manifest.is_some() && consent == Consent::Missing && Self::was_made_here(run)? {
             note(&wrap("using your own copy of the system's files; pass --trust to use the ones in the archive", 0));
-            (past, files) = (Self::open_with(run, Files::Original)?, Files::Original);
+            files = Files::Original;
+            past = Self::open_with(run, files)?;
         }
+
         if is_archive(run) && (past.manifest.is_some() || is_written) {
             let folder = unpack(run, &out.join(UNPACKED))?;
             note(&format!("unpacked: {}", folder.display()));
             past = Self { origin: run.to_owned(), ..Self::open_with(&folder, files)? };
         }
+
         if let Some(manifest) = &past.manifest {
-            let incomplete = manifest.projects.iter().filter(|project| project.missing_count > 0);
-            incomplete.for_each(|project| note(&wrap(&project.summary(), 0)));
+            // Warn of the source folders that were only packed in part.
+            for project in manifest.projects.iter().filter(|project| project.missing_count > 0) {
+                note(&wrap(&project.summary(), 0));
+            }
             link_programs(manifest, &past.folder.join(SYSTEM))?;
         }
-        if is_archive(run) || past.manifest.is_some() || past.started_in.is_some() && past.recorded_start().is_none() {
+        // A run whose working directory doesn't exist here has probably come from elsewhere too.
+        let lacks_working_directory = past.started_in.is_some() && past.recorded_start().is_none();
+        if is_archive(run) || past.manifest.is_some() || lacks_working_directory {
             past.find_programs();
         }
         Ok(past)
@@ -48,17 +62,18 @@ impl PastRun {
 
     /// Whether the user has the files that a run names, and has started them before.
     fn was_made_here(run: &Path) -> Result<bool> {
-        let (mut past, here) = (Self::open_with(run, Files::Original)?, std::env::current_dir()?);
-        let mut is_trusted = || {
-            past.enter_its_folder(&mut here.clone())?;
-            let launch = past.system()?.untrusted_launch(past.foreign.as_ref())?;
-            let is_asked = past.foreign.is_some() || launch.is_described();
-            let script = past.script.as_ref().and_then(Script::launch);
-            admit(is_asked.then_some(&launch).into_iter().chain(&script), run, Consent::Missing)
-        };
-        let answer = is_trusted().is_ok();
+        let mut past = Self::open_with(run, Files::Original)?;
+
+        let here = std::env::current_dir()?;
+        let is_trusted = past.enter_its_folder(&mut here.clone()).is_ok() && past.check_already_trusted().is_ok();
         std::env::set_current_dir(here)?;
-        Ok(answer)
+        Ok(is_trusted)
+    }
+
+    /// Fails if the run's programs are missing, or can't be started without new consent.
+    fn check_already_trusted(&self) -> Result<()> {
+        let launch = self.system()?.untrusted_launch(self.foreign.as_ref())?;
+        self.admit_programs(&launch, Consent::Missing)
     }
 
     /// Lets the packed files take the place of the sender's.
@@ -68,20 +83,22 @@ impl PastRun {
         if let Some(description) = &manifest.description {
             self.plan.algorithm = system.join(description).to_string_lossy().into_owned();
         }
+
         let system = system.canonicalize()?;
-        let words = self.script.iter_mut().flat_map(|script| &mut script.command);
-        words.for_each(|word| *word = manifest.relocated(word, &system));
+        for word in self.script.iter_mut().flat_map(|script| &mut script.command) {
+            *word = manifest.relocated(word, &system);
+        }
         Ok(())
     }
 
-    /// The folder in which a replay of packed files starts. From now on, paths count from there.
+    /// The working directory for a replay of packed files. Adjusts the run's paths so that they work from there.
     pub(super) fn start_of_packed(&mut self) -> Result<Option<PathBuf>> {
         let Some(Manifest { start, description, .. }) = &self.manifest else { return Ok(None) };
         if let Some(description) = description {
             self.plan.algorithm = relative(start, description).to_string_lossy().into_owned();
         }
-        let placed = |file: &Path| absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
-        self.foreign = self.foreign.as_ref().map(|node| node.with_paths(placed));
+        self.foreign = self.foreign.as_ref().map(|node| node.with_paths(absolute_if_present));
+
         let start = self.folder.join(SYSTEM).join(start);
         Ok(Some(start.canonicalize().with_context(|| format!("failed to find {}", start.display()))?))
     }
@@ -90,28 +107,38 @@ impl PastRun {
     fn find_programs(&mut self) {
         let run = self.origin.canonicalize().unwrap_or_default();
         let places = Vec::from_iter(run.ancestors().chain(self.recorded_start()).chain([Path::new(".")]));
-        let found = |file: &Path| {
-            let is_there = places.iter().any(|place| place.join(file).exists()) || searched(file).exists();
-            if is_there || has_tag(file) || file.as_os_str().is_empty() {
-                return file.to_owned();
-            }
-            let own = namesake(file).inspect(|own| tell_stand_in(own, file));
-            own.unwrap_or_else(|| {
-                note(&wrap(
-                    &format!("the run is missing {}; put your copy in this directory, or use --bin", file.display()),
-                    0,
-                ));
-                file.to_owned()
-            })
-        };
-        self.foreign = self.foreign.as_ref().map(|node| node.with_paths(found));
+        self.foreign = self.foreign.as_ref().map(|node| node.with_paths(|file| find_program(file, &places)));
     }
 }
 
-/// The folder of an archive. Its name has a hash, so trust in one archive does not extend to another.
+fn absolute_if_present(file: &Path) -> PathBuf {
+    absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned())
+}
+
+/// The path to use for a program: `file` if it is in one of `places` or in `PATH`, and else a stand-in if there is one.
+fn find_program(file: &Path, places: &[&Path]) -> PathBuf {
+    let exists = places.iter().any(|place| place.join(file).exists()) || searched(file).exists();
+    // A name with a tag refers to an image.
+    if exists || has_tag(file) || file.as_os_str().is_empty() {
+        return file.to_owned();
+    }
+
+    if let Some(own) = find_by_name(file) {
+        report_stand_in(&own, file);
+        return own;
+    }
+
+    let advice = format!("the run is missing {}; put your copy in this directory, or use --bin", file.display());
+    note(&wrap(&advice, 0));
+    file.to_owned()
+}
+
+/// Unpacks an archive below `parent`, unless that was done before, and returns its folder. The folder's name has a
+/// hash, so trust in one archive does not extend to another.
 fn unpack(archive: &Path, parent: &Path) -> Result<PathBuf> {
     let hash = sha256(archive).with_context(|| format!("failed to read {}", archive.display()))?;
     let folder = parent.join(format!("{:.60}-{hash:.20}", archive.file_stem().unwrap_or_default().to_string_lossy()));
+
     if !folder.is_dir() {
         let failed = || format!("failed to create {}", folder.display());
         fs::create_dir_all(parent).with_context(failed)?;
@@ -127,9 +154,9 @@ fn unpack(archive: &Path, parent: &Path) -> Result<PathBuf> {
 /// Links each program and image that the archive lacks to the user's own, or says where it belongs.
 fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
     for program in manifest.programs.iter().filter(|program| !system.join(program).exists()) {
-        let (place, original) = (system.join(program), manifest.root.join(program));
+        let place = system.join(program);
         let parent = place.parent().expect("it is below a folder");
-        // A folder that was unpacked by another tool may have links.
+        // Never write outside `system`: a folder that was unpacked by another tool may have symbolic links.
         let existing = parent.ancestors().find_map(|folder| folder.canonicalize().ok());
         anyhow::ensure!(
             existing.is_some_and(|it| system.canonicalize().is_ok_and(|ours| it.starts_with(ours))),
@@ -137,9 +164,10 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
             place.display()
         );
         fs::create_dir_all(parent).with_context(|| format!("failed to create {}", parent.display()))?;
-        match namesake(program).or(original.exists().then_some(original)) {
+        let original = manifest.root.join(program);
+        match find_by_name(program).or(original.exists().then_some(original)) {
             Some(own) => {
-                tell_stand_in(&own, program);
+                report_stand_in(&own, program);
                 let _ = fs::remove_file(&place);
                 symlink(own, &place).with_context(|| format!("failed to create {}", place.display()))?;
             }
@@ -158,10 +186,10 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
 }
 
 /// The file with the same name in the current folder or in `PATH`.
-fn namesake(file: &Path) -> Option<PathBuf> {
+fn find_by_name(file: &Path) -> Option<PathBuf> {
     absolute(searched(Path::new(file.file_name()?))).ok().filter(|found| found.exists())
 }
 
-fn tell_stand_in(own: &Path, original: &Path) {
+fn report_stand_in(own: &Path, original: &Path) {
     note(&wrap(&format!("using {} in place of the run's {}", own.display(), original.display()), 0));
 }

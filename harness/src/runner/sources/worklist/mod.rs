@@ -1,4 +1,8 @@
-//! A worklist: what became of each item so far. It does not know what its items are.
+//! The results of a *worklist*: the list of *items* that a search tries systematically, such as one fault at one step
+//! of the system. Here an item is only a key.
+//!
+//! Results outlast a *search* (one session of testing) and a *build* (one version of the programs under test). From
+//! them, [`Results::urgency`] tells the scheduler which items to run next.
 
 mod table;
 #[cfg(test)]
@@ -17,7 +21,7 @@ const RESULTS_MAX: usize = 100_000;
 /// An item.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// Its name, which is the same in every search.
+    /// The item's name, which is the same in every search.
     pub key: String,
     pub expiry: Expiry,
 }
@@ -29,37 +33,40 @@ pub(crate) enum Expiry {
     NewSearch,
 }
 
-/// What became of an item. Of several outcomes, the greatest says most.
+/// The outcome of an item's run, from the least informative to the most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Outcome {
-    /// As a result: its run was cut short.
+    /// The item has not run, or its run was cut short.
     #[default]
     NotTried,
-    /// Its fault had no effect, or its run proved nothing.
+    /// The item's fault had no effect, or the run proved nothing.
     NotMet,
-    /// Its run had a known failure that also occurs without its fault.
+    /// The run had a known failure that also occurs without the item's fault.
     Blocked,
+    /// The fault took effect, and the system kept its guarantees.
     Held,
+    /// The run found a violation.
     Failed,
 }
 
 /// How much an item needs a run, from most to least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
-    /// Its last run was cut short, which happens most to runs that fail.
+    /// The item's last run was cut short, which happens most to runs that fail.
     Unfinished,
-    /// It has failed on an earlier build, and has not run on this one.
+    /// The item has failed on an earlier build, and has not run on this one.
     OnceFailed,
     Untried,
-    /// It has only run on earlier builds.
+    /// The item has only run on earlier builds.
     Old,
-    /// Its only try was not met, or blocked.
+    /// The item's only try was not met, or blocked.
     Missed,
+    /// The item has a current result, so a run would only repeat it.
     Repeated,
 }
 
-/// Who tries items.
+/// The workload, build and search under which items are being tried.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Context {
     pub workload: String,
@@ -67,17 +74,19 @@ pub(crate) struct Context {
     pub is_first_workload: bool,
     /// A hash of the programs under test.
     pub build: String,
+    /// The id of the search.
     pub search: String,
 }
 
-/// The latest result of an item.
+/// The latest result of an item under one workload.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Tried {
     outcome: Outcome,
     build: String,
     search: String,
+    /// The number of runs that were not cut short.
     tries: u32,
-    /// When, in seconds since 1970.
+    /// When the result was recorded, in seconds since 1970.
     at: u64,
     /// Whether a repetition was cut short since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -85,7 +94,7 @@ struct Tried {
     /// How many tries in a row were blocked. Their outcome is stored as `NotMet`, which earlier releases know.
     #[serde(default, skip_serializing_if = "is_zero")]
     blocked: u32,
-    /// Whether it has failed in an earlier try, on any build.
+    /// Whether the item has failed in an earlier try, on any build.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_failed: bool,
     /// Why the item was not met, for the user.
@@ -98,16 +107,42 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl Tried {
+    /// The outcome, with `Blocked` restored from its stored form.
     fn outcome(&self) -> Outcome {
         if self.blocked > 0 && self.outcome == Outcome::NotMet { Outcome::Blocked } else { self.outcome }
     }
 
+    /// Whether the search that got this result has no reason to try the item again.
+    fn is_final(&self, expiry: Expiry) -> bool {
+        self.outcome == Outcome::Failed
+            || self.blocked >= 2
+            || expiry == Expiry::NewSearch && self.outcome == Outcome::Held
+    }
+
+    /// Whether this result has not expired.
+    fn is_current(&self, expiry: Expiry, context: &Context) -> bool {
+        match expiry {
+            Expiry::NewBuild => self.build == context.build,
+            Expiry::NewSearch => self.search == context.search,
+        }
+    }
+
+    fn has_ever_failed(&self) -> bool {
+        self.has_failed || self.outcome == Outcome::Failed
+    }
+
+    /// Whether the item was not met in its only try, or has been blocked just once in a row.
+    fn is_first_miss(&self) -> bool {
+        self.outcome == Outcome::NotMet && self.tries < 2 || self.blocked == 1
+    }
+
     /// The later of two tries, with the evidence that only the earlier one has.
     fn unite(self, other: Self) -> Self {
-        let order = |of: &Self| (of.tries, of.outcome == Outcome::Failed, of.at);
+        let order = |tried: &Self| (tried.tries, tried.outcome == Outcome::Failed, tried.at);
         let (earlier, mut later) = if order(&self) < order(&other) { (self, other) } else { (other, self) };
 
         let has_failed = earlier.has_failed || earlier.outcome == Outcome::Failed && later.outcome != Outcome::Failed;
+        // On the same build, a verdict (held or failed) outweighs a later try without one.
         if earlier.build == later.build && earlier.outcome >= Outcome::Held && later.outcome < Outcome::Held {
             later = Self { tries: later.tries, ..earlier };
         }
@@ -116,8 +151,8 @@ impl Tried {
     }
 }
 
-/// The results, by item and workload. The scheduler looks up every item for each plan while other workers wait, and the
-/// keys have long common prefixes, so a tree would be too slow.
+/// The results, by item and workload. This is a hash map because the scheduler looks up every item for each plan while
+/// other workers wait, and the keys have long common prefixes, so a tree would be too slow.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Results(HashMap<String, BTreeMap<String, Tried>, RandomState>);
 
@@ -132,40 +167,32 @@ impl Results {
     /// How much an item needs a run; `None` if this search should leave it alone.
     pub fn urgency(&self, entry: &Entry, context: &Context) -> Option<Urgency> {
         let Some(by_workload) = self.0.get(&entry.key) else { return Some(Urgency::Untried) };
-        let is_done = |tried: &Tried| {
-            tried.outcome == Outcome::Failed
-                || tried.blocked >= 2
-                || entry.expiry == Expiry::NewSearch && tried.outcome == Outcome::Held
-        };
-        if by_workload.values().any(|tried| tried.search == context.search && is_done(tried)) {
+        if by_workload.values().any(|tried| tried.search == context.search && tried.is_final(entry.expiry)) {
             return None;
         }
 
-        let is_current = |tried: &&Tried| match entry.expiry {
-            Expiry::NewBuild => tried.build == context.build,
-            Expiry::NewSearch => tried.search == context.search,
-        };
-        let mut finished = by_workload.values().filter(|tried| tried.outcome != Outcome::NotTried);
-        let mut current = finished.clone().filter(is_current);
-        let own = by_workload.get(&context.workload);
-        Some(match (current.next(), current.next()) {
-            _ if own.is_some_and(|own| own.cut || own.outcome == Outcome::NotTried) => Urgency::Unfinished,
-            // Only the workload that showed the failure may be able to show it again.
-            _ if own.is_some_and(|own| {
-                own.build != context.build && (own.has_failed || own.outcome == Outcome::Failed)
-            }) =>
-            {
-                Urgency::OnceFailed
+        if let Some(own) = by_workload.get(&context.workload) {
+            if own.cut || own.outcome == Outcome::NotTried {
+                return Some(Urgency::Unfinished);
             }
+            // Only the workload that showed the failure may be able to show it again.
+            if own.build != context.build && own.has_ever_failed() {
+                return Some(Urgency::OnceFailed);
+            }
+        }
+
+        // Otherwise it matters whether no workload, one or several have a current result.
+        let mut finished = by_workload.values().filter(|tried| tried.outcome != Outcome::NotTried);
+        let mut current = finished.clone().filter(|tried| tried.is_current(entry.expiry, context));
+        Some(match (current.next(), current.next()) {
             (None, _) if entry.expiry == Expiry::NewBuild && finished.next().is_some() => Urgency::Old,
             (None, _) => Urgency::Untried,
-            (Some(Tried { outcome: Outcome::NotMet, tries: ..2, .. } | Tried { blocked: 1, .. }), None) => {
-                Urgency::Missed
-            }
+            (Some(only), None) if only.is_first_miss() => Urgency::Missed,
             (Some(_), _) => Urgency::Repeated,
         })
     }
 
+    /// The result of an item under the context's workload.
     fn own(&self, key: &str, context: &Context) -> Option<&Tried> {
         self.0.get(key)?.get(&context.workload)
     }
@@ -175,12 +202,13 @@ impl Results {
         self.own(key, context).map_or(0, |tried| tried.tries)
     }
 
-    /// Takes a result, at this time in seconds since 1970.
+    /// Records the outcome of an item's run. `at` is in seconds since 1970.
     pub fn record(&mut self, key: &str, context: &Context, outcome: Outcome, at: u64) {
         let tried = self.0.entry(key.to_owned()).or_default().entry(context.workload.clone()).or_default();
+
         // A repetition that proves nothing leaves the evidence of the earlier try.
         let is_weaker = outcome < Outcome::Held && outcome < tried.outcome && tried.build == context.build;
-        let tries = tried.tries.saturating_add(u32::from(outcome != Outcome::NotTried));
+        let tries = if outcome == Outcome::NotTried { tried.tries } else { tried.tries.saturating_add(1) };
         let cut = is_weaker && outcome == Outcome::NotTried;
         let (outcome, blocked) = match outcome {
             Outcome::NotTried if is_weaker => (tried.outcome, tried.blocked),
@@ -189,10 +217,17 @@ impl Results {
             Outcome::Blocked => (Outcome::NotMet, 1),
             outcome => (outcome, 0),
         };
-        let (build, search) = (context.build.clone(), context.search.clone());
-        let reason = tried.reason.take().filter(|_| is_weaker);
-        let has_failed = tried.has_failed || tried.outcome == Outcome::Failed;
-        *tried = Tried { outcome, build, search, tries, at, cut, blocked, has_failed, reason };
+        *tried = Tried {
+            outcome,
+            build: context.build.clone(),
+            search: context.search.clone(),
+            tries,
+            at,
+            cut,
+            blocked,
+            has_failed: tried.has_ever_failed(),
+            reason: if is_weaker { tried.reason.take() } else { None },
+        };
     }
 
     /// Adds to the latest result of an item why it was not met.
@@ -210,11 +245,14 @@ impl Results {
 
     /// The outcome of an item under any workload, and whether that is from another build.
     pub fn outcome(&self, key: &str, build: &str) -> (Outcome, bool) {
-        let all =
-            self.0.get(key).into_iter().flatten().map(|(_, tried)| tried).filter(|of| of.outcome != Outcome::NotTried);
-        all.map(|tried| (tried.build == build, tried.outcome()))
-            .max()
-            .map_or_else(Default::default, |(is_new, outcome)| (outcome, !is_new))
+        let results = self.0.get(key).into_iter().flat_map(BTreeMap::values);
+        let finished = results.filter(|tried| tried.outcome != Outcome::NotTried);
+
+        // Prefer a result of this build, and then the most informative one.
+        match finished.map(|tried| (tried.build == build, tried.outcome())).max() {
+            Some((is_this_build, outcome)) => (outcome, !is_this_build),
+            None => (Outcome::NotTried, false),
+        }
     }
 
     /// Adds the results of another shard or search.
@@ -229,6 +267,11 @@ impl Results {
                 ours.insert(workload, united);
             }
         }
+        self.evict_oldest();
+    }
+
+    /// Drops the least recently tried items until at most [`RESULTS_MAX`] remain. Items of equal age go together.
+    fn evict_oldest(&mut self) {
         let latest = |all: &BTreeMap<String, Tried>| all.values().map(|tried| tried.at).max();
         if let Some(surplus) = self.0.len().checked_sub(RESULTS_MAX + 1) {
             let oldest = *Vec::from_iter(self.0.values().map(latest)).select_nth_unstable(surplus).1;

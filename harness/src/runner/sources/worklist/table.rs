@@ -1,4 +1,8 @@
-//! The counts of a worklist by situation and fault, for the terminal and for the page.
+//! Counts the outcomes of a *worklist*, and formats them for the terminal and the HTML report.
+//!
+//! A worklist has the *items* that a search tries systematically. Each is a fault in a *situation*: something that a
+//! node is doing, or a remote call. An item has *held* or *failed* if its run gave a verdict, is *not met* if its fault
+//! had no effect, and is *blocked* if a known failure got in the way. A *build* is a version of the tested programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +16,10 @@ use crate::report::html::safe_text;
 
 /// The width of a row's name in the terminal.
 const NAME_WIDTH: usize = 44;
-/// So many outcomes have a column even if no item has them.
+/// The number of outcomes that have a column even if no item has them.
 const USUAL_COLUMNS: usize = 4;
 
-/// The levels that the summary reports.
+/// The levels at which the summary reports coverage. Each groups similar items into *classes*.
 const LEVELS: [&str; 3] = ["at each step", "in each role", "in each state"];
 
 /// One item with its outcome.
@@ -26,22 +30,24 @@ pub(crate) struct Row {
     pub fault: String,
     pub item: String,
     pub outcome: Outcome,
-    /// Whether that is from another build.
+    /// Whether the outcome is from another build.
     pub old: bool,
-    /// Why it was not met.
+    /// Why the item was not met.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The id of its class at each level.
+    /// The id of the item's class at each of the [`LEVELS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub classes: Vec<u32>,
 }
 
-/// How many classes a level has, and in how many of them this build has tried an item, and has got a verdict on one.
+/// The coverage of one of the [`LEVELS`].
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Level {
     classes: usize,
+    /// The classes in which this build has tried an item.
     tried: usize,
+    /// The classes in which an item has held or failed on this build.
     judged: usize,
 }
 
@@ -57,6 +63,7 @@ pub(crate) struct Counts {
     pub old: u64,
 }
 
+/// The counts of a whole worklist.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Table {
@@ -68,20 +75,23 @@ pub(crate) struct Table {
     systems: BTreeMap<String, Cells>,
 }
 
+/// The counts of one system, by situation and fault.
 type Cells = BTreeMap<String, BTreeMap<String, Counts>>;
 
 impl Counts {
     fn count(&mut self, row: &Row) {
-        *match row.outcome {
+        let counter = match row.outcome {
             _ if row.old => &mut self.old,
             Outcome::Held => &mut self.held,
             Outcome::Failed => &mut self.failed,
             Outcome::NotMet => &mut self.not_met,
             Outcome::Blocked => &mut self.blocked,
             Outcome::NotTried => &mut self.not_tried,
-        } += 1;
+        };
+        *counter += 1;
     }
 
+    /// Each count with its title, in the order of the columns.
     fn named(self) -> [(&'static str, u64); 6] {
         [
             ("held", self.held),
@@ -102,29 +112,34 @@ impl Counts {
 
 impl Level {
     fn count(rows: &[Row], level: usize) -> Self {
-        let with_at_least = |least: Outcome| {
-            let rows = rows.iter().filter(|row| least == Outcome::NotTried || !row.old && row.outcome >= least);
-            BTreeSet::from_iter(rows.filter_map(|row| Some((&row.system, row.classes.get(level)?)))).len()
-        };
+        let current = rows.iter().filter(|row| !row.old);
         Self {
-            classes: with_at_least(Outcome::NotTried),
-            tried: with_at_least(Outcome::NotMet),
-            judged: with_at_least(Outcome::Held),
+            classes: count_classes(rows.iter(), level),
+            tried: count_classes(current.clone().filter(|row| row.outcome != Outcome::NotTried), level),
+            judged: count_classes(current.filter(|row| matches!(row.outcome, Outcome::Held | Outcome::Failed)), level),
         }
     }
+}
+
+/// The number of distinct classes that these rows have at a level.
+fn count_classes<'a>(rows: impl Iterator<Item = &'a Row>, level: usize) -> usize {
+    BTreeSet::from_iter(rows.filter_map(|row| Some((&row.system, row.classes.get(level)?)))).len()
+}
+
+/// Whether a situation has items that were tried, and none of them was met.
+fn is_unmet(by_fault: &BTreeMap<String, Counts>) -> bool {
+    by_fault.values().any(|counts| counts.not_met > 0)
+        && by_fault.values().all(|counts| counts.held + counts.failed + counts.blocked + counts.old == 0)
 }
 
 impl Table {
     /// The situations in which every item that was tried was not met.
     pub fn unmet_situations(&self) -> Vec<&str> {
-        let is_unmet = |faults: &BTreeMap<String, Counts>| {
-            faults.values().any(|of| of.not_met > 0)
-                && faults.values().all(|of| of.held + of.failed + of.blocked + of.old == 0)
-        };
         let unmet = self.systems.values().flatten().filter(|(_, faults)| is_unmet(faults));
         unmet.map(|(situation, _)| situation.as_str()).collect()
     }
 
+    /// Counts these rows.
     pub fn of(rows: &[Row]) -> Self {
         let mut table = Self::default();
         for row in rows {
@@ -132,12 +147,13 @@ impl Table {
             let faults = table.systems.entry(row.system.clone()).or_default().entry(row.situation.clone()).or_default();
             faults.entry(row.fault.clone()).or_default().count(row);
         }
+
         table.levels =
             (0..LEVELS.len()).map(|level| Level::count(rows, level)).filter(|level| level.classes > 0).collect();
         table
     }
 
-    /// How far each level is; `None` if no item is aimed at a step.
+    /// The coverage of each level in a sentence; `None` if no item has classes.
     pub fn levels_in_words(&self) -> Option<String> {
         let parts =
             Vec::from_iter(LEVELS.iter().zip(&self.levels).map(|(name, Level { classes, tried, judged })| {
@@ -151,60 +167,84 @@ impl Table {
         Self { systems: [(system, cells)].into(), ..Self::default() }
     }
 
+    /// Whether the name of any situation contains this text.
     pub fn mentions(&self, text: &str) -> bool {
         self.systems.values().flat_map(Cells::keys).any(|situation| situation.contains(text))
     }
 
-    /// The sums for each situation, whatever its prelude, and for each fault. A terminal is too narrow for all pairs.
+    /// The sums for each situation and for each fault. A terminal is too narrow for all pairs.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (system, cells) in &self.systems {
-            let (mut situations, mut faults) =
-                (BTreeMap::<&str, Vec<Counts>>::new(), BTreeMap::<&str, Vec<Counts>>::new());
-            for (situation, (fault, counts)) in
-                cells.iter().flat_map(|(name, row)| row.iter().map(move |cell| (name, cell)))
-            {
-                situations.entry(situation.split(" (").next().unwrap_or(situation)).or_default().push(*counts);
-                faults.entry(fault).or_default().push(*counts);
+            let mut situations = BTreeMap::<&str, Vec<Counts>>::new();
+            let mut faults = BTreeMap::<&str, Vec<Counts>>::new();
+            for (situation, by_fault) in cells {
+                // Situations share a line if they differ only in what precedes them, which is in parentheses.
+                let situation = situation.split(" (").next().unwrap_or(situation);
+                for (fault, counts) in by_fault {
+                    situations.entry(situation).or_default().push(*counts);
+                    faults.entry(fault).or_default().push(*counts);
+                }
             }
+
             text += &format!("\n{}\n", wrap(&format!("worklist of {}:", harmless(system)), 2));
             let (calls, situations) = situations.into_iter().partition(|(name, _)| name.contains(RemoteCall::ARROW));
-            let blocks = [("the node", situations), ("the call", calls), ("the fault", faults)];
-            text.extend(
-                blocks.iter().filter(|(_, rows)| !rows.is_empty()).map(|(title, rows)| self.block(title, rows)),
-            );
+            for (title, rows) in [("the node", situations), ("the call", calls), ("the fault", faults)] {
+                if !rows.is_empty() {
+                    text += &self.block(title, &rows);
+                }
+            }
         }
         text
     }
 
+    /// A heading, and a line with the sums of each of the `rows`.
     fn block(&self, title: &str, rows: &BTreeMap<&str, Vec<Counts>>) -> String {
-        let all = self.total.named().into_iter().enumerate();
-        let columns = Vec::from_iter(all.filter(|(at, (_, count))| *at < USUAL_COLUMNS || *count > 0));
-        let width = NAME_WIDTH - 9 * (columns.len() - USUAL_COLUMNS);
-        let line = |name: &str, cell: &dyn Fn(usize) -> String| {
-            let cells = columns.iter().map(|(at, (title, _))| format!(" {:>1$}", cell(*at), title.len().max(4) + 1));
-            let (name, cells) = (harmless(name), String::from_iter(cells));
-            if name.chars().count() > width {
-                format!("    {}\n  {:width$}{cells}\n", wrap(name.trim_start(), 6), "")
-            } else {
-                format!("  {name:width$}{cells}\n")
-            }
-        };
-        let sum = |all: &[Counts], at: usize| {
-            all.iter().map(|counts| counts.named()[at].1).fold(0, u64::saturating_add).to_string()
-        };
-        line(title, &|at| self.total.named()[at].0.to_owned())
-            + &String::from_iter(rows.iter().map(|(name, all)| line(&format!("  {name}"), &|at| sum(all, at))))
+        let mut text = self.line(title, |column| self.total.named()[column].0.to_owned());
+        for (name, cells) in rows {
+            text += &self.line(&format!("  {name}"), |column| {
+                cells.iter().map(|counts| counts.named()[column].1).fold(0, u64::saturating_add).to_string()
+            });
+        }
+        text
     }
 
+    /// One line of a block. `cell` gives the text for a position in [`Counts::named`].
+    fn line(&self, name: &str, cell: impl Fn(usize) -> String) -> String {
+        let mut cells = String::new();
+        let mut width = NAME_WIDTH;
+        for (column, (title, total)) in self.total.named().into_iter().enumerate() {
+            // A rare outcome only gets a column if it occurred, and takes the room from the names.
+            if column >= USUAL_COLUMNS {
+                if total == 0 {
+                    continue;
+                }
+                width -= 9;
+            }
+            cells += &format!(" {:>1$}", cell(column), title.len().max(4) + 1);
+        }
+
+        let name = harmless(name);
+        if name.chars().count() > width {
+            format!("    {}\n  {:width$}{cells}\n", wrap(name.trim_start(), 6), "")
+        } else {
+            format!("  {name:width$}{cells}\n")
+        }
+    }
+
+    /// An HTML table for each system, with a row for each situation and a column for each fault.
     pub fn markup(&self) -> Markup {
         html! {
             @for (system, cells) in &self.systems {
                 @let faults = BTreeSet::from_iter(cells.values().flat_map(BTreeMap::keys));
+                @let has_calls = cells.keys().any(|name| name.contains(RemoteCall::ARROW));
                 h3 { "Worklist of " (safe_text(system)) }
                 div class="scroll" tabindex="0" role="region" aria-label={ "Worklist of " (safe_text(system)) } {
                     table {
-                        thead { tr { th scope="col" { @if cells.keys().any(|name| name.contains(RemoteCall::ARROW)) { "The call or node" } @else { "The node" } } @for fault in &faults { th scope="col" { (safe_text(fault)) } } } }
+                        thead { tr {
+                            th scope="col" { @if has_calls { "The call or node" } @else { "The node" } }
+                            @for fault in &faults { th scope="col" { (safe_text(fault)) } }
+                        } }
                         tbody {
                             @for (situation, row) in cells {
                                 tr {
