@@ -1,5 +1,8 @@
-//! The explanation of one violation as text, at most 80 columns wide: the sentence, the diagram with its panels, and the
-//! numbered steps with their reasons.
+//! Formats the explanation of one violation for the terminal, at most 80 columns wide: a headline, the likely cause,
+//! the space-time diagram with its panels, and a table of the steps.
+//!
+//! The *witness* is the checker's proof: a sentence, and numbered *steps*, each an op with the *fact* that it shows. It
+//! may have *bars* (clients' operations as intervals), or be a dependency cycle of transactions.
 
 use temblor_checkers::verdict::{Bar, Step, Witness};
 
@@ -10,12 +13,14 @@ use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{self, Style, WIDTH};
 
-/// The greatest widths of a name and of an action in the table of steps.
+/// The greatest width of a process's name in the table of steps.
 const WHO_MAX: usize = 16;
+/// The width at which the action of a step is wrapped.
 const WHAT_MAX: usize = 36;
 
 /// Everything about one violation.
 pub fn in_full(property: &str, witness: &Witness, diagram: &Diagram, style: Style) -> String {
+    // Call the messages by the system's own ids, if it has any.
     let witness = &diagram.cluster.ids.witness(witness);
     format!(
         "{}{}\n{}{}",
@@ -37,7 +42,7 @@ fn quotes(diagram: &Diagram, style: Style) -> String {
     if text.is_empty() { text } else { format!("\nThe log lines behind these steps:\n{text}") }
 }
 
-/// What made it possible, the diagram, and what belongs to it.
+/// The likely cause of a violation, its cycle if it has one, and its diagram with the panels.
 pub fn picture(witness: &Witness, diagram: &Diagram, style: Style) -> String {
     let cause = String::from_iter(diagram.cause_paragraphs().iter().map(|cause| lines(cause, "", style, Paint::Fault)));
     let cycle = Cycle::of(witness);
@@ -56,11 +61,17 @@ pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
     }
     text.push_str(&text::diagram(diagram, style));
     text.push('\n');
+
     let below = [text::orders(diagram, style), text::holders(diagram, style), text::tables(diagram, style)];
-    below.iter().filter(|panel| !panel.is_empty()).for_each(|panel| text.push_str(&format!("{panel}\n")));
+    for panel in below.iter().filter(|panel| !panel.is_empty()) {
+        text.push_str(&format!("{panel}\n"));
+    }
+
     text.push_str(&text::legend(diagram, style));
     text.push_str(&text::others(diagram, style));
-    text.extend(diagram.advice.iter().map(|advice| lines(advice, "    ", style, Paint::Faint)));
+    if let Some(advice) = &diagram.advice {
+        text.push_str(&lines(advice, "    ", style, Paint::Faint));
+    }
     text
 }
 
@@ -82,7 +93,7 @@ pub fn folded_up(property: &str, witness: &Witness, style: Style) -> String {
     lines(&format!("{property}: {}{follows}", witness.sentence), "  ", style, Paint::Plain)
 }
 
-/// Wraps and indents a text from outside.
+/// Escapes the control characters of an untrusted text, then wraps and indents it.
 pub fn lines(text: &str, indent: &str, style: Style, paint: Paint) -> String {
     let text = style.charset.text(&harmless(text));
     let lines = folded(&text, WIDTH - indent.len());
@@ -91,28 +102,55 @@ pub fn lines(text: &str, indent: &str, style: Style, paint: Paint) -> String {
 
 /// The numbered steps: time, process, action, line of the history, and below each the reason.
 fn steps(witness: &Witness, diagram: &Diagram, style: Style) -> String {
-    let who_of = |step: &Step| clipped(&style.charset.text(&harmless(&step.process)), WHO_MAX);
-    let what_of = |step: &Step| folded(&style.charset.text(&harmless(&step.what)), WHAT_MAX);
-    let wide =
-        |part: &dyn Fn(&Step) -> usize, least: usize| witness.steps.iter().map(part).max().unwrap_or(0).max(least);
-    let who = wide(&|step| columns(&who_of(step)), 3);
-    let what = wide(&|step| what_of(step).iter().map(|line| columns(line)).max().unwrap_or(0), 4);
-    let padded = |text: &str, width: usize| format!("{text}{}", " ".repeat(width.saturating_sub(columns(text))));
-    let (indent, cycle) = (" ".repeat(who + 22), Cycle::of(witness));
-    let mut text = format!("  {:>2} {:>13}  {}  {}  line\n", "#", "time", padded("who", who), padded("what", what));
-    for (at, step) in witness.steps.iter().enumerate() {
-        let (number, time) = (at + 1, diagram.cluster.times.show(step.time));
-        let done = what_of(step);
-        let first = done.first().map_or("", String::as_str);
-        let (who, first) = (padded(&who_of(step), who), padded(first, what));
+    let cells = Vec::from_iter(witness.steps.iter().map(|step| StepCells::new(step, style)));
+    let who_width = cells.iter().map(|cells| columns(&cells.who)).fold("who".len(), usize::max);
+    let what_width =
+        cells.iter().flat_map(|cells| &cells.what).map(|line| columns(line)).fold("what".len(), usize::max);
+    // Further lines of a step are indented past the number, the time and the process.
+    let indent = " ".repeat(who_width + 22);
+    let cycle = Cycle::of(witness);
+
+    let mut text =
+        format!("  {:>2} {:>13}  {}  {}  line\n", "#", "time", padded("who", who_width), padded("what", what_width));
+    for (at, (step, cells)) in witness.steps.iter().zip(&cells).enumerate() {
+        let number = at + 1;
+        let time = diagram.cluster.times.show(step.time);
+        let who = padded(&cells.who, who_width);
+        let first = padded(cells.what.first().map_or("", String::as_str), what_width);
         text.push_str(&format!("  {number:>2} {time:>13}  {who}  {first}  {}\n", diagram.file_line(at, step)));
-        done.iter().skip(1).for_each(|line| text.push_str(&format!("{indent}{line}\n")));
+        for line in cells.what.iter().skip(1) {
+            text.push_str(&format!("{indent}{line}\n"));
+        }
+
+        // Add the step's fact, unless the picture of the cycle already states it.
         if !cycle.as_ref().is_some_and(|cycle| cycle.explains(step)) {
-            // The output of a program needs the whole width.
+            // A fact of several lines is the output of a program, which needs the whole width.
             let indent = if step.fact.contains('\n') { "     | " } else { &indent };
             text.extend(step.fact.lines().map(|line| lines(line, indent, style, Paint::Faint)));
         }
     }
-    text.extend(diagram.line_note(&witness.steps).map(|note| lines(&note, "    ", style, Paint::Faint)));
+    if let Some(note) = diagram.line_note(&witness.steps) {
+        text.push_str(&lines(&note, "    ", style, Paint::Faint));
+    }
     text
+}
+
+/// The texts of a step, escaped and fitted to their columns.
+struct StepCells {
+    who: String,
+    /// The lines of the action.
+    what: Vec<String>,
+}
+
+impl StepCells {
+    fn new(step: &Step, style: Style) -> Self {
+        Self {
+            who: clipped(&style.charset.text(&harmless(&step.process)), WHO_MAX),
+            what: folded(&style.charset.text(&harmless(&step.what)), WHAT_MAX),
+        }
+    }
+}
+
+fn padded(text: &str, width: usize) -> String {
+    format!("{text}{}", " ".repeat(width.saturating_sub(columns(text))))
 }

@@ -1,8 +1,10 @@
-//! What the nodes of a run logged around a violation.
+//! Reads what the nodes of a run logged around a violation, and puts the lines on the run's time axis. `selection`
+//! then keeps the few that say most about the *witness*: the ops, called *steps*, that prove the violation.
 //!
-//! Each system has its own format. So temblor only looks for a time of day in each line. `run.json` says when the run began.
-//! In a log without times, a line gets the time at which the log grew, which is up to 50 ms early. So does a line
-//! of a node whose clock was set wrong, unless its own time agrees with that.
+//! Each system has its own format, so temblor only looks for a time of day in each line; `run.json` says when the run
+//! began. During a run, temblor also samples the length of each log. In a log without times, a line gets the time at
+//! which the log grew, which is up to 50 ms early. So does a line of a node whose clock was set wrong, unless its own
+//! time agrees with that.
 
 mod selection;
 
@@ -28,6 +30,8 @@ const HEAD: usize = 120;
 /// Time zones differ by quarters of an hour.
 const ZONE_MS: i64 = 900_000;
 const DAY_MS: i64 = 86_400_000;
+/// The interval at which the lengths of logs were sampled.
+const SAMPLING_MS: i64 = logs::TIMES_MS.cast_signed();
 
 /// A line of a node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,26 +40,48 @@ pub struct Logged {
     pub time_ms: i64,
     /// The node.
     pub node: String,
-    /// The line without its time. It is a stranger's text.
+    /// The line without its time. This is untrusted text, and not yet escaped.
     pub text: String,
 }
 
 /// The times that matter beside the steps of a witness.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Focus {
-    /// When its drawing begins.
+    /// When the witness's diagram begins.
     pub begin_ns: Option<u64>,
-    /// When its likeliest cause began and ended.
+    /// When the fault that is the likeliest cause began and ended.
     pub fault_ns: Option<(u64, u64)>,
 }
 
 /// The wall clock of a node.
 #[derive(Clone, Copy)]
 struct Clock {
-    /// What it showed when the run began, in ms since 1970.
+    /// What the clock showed when the run began, in ms since 1970.
     began: i64,
-    /// Whether a fault changed it.
+    /// Whether a fault changed the clock.
     was_wrong: bool,
+    /// The offset of the log's time zone, once a line with a time has shown it.
+    zone_ms: Option<i64>,
+}
+
+impl Clock {
+    /// Converts the time of day in a line to ms since the run began. `grown_ms` is the earliest time at which the line
+    /// can have been written, going by the log's length.
+    fn run_time_ms(&mut self, time_of_day_ms: i64, grown_ms: Option<i64>) -> i64 {
+        // The first line is about as old as the run, so any difference of more than a few minutes is the time zone.
+        let since = time_of_day_ms - self.began.rem_euclid(DAY_MS);
+        let zone = *self.zone_ms.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
+        // Wrap to within half a day, in case the run crossed midnight.
+        let mut logged_ms = (since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
+        let Some(grown_ms) = grown_ms else { return logged_ms };
+
+        // Many loggers only write whole seconds. The log's growth gives the place within that second.
+        if time_of_day_ms % 1_000 == 0 {
+            logged_ms = grown_ms.clamp(logged_ms, logged_ms + 999);
+        }
+
+        if self.was_wrong && !(grown_ms..=grown_ms + SAMPLING_MS).contains(&logged_ms) { grown_ms } else { logged_ms }
+    }
 }
 
 /// The lines of these nodes that say most about a witness, oldest first. Empty if the run has no wall-clock time.
@@ -64,7 +90,7 @@ pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     around_typed(run, nodes, witness, &steps.unwrap_or_default(), Focus::default())
 }
 
-/// The same, for a witness whose typed steps are at hand.
+/// Like [`around`], for a caller that already has the steps as data.
 pub(crate) fn around_typed(
     run: &Path,
     nodes: &[String],
@@ -76,57 +102,64 @@ pub(crate) fn around_typed(
     let Some(began) = facts.began_unix_ms else { return Vec::new() };
     let started_ms = (facts.main_phase_ns.unwrap_or(0) / 1_000_000) as i64;
     let folder = run.join("nodes");
-    let (names, mut all) = (logs::names(&folder), Vec::new());
+    let names = logs::names(&folder);
+
+    let mut all = Vec::new();
     for node in nodes {
         let Some(mut selection) = Selection::new(witness, steps, started_ms, focus) else { break };
         let was_wrong = facts.wrong_clocks.contains(node);
-        let clock = Clock { began, was_wrong };
+        let clock = Clock { began, was_wrong, zone_ms: None };
+
+        // A node's logs are named `NODE.REST`.
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
-            // A witness quotes the copies that matter.
+            // Skip the dumps of replicas' contents: a witness quotes those that matter.
             if rest == "replicas.log" {
                 continue;
             }
+            // The system's description may list texts that make a line worth showing.
             let notable = system.notable(rest.trim_end_matches(".log"));
             read(&folder, name, clock, |time_ms, text, line| {
-                let weight = match logs::is_error(line) {
-                    true => Weight::Error,
-                    false if notable.iter().any(|text| line.contains(text)) => Weight::Notable,
-                    false => Weight::Plain,
+                let weight = if logs::is_error(line) {
+                    Weight::Error
+                } else if notable.iter().any(|text| line.contains(text)) {
+                    Weight::Notable
+                } else {
+                    Weight::Plain
                 };
                 selection.take(Logged { time_ms, node: node.clone(), text }, weight);
             });
         }
         all.extend(selection.into_lines());
     }
+
     all.sort_cold_by_key(|line| line.time_ms);
     all
 }
 
-/// Takes the lines of a log: the time in ms since the run began, the text without it, and the whole line.
-fn read(folder: &Path, name: &str, clock: Clock, mut take: impl FnMut(i64, String, &str)) {
+/// Calls `visit` for the lines of a log, with the time in ms since the run began, the text without it, and the line.
+fn read(folder: &Path, name: &str, mut clock: Clock, mut visit: impl FnMut(i64, String, &str)) {
     let Ok(file) = open_within(folder, name) else { return };
-    let (growth, mut length, mut zone) = (logs::growth(folder, name), 0, None);
+    let samples = logs::growth(folder, name);
+
+    let mut length = 0;
     for line in BufReader::new(file.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
         length += line.len() + 1;
         let line = String::from_utf8_lossy(&line);
         let line = without_colours(&line);
-        let seen = growth.get(growth.partition_point(|(_, bytes)| *bytes < length));
-        // The earliest time at which it can have been written.
-        let seen_ms = seen.map(|(ms, _)| (ms - logs::TIMES_MS.cast_signed()).max(0));
-        if let Some((time, text)) = timed(&line) {
-            let since = time - clock.began.rem_euclid(DAY_MS);
-            // The first line is about as old as the run. So what is more than a few minutes is the time zone.
-            let zone = *zone.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
-            let own_ms = (since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
-            // Many loggers only write whole seconds.
-            let finer_ms = seen_ms.filter(|_| time % 1_000 == 0).map(|ms| ms.clamp(own_ms, own_ms + 999));
-            let own_ms = finer_ms.unwrap_or(own_ms);
-            let agrees = |seen_ms: &i64| (*seen_ms..=seen_ms + logs::TIMES_MS.cast_signed()).contains(&own_ms);
-            take(seen_ms.filter(|seen_ms| clock.was_wrong && !agrees(seen_ms)).unwrap_or(own_ms), text, &line);
-        } else if let (Some(seen_ms), None, false) = (seen_ms, zone, line.trim().is_empty()) {
+        // The line was written in the interval before the first sample that includes it.
+        let sample = samples.get(samples.partition_point(|(_, bytes)| *bytes < length));
+        let grown_ms = sample.map(|(ms, _)| (ms - SAMPLING_MS).max(0));
+
+        // Lines without a time only count until the log has shown that it has times.
+        if let Some((time_of_day_ms, text)) = timed(&line) {
+            visit(clock.run_time_ms(time_of_day_ms, grown_ms), text, &line);
+        } else if let Some(grown_ms) = grown_ms
+            && clock.zone_ms.is_none()
+            && !line.trim().is_empty()
+        {
             let text = message(&line).unwrap_or_else(|| line.to_string());
             // The output of a test reaches its log only when the test ends.
-            take(seen_ms, if name.contains(".test-") { format!("(or earlier) {text}") } else { text }, &line);
+            visit(grown_ms, if name.contains(".test-") { format!("(or earlier) {text}") } else { text }, &line);
         }
     }
 }
@@ -137,12 +170,13 @@ fn timed(line: &str) -> Option<(i64, String)> {
     let at = (0..bytes.len().min(HEAD)).find(|at| is_time(&bytes[*at..]))?;
     let number = |from: usize| i64::from(bytes[at + from] - b'0') * 10 + i64::from(bytes[at + from + 1] - b'0');
     let seconds = (number(0) * 60 + number(3)) * 60 + number(6);
+    // A fraction of any length may follow the 8 bytes of `HH:MM:SS`.
     let fraction = line[at + 8..].strip_prefix(['.', ',']).unwrap_or("");
     let digits = fraction.bytes().take_while(u8::is_ascii_digit).count();
     let thousandths = format!("{:0<3}", &fraction[..digits.min(3)]).parse::<i64>().ok()?;
     let end = if digits == 0 { at + 8 } else { at + 9 + digits };
-    let rest = || line[end..].trim_start_matches(['Z', ']', ' ']).to_owned();
-    Some((seconds * 1_000 + thousandths, message(line).unwrap_or_else(rest)))
+    let text = message(line).unwrap_or_else(|| line[end..].trim_start_matches(['Z', ']', ' ']).to_owned());
+    Some((seconds * 1_000 + thousandths, text))
 }
 
 /// Whether a text begins with `13:31:28`.

@@ -1,4 +1,10 @@
-//! Formats a verdict for people: at most 80 columns, one line per property, then the violations.
+//! Formats a verdict for the terminal, in 80 columns: the run in figures, one line per property, the violations, and a
+//! closing line.
+//!
+//! Each property has a *judgement* (valid, invalid or unknown) and a *standing*: the system promises it, doesn't, or
+//! its promise is *not in force* in this run. Only a broken promise is a violation, and a *witness* is its proof. A
+//! property is *exercised* each time that it could have failed; an OK says so if one never was. `counts.bites` has the
+//! faults that took effect.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -25,22 +31,27 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 const ORDERS: [&str; 4] = ["fifo-order", "causal-order", "total-order", "gap-free-order"];
 /// With fewer requests, the time to recover is mostly the wait for the next one.
 const REQUESTS_MIN: u64 = 20;
+/// The most witnesses to show for one property.
+const WITNESSES_MAX: usize = 3;
 
 /// The whole verdict: a summary of the run, each property, the violations, and a closing line.
 pub fn verdict(verdict: &Verdict) -> String {
     verdict_with(verdict, None)
 }
 
-/// The same with the outages of a real system.
+/// Like [`verdict`], with the times during which a real system did not serve.
 pub(crate) fn verdict_with(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
     with_properties(verdict, outages, None, |_| true)
 }
 
-/// The same at the end of a run. A clean one leaves out what nobody promised, unless it did not hold.
-/// `promising` is the line of its description that would promise those.
+/// The verdict at the end of a run. A clean one leaves out what nobody promised, unless it did not hold.
+/// `promising` is the line that would promise those properties in the system's description file.
 pub(crate) fn of_run(verdict: &Verdict, outages: Option<&[Outage]>, promising: Option<&str>) -> String {
-    let tells = |of: &PropertyVerdict| of.standing != Standing::NotPromised || of.judgement == Judgement::Invalid;
-    with_properties(verdict, outages, promising, |property| verdict.outcome != Outcome::Clean || tells(property))
+    with_properties(verdict, outages, promising, |property| {
+        verdict.outcome != Outcome::Clean
+            || property.standing != Standing::NotPromised
+            || property.judgement == Judgement::Invalid
+    })
 }
 
 fn with_properties(
@@ -50,32 +61,48 @@ fn with_properties(
     is_shown: impl Fn(&PropertyVerdict) -> bool,
 ) -> String {
     let mut text = String::new();
-    figures_with(verdict, outages).iter().for_each(|figure| line(&mut text, figure));
+    for figure in figures_with(verdict, outages) {
+        push_line(&mut text, &figure);
+    }
     text.push('\n');
+
     let shown = verdict.properties.iter().filter(|property| is_worth_a_line(property, &verdict.counts));
-    let is_idle = |of: &&PropertyVerdict| matches!(&of.standing, Standing::NotInForce(why) if why == OTHER_WORKLOAD);
-    let (idle, shown): (Vec<_>, Vec<_>) = shown.filter(|property| is_shown(property)).partition(is_idle);
-    let width = shown.iter().map(|property| property.property.len()).max().unwrap_or(0).max(20);
-    shown.iter().for_each(|property| text.push_str(&self::property(property, &verdict.outcome, width)));
-    if !idle.is_empty() {
-        let names = Vec::from_iter(idle.iter().map(|of| &*of.property)).join(", ");
-        let why = if names == ASSERTIONS_HOLD { "no assertion was reached" } else { "their workloads did not run" };
-        line(&mut text, &format!("  -   {}", wrap(&format!("not checked, because {why}: {names}"), 6)));
+    text.push_str(&property_lines(shown.filter(|property| is_shown(property)), &verdict.outcome));
+
+    // If unpromised properties did not hold, say how to make that a violation.
+    let unpromised = unpromised(verdict);
+    if !unpromised.is_empty() {
+        let hint = match promising {
+            Some(setting) => {
+                format!("\nTo treat these as violations, set this under [promises]:\n  {}", wrap(setting, 4))
+            }
+            None => {
+                format!("\nTo require these properties instead of the promised ones, use:{}", required(&unpromised))
+            }
+        };
+        push_line(&mut text, &hint);
     }
-    match (&unpromised(verdict)[..], promising) {
-        ([], _) => {}
-        (_, Some(promising)) => line(
-            &mut text,
-            &format!("\nTo treat these as violations, set this under [promises]:\n  {}", wrap(promising, 4)),
-        ),
-        (names, None) => line(
-            &mut text,
-            &format!("\nTo require these properties instead of the promised ones, use:{}", required(names)),
-        ),
+
+    let mut printed = Vec::new();
+    for property in broken(verdict) {
+        text.push_str(&violations(property, &mut printed));
     }
-    let mut told = Vec::new();
-    broken(verdict).into_iter().for_each(|property| text.push_str(&violations(property, &mut told)));
     let _ = writeln!(text, "\n{}", closing(verdict));
+    text
+}
+
+/// A line for each property. Those that belong to other workloads share one line at the end.
+fn property_lines<'v>(properties: impl Iterator<Item = &'v PropertyVerdict>, outcome: &Outcome) -> String {
+    let (idle, shown): (Vec<_>, Vec<_>) = properties
+        .partition(|property| matches!(&property.standing, Standing::NotInForce(why) if why == OTHER_WORKLOAD));
+    let width = shown.iter().map(|property| property.property.len()).max().unwrap_or(0).max(20);
+    let mut text = String::from_iter(shown.iter().map(|property| property_line(property, outcome, width)));
+
+    if !idle.is_empty() {
+        let names = Vec::from_iter(idle.iter().map(|judged| &*judged.property)).join(", ");
+        let why = if names == ASSERTIONS_HOLD { "no assertion was reached" } else { "their workloads did not run" };
+        push_line(&mut text, &format!("  -   {}", wrap(&format!("not checked, because {why}: {names}"), 6)));
+    }
     text
 }
 
@@ -84,8 +111,8 @@ pub(crate) fn unpromised(verdict: &Verdict) -> Vec<&str> {
     let broken = verdict
         .properties
         .iter()
-        .filter(|of| of.standing == Standing::NotPromised && of.judgement == Judgement::Invalid);
-    broken.filter(|of| is_worth_a_line(of, &verdict.counts)).map(|of| &*of.property).collect()
+        .filter(|judged| judged.standing == Standing::NotPromised && judged.judgement == Judgement::Invalid);
+    broken.filter(|judged| is_worth_a_line(judged, &verdict.counts)).map(|judged| &*judged.property).collect()
 }
 
 /// The flags that require these properties, a few to a line.
@@ -98,80 +125,95 @@ pub fn figures(verdict: &Verdict) -> Vec<String> {
     figures_with(verdict, None)
 }
 
-/// The same with the outages of a real system.
+/// Like [`figures`], with the times during which a real system did not serve.
 pub(crate) fn figures_with(verdict: &Verdict, outages: Option<&[Outage]>) -> Vec<String> {
-    let outages = outages.filter(|_| verdict.counts.invoked > 0);
-    let has_tests = verdict.properties.iter().any(|of| of.property == TESTS_PASS && of.promised.is_some());
-    let always = match verdict.counts {
-        Counts { invoked: 0, broadcasts, deliveries: deliveries @ 1.., cut_short: false, .. } => Some(format!(
-            "{}, {}",
-            counted(broadcasts, "broadcast", "broadcasts"),
-            counted(deliveries, "delivery", "deliveries")
-        )),
-        Counts { invoked: 0, cut_short, .. }
-            if has_tests || !cut_short && !matches!(verdict.outcome, Outcome::Nothing(_)) =>
-        {
-            None
-        }
-        _ => Some(happened(&verdict.counts)),
-    };
-    let always = always.into_iter().chain([faults(&verdict.counts)]);
-    let disks =
-        verdict.disk_profile().map(|profile| format!("disks: served by temblor, with the guarantees of {profile}"));
-    always
-        .chain(disks)
-        .chain(outages.map_or_else(|| Vec::from_iter(recoveries(&verdict.counts)), super::outages::figures))
-        .chain(visibility(verdict))
-        .chain(unseen(verdict))
-        .chain(strongest_isolation(verdict))
-        .collect()
+    let mut figures = Vec::from_iter(activity(verdict));
+    figures.push(faults(&verdict.counts));
+    if let Some(profile) = verdict.disk_profile() {
+        figures.push(format!("disks: served by temblor, with the guarantees of {profile}"));
+    }
+
+    match outages {
+        Some(outages) if verdict.counts.invoked > 0 => figures.extend(super::outages::figures(outages)),
+        _ => figures.extend(recoveries(&verdict.counts)),
+    }
+
+    figures.extend(visibility(verdict));
+    figures.extend(unseen(verdict));
+    figures.extend(strongest_isolation(verdict));
+    figures
 }
 
-/// Whether to show a property: the user asked for it, or something could have broken it. If nodes report no deliveries, that they
-/// "did not deliver" what they broadcast means nothing.
+/// How many requests or messages the run had; `None` if it needed none.
+fn activity(verdict: &Verdict) -> Option<String> {
+    let counts = &verdict.counts;
+    if counts.invoked > 0 {
+        return Some(request_counts(counts));
+    }
+    if counts.deliveries > 0 && !counts.cut_short {
+        let broadcasts = counted(counts.broadcasts, "broadcast", "broadcasts");
+        return Some(format!("{broadcasts}, {}", counted(counts.deliveries, "delivery", "deliveries")));
+    }
+
+    // "0 requests" is only worth saying of a history that is cut short or has nothing to judge, and never if the run
+    // consists of the user's own tests.
+    let has_tests = verdict.properties.iter().any(|judged| judged.property == TESTS_PASS && judged.promised.is_some());
+    let is_incomplete = counts.cut_short || matches!(verdict.outcome, Outcome::Nothing(_));
+    (is_incomplete && !has_tests).then(|| request_counts(counts))
+}
+
+/// Whether to show a property: the user asked for it, or something could have broken it.
 pub fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bool {
-    // Histories of others have no lives of nodes.
+    // That no node crashed means nothing in another tool's history, which records no starts and exits.
     if property.property == "survives" && property.exercised == 0 && property.judgement == Judgement::Valid {
         return false;
     }
+
     let asked_for = property.standing != Standing::NotPromised;
     // One line of the figures sums up the other isolation levels.
     if property.property == "recovers" || isolation::is_level(&property.property) {
         return asked_for;
     }
-    // Log files leave liveness open, which one sentence says.
+    // A history without requests comes from log files. Those leave liveness unknown, which one sentence says elsewhere.
     if counts.invoked == 0 && property.judgement == Judgement::Unknown {
         return asked_for;
     }
-    let is_told = counts.deliveries > 0 || property.property != "validity";
-    asked_for || is_told && (property.judgement == Judgement::Invalid || property.exercised > 0)
+    // If nodes report no deliveries at all, that they "did not deliver" what they broadcast means nothing.
+    let is_meaningful = counts.deliveries > 0 || property.property != "validity";
+    asked_for || is_meaningful && (property.judgement == Judgement::Invalid || property.exercised > 0)
 }
 
 /// The closing line, with the outcome in words, not only as a colour.
 pub fn closing(verdict: &Verdict) -> String {
-    let consistent = || {
-        let models = verdict.classification.iter().filter(|model| !model.ends_with("none")).map(String::as_str);
-        let models: Vec<&str> = models.collect();
-        let has_untested_order = Promises::of(verdict).unexercised().iter().any(|name| ORDERS.contains(name));
-        if models.is_empty() || has_untested_order || strongest_isolation(verdict).is_some() {
-            String::new()
-        } else {
-            format!(" The deliveries are consistent with {} broadcast.", models.join(" and "))
-        }
-    };
     let text = match &verdict.outcome {
         Outcome::Clean if !is_tested(verdict) => {
             format!("OK, but untested: nothing in this history could have violated {}.", promised(verdict))
         }
         Outcome::Clean => match excused_losses::of_run(verdict) {
             Some(caveat) => format!("OK, but {caveat}. Every other promised property held{}.", unexercised(verdict)),
-            None => format!("OK: every promised property held{}.{}", unexercised(verdict), consistent()),
+            None => format!(
+                "OK: every promised property held{}.{}",
+                unexercised(verdict),
+                broadcast_classification(verdict)
+            ),
         },
         Outcome::Violation => format!("VIOLATION of {}.", names(verdict)),
         Outcome::Inconclusive(reasons) => format!("INCONCLUSIVE: {}.", reasons.join("; ")),
         Outcome::Nothing(reason) => format!("NOTHING TO JUDGE: {reason}."),
     };
     wrap(&text, 0)
+}
+
+/// The sentence that names the kinds of broadcast that the deliveries fit. Empty if there are none, if a promised
+/// order was never exercised, or if the run is about transactions.
+fn broadcast_classification(verdict: &Verdict) -> String {
+    let models = verdict.classification.iter().filter(|model| !model.ends_with("none")).map(String::as_str);
+    let models: Vec<&str> = models.collect();
+    let has_untested_order = Promises::of(verdict).unexercised().iter().any(|name| ORDERS.contains(name));
+    if models.is_empty() || has_untested_order || strongest_isolation(verdict).is_some() {
+        return String::new();
+    }
+    format!(" The deliveries are consistent with {} broadcast.", models.join(" and "))
 }
 
 /// Turns "OK, but untested" into "nothing to judge".
@@ -199,23 +241,24 @@ fn unexercised(verdict: &Verdict) -> String {
 
 /// Whether any promised property could have failed.
 fn is_tested(verdict: &Verdict) -> bool {
-    of_promises(verdict).any(|property| property.exercised > 0) || of_promises(verdict).next().is_none()
+    meaningful_promises(verdict).any(|property| property.exercised > 0) || meaningful_promises(verdict).next().is_none()
 }
 
 fn promised(verdict: &Verdict) -> String {
-    listed(of_promises(verdict).map(|property| property.property.as_str()))
+    listed(meaningful_promises(verdict).map(|property| property.property.as_str()))
 }
 
-/// The promises whose checks show that a run has tested something. Without a fault, any first election gives a leader in the end.
-fn of_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdict> {
+/// The promises whose checks show that a run has tested something.
+fn meaningful_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdict> {
     let promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
     promised.filter(|property| match property.property.as_str() {
+        // This needs a fault to count. Without one, any first election gives a leader in the end.
         "eventual-leadership" => !verdict.counts.bites.is_empty(),
         name => !IMPLIED.contains(&name),
     })
 }
 
-fn happened(counts: &Counts) -> String {
+fn request_counts(counts: &Counts) -> String {
     let mut text = format!(
         "{} ({} acknowledged, {} refused, {} unknown)",
         counted(counts.invoked, "request", "requests"),
@@ -232,30 +275,34 @@ fn happened(counts: &Counts) -> String {
     wrap(&text, 0)
 }
 
-/// The verdict for display. Its file counts faults by class. Those that `--nemesis CLASS` leaves out, or whose class says
-/// little about what happened, get their own counts.
+/// A copy of the verdict that counts some faults by name, where its file counts all by class. `effects` has the counts
+/// by class and name.
 pub(crate) fn with_named_faults(verdict: &Verdict, effects: &BTreeMap<(String, String), u64>) -> Verdict {
     let mut shown = verdict.clone();
-    let bites = &mut shown.counts.bites;
-    let has_own_count =
-        |fault: &&FaultEntry| fault.is_added() || ["disk", "kill", "io", "clock"].contains(&fault.class);
-    for fault in FAULTS.iter().filter(has_own_count).filter(|fault| fault.name != fault.class) {
+    let counts = &mut shown.counts.bites;
+    for fault in FAULTS.iter().filter(|fault| has_own_count(fault)) {
         let own = effects.get(&(fault.class.to_owned(), fault.name.to_owned()));
-        if let Some((own, of_class)) = own.zip(bites.get_mut(fault.class)) {
+        if let Some((own, of_class)) = own.zip(counts.get_mut(fault.class)) {
             *of_class = of_class.saturating_sub(*own);
-            *bites.entry(fault.name.to_owned()).or_default() += own;
+            *counts.entry(fault.name.to_owned()).or_default() += own;
         }
     }
-    bites.retain(|_, count| *count > 0);
+    counts.retain(|_, count| *count > 0);
     shown
 }
 
+/// Whether a fault is shown under its own name: `--nemesis CLASS` leaves it out because it was added later, or its
+/// class says little about what happened.
+fn has_own_count(fault: &FaultEntry) -> bool {
+    fault.name != fault.class && (fault.is_added() || ["disk", "kill", "io", "clock"].contains(&fault.class))
+}
+
 fn faults(counts: &Counts) -> String {
-    let bites: Vec<String> = counts.bites.iter().map(|(name, count)| format!("{name} {count}")).collect();
-    match bites.as_slice() {
-        [] => "faults that took effect: none recorded".to_owned(),
-        bites => wrap(&format!("faults that took effect: {}", bites.join(", ")), 0),
+    if counts.bites.is_empty() {
+        return "faults that took effect: none recorded".to_owned();
     }
+    let parts: Vec<String> = counts.bites.iter().map(|(name, count)| format!("{name} {count}")).collect();
+    wrap(&format!("faults that took effect: {}", parts.join(", ")), 0)
 }
 
 /// How long the service needed to recover after each fault.
@@ -263,9 +310,10 @@ fn recoveries(counts: &Counts) -> Option<String> {
     if counts.invoked < REQUESTS_MIN {
         return None;
     }
+
     let seen: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
     let longest = seen.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
-    let medians: Vec<String> = seen.iter().map(|(fault, of)| format!("{fault} {}", ms(of.median_us))).collect();
+    let medians: Vec<String> = seen.iter().map(|(fault, times)| format!("{fault} {}", ms(times.median_us))).collect();
     Some(wrap(&format!("back in service after: {} (medians; at most {})", medians.join(", "), ms(longest)), 0))
 }
 
@@ -273,15 +321,19 @@ fn recoveries(counts: &Counts) -> Option<String> {
 fn visibility(verdict: &Verdict) -> Option<String> {
     let visibility = verdict.statistics.as_ref()?.visibility.as_ref()?;
     let Visibility { stale, duplicated, stable_latencies, .. } = visibility;
-    // An element that a node lacks in the end is not visible everywhere.
-    let is_lacking = |of: &PropertyVerdict| of.property == "reads-complete" && of.judgement == Judgement::Invalid;
-    let latencies = stable_latencies.as_ref().filter(|_| !verdict.properties.iter().any(is_lacking));
-    let latencies = latencies.map(|latencies| {
+    // Leave out the latencies if a node lacks an element in the end, since that never became visible everywhere.
+    let is_incomplete = verdict
+        .properties
+        .iter()
+        .any(|judged| judged.property == "reads-complete" && judged.judgement == Judgement::Invalid);
+    let mut text = String::new();
+    if !is_incomplete && let Some(latencies) = stable_latencies {
         let Quantiles { median_us, p95_us, p99_us, longest_us, .. } = latencies;
         let [median, p95, p99, longest] = [median_us, p95_us, p99_us, longest_us].map(|us| ms(*us));
-        format!("visible everywhere after: {median} (median), {p95} (95 %), {p99} (99 %), {longest} at most; ")
-    });
-    let text = format!("{}{}, {stale} stale, {duplicated} duplicated", latencies.unwrap_or_default(), lost(visibility));
+        text = format!("visible everywhere after: {median} (median), {p95} (95 %), {p99} (99 %), {longest} at most; ");
+    }
+
+    text += &format!("{}, {stale} stale, {duplicated} duplicated", lost(visibility));
     Some(wrap(&text, 0))
 }
 
@@ -307,11 +359,14 @@ fn unseen(verdict: &Verdict) -> Option<String> {
 /// The strongest isolation levels that held, and the anomalies that broke the next ones.
 fn strongest_isolation(verdict: &Verdict) -> Option<String> {
     let held = isolation::classification(&verdict.properties);
+    if held.is_empty() {
+        return None;
+    }
+
     let next = isolation::weakest_broken(&verdict.properties)
         .into_iter()
         .filter_map(|level| Some(format!("; not {}, because of {}", level.property, level.witnesses.first()?.shape)));
-    (!held.is_empty())
-        .then(|| wrap(&format!("strongest isolation: {}{}", held.join(" and "), next.collect::<String>()), 0))
+    Some(wrap(&format!("strongest isolation: {}{}", held.join(" and "), next.collect::<String>()), 0))
 }
 
 /// Microseconds as whole milliseconds, or with one decimal below ten.
@@ -319,8 +374,8 @@ pub(super) fn ms(us: u64) -> String {
     if us < 10_000 { format!("{}.{} ms", us / 1_000, us / 100 % 10) } else { format!("{} ms", us / 1_000) }
 }
 
-/// A line; the names of all properties take up this width.
-fn property(property: &PropertyVerdict, outcome: &Outcome, width: usize) -> String {
+/// The line of one property, with its name padded to `width`.
+fn property_line(property: &PropertyVerdict, outcome: &Outcome, width: usize) -> String {
     let (mark, rest) = match (&property.judgement, &property.standing) {
         (Judgement::Valid, Standing::NotPromised) => ("  -  ", "not promised, held".to_owned()),
         (Judgement::Valid, _) => {
@@ -350,24 +405,26 @@ fn property(property: &PropertyVerdict, outcome: &Outcome, width: usize) -> Stri
     format!("{mark} {:<width$} {}\n", property.property, wrap(&rest, width + 7))
 }
 
-/// The first violations of a property. Isolation levels share their witnesses; `told` has those that were shown already.
-fn violations<'v>(property: &'v PropertyVerdict, told: &mut Vec<&'v Witness>) -> String {
+/// The first violations of a property. Isolation levels share their witnesses, so those in `printed` are skipped.
+fn violations<'v>(property: &'v PropertyVerdict, printed: &mut Vec<&'v Witness>) -> String {
     let is_level = isolation::is_level(&property.property);
-    let (known, new): (Vec<_>, Vec<_>) = property.witnesses.iter().partition(|of| is_level && told.contains(of));
+    let (known, new): (Vec<_>, Vec<_>) =
+        property.witnesses.iter().partition(|witness| is_level && printed.contains(witness));
     if is_level && new.is_empty() {
         return String::new();
     }
+
     let mut text = String::from("\n");
-    for witness in new.iter().take(3) {
-        line(&mut text, &wrap(&format!("{}: {}", property.property, witness.sentence), 0));
+    for witness in new.iter().take(WITNESSES_MAX) {
+        push_line(&mut text, &wrap(&format!("{}: {}", property.property, witness.sentence), 0));
         let style = Style { charset: Charset::Ascii, colours: Colours::Without };
         text.extend(Cycle::of(witness).map(|cycle| cycle.text(style)));
-        told.push(witness);
+        printed.push(witness);
     }
-    // A level keeps only one witness for each kind of anomaly.
-    let shown = if is_level { known.len() + new.len().min(3) } else { (known.len() + new.len()).min(3) } as u64;
+    // Count the rest from all violations: a level keeps only one witness for each kind of anomaly.
+    let shown = (known.len() + new.len().min(WITNESSES_MAX)) as u64;
     if property.violations > shown {
-        line(&mut text, &format!("... and {} more", property.violations - shown));
+        push_line(&mut text, &format!("... and {} more", property.violations - shown));
     }
     text
 }
@@ -376,7 +433,7 @@ fn times(count: u64) -> String {
     if count == 1 { "violated once".to_owned() } else { format!("violated {count} times") }
 }
 
-fn line(text: &mut String, line: &str) {
+fn push_line(text: &mut String, line: &str) {
     text.push_str(line.trim_end());
     text.push('\n');
 }
@@ -397,7 +454,7 @@ mod tests {
             violations: 0,
             witnesses: Vec::new(),
         };
-        let line = |outcome| super::property(&held, &outcome, 8);
+        let line = |outcome| super::property_line(&held, &outcome, 8);
         assert_eq!(line(Outcome::Clean), "  ok  survives held (3 checks)\n");
         for outcome in [Outcome::Nothing(String::new()), Outcome::Inconclusive(Vec::new())] {
             assert_eq!(line(outcome), "  -   survives no violation (3 checks)\n");

@@ -1,7 +1,11 @@
-//! The violations of a run: causes before their consequences, and what each looks like.
+//! Gathers from a run's files everything that explains a violation: its diagram, its likely cause, and the nodes' logs.
+//!
+//! A violation is a property with a *witness*: the few ops, called *steps*, that prove it. Its diagram also needs the
+//! *evidence* (related ops and faults from the history), and the *frames* (network messages) from the *trace*. A
+//! *diagnosis* ranks the faults as suspects. The property `survives` says that no node crashes by itself.
 
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{self, BufReader};
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -35,7 +39,7 @@ const LOG_LINES: usize = 10;
 /// About how many rows a logged error may take.
 const ERROR_ROWS: usize = 3;
 
-/// The first violation of the history that `path` means, in full; `None` if there is none.
+/// The first violation in a history file, run folder or archive, in full; `None` if there is none.
 ///
 /// # Errors
 /// The history can't be read.
@@ -52,14 +56,18 @@ pub fn first(path: &Path, style: Style) -> Result<Option<String>> {
 pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>, style: Style) -> Result<String> {
     let diagram = diagram(history, (property, witness))?;
     // An archive has been unpacked elsewhere.
-    let run = history.folder().filter(|_| is_archive(run)).unwrap_or(run);
+    let run = match history.folder() {
+        Some(unpacked) if is_archive(run) => unpacked,
+        _ => run,
+    };
+
     let logs = match property.property.as_str() {
         // The daemons of a real system have logs of their own, which show what led up to the crash.
         "survives" if is_described(run) => {
-            log(run, witness, style) + &logged(&selected_lines(run, history, witness, &diagram)?, style)
+            log_tail(run, witness, style) + &format_logged(&selected_lines(run, history, witness, &diagram)?, style)
         }
-        "survives" => command(run, style) + &log(run, witness, style),
-        _ => logged(&selected_lines(run, history, witness, &diagram)?, style),
+        "survives" => command(run, style) + &log_tail(run, witness, style),
+        _ => format_logged(&selected_lines(run, history, witness, &diagram)?, style),
     };
     let error = own_error(run, (property, witness))
         .map_or(String::new(), |error| format!("\n{}", explanation::lines(&harmless(&error), "", style, Paint::Plain)));
@@ -74,23 +82,23 @@ pub(crate) fn selected_lines(
     diagram: &Diagram,
 ) -> Result<Vec<Logged>> {
     let steps = history.steps_of(witness)?;
-    // The numbers of messages that have other ids are in no log.
+    // Don't search the logs for temblor's numbers of messages if the system has ids of its own for them.
     let has_numbers = steps.message_ids().is_empty();
     let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
-    let fault_ns = diagram.cluster.opening.as_ref().and_then(|opening| opening.fault_ns);
-    Ok(log_excerpt::around_typed(
-        run,
-        &history.nodes()?,
-        sought,
-        &steps,
-        Focus { begin_ns: diagram.begin_ns(), fault_ns },
-    ))
+    let fault_ns = diagram.cluster.opening.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
+    let focus = Focus { begin_ns: diagram.begin_ns(), fault_ns };
+    Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, focus))
 }
 
 /// What faults did to the remote calls in the first witness of a run, without the last full stops.
 pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
-    let first = violations(verdict).first().copied().filter(|_| verdict.counts.bites.contains_key("connection"));
-    let Some((_, witness)) = first else { return Ok(Vec::new()) };
+    // Faults of calls count under this class, so without it there is no need to read the history.
+    let effective_faults = &verdict.counts.bites;
+    if !effective_faults.contains_key("connection") {
+        return Ok(Vec::new());
+    }
+    let Some((_, witness)) = violations(verdict).first().copied() else { return Ok(Vec::new()) };
+
     let history = History::open(run)?;
     // The types of the steps would cost a second judgement, and faults need none.
     let evidence = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
@@ -99,19 +107,21 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
 
 /// A sentence with the error of a node that has crashed, if the witness lacks it.
 pub(crate) fn own_error(run: &Path, violation: Violation<'_>) -> Option<String> {
-    let read_events = || events::read(&History::open(run).ok()?).ok();
-    let error = crash_behind(violation, run, read_events)?.error_beyond(&violation.1.sentence)?;
-    Some(format!("{}'s own error: \"{error}\"", violation.1.node.as_ref()?))
+    let (_, witness) = violation;
+    let crash = crash_behind(violation, run, || events::read(&History::open(run).ok()?).ok())?;
+    let error = crash.error_beyond(&witness.sentence)?;
+    Some(format!("{}'s own error: \"{error}\"", witness.node.as_ref()?))
 }
 
 /// The notes that a run printed when it ended. They have the errors of nodes that did not start.
 pub(crate) fn notes_of(run: &Path) -> String {
     let notes = RunFile::read(run).notes.unwrap_or_default();
-    // The run may have been moved since.
+    // Leave out the paths of logs, because the run may have been moved since.
     let notes = notes.iter().filter(|note| !note.starts_with("log: ")).take(LOG_LINES);
     notes.map(|note| wrap(&clipped(&harmless(note), 3 * WIDTH), 2) + "\n").collect()
 }
 
+/// Whether the run's nodes were daemons from a description file, as those of a real system are.
 fn is_described(run: &Path) -> bool {
     !RunFile::read(run).system.0.is_null()
 }
@@ -123,29 +133,32 @@ fn command(run: &Path, style: Style) -> String {
 }
 
 /// The end of the log of a node that did not survive.
-fn log(run: &Path, witness: &Witness, style: Style) -> String {
-    let mut text = String::new();
-    let Some(node) = &witness.node else { return text };
+fn log_tail(run: &Path, witness: &Witness, style: Style) -> String {
+    let Some(node) = &witness.node else { return String::new() };
     let mut lines = last_lines(&run.join("nodes").join(format!("{node}.stderr")), LOG_LINES);
     lines.dedup();
-    if !lines.is_empty() {
-        text.push_str(&format!("\nThe last lines of {node}'s log:\n"));
-        let fitting = |line: &String| clipped(&harmless(line), WIDTH - 2);
-        lines.iter().for_each(|line| text.push_str(&format!("  {}\n", style.charset.text(&fitting(line)))));
+    if lines.is_empty() {
+        return String::new();
+    }
+
+    let mut text = format!("\nThe last lines of {node}'s log:\n");
+    for line in &lines {
+        text.push_str(&format!("  {}\n", style.charset.text(&clipped(&harmless(line), WIDTH - 2))));
     }
     text
 }
 
 /// What the nodes logged before a violation.
-fn logged(lines: &[Logged], style: Style) -> String {
-    let mut text = String::new();
+fn format_logged(lines: &[Logged], style: Style) -> String {
+    if lines.is_empty() {
+        return String::new();
+    }
+
+    let mut text = "\nSelected lines from the logs in nodes/ (times are approximate):\n".to_owned();
     for line in lines {
-        let title =
-            if text.is_empty() { "\nSelected lines from the logs in nodes/ (times are approximate):\n" } else { "" };
-        text.push_str(title);
         let mut head = harmless(&format!("  {:>10} ms  {}  ", line.time_ms, line.node));
         let width = WIDTH.saturating_sub(columns(&head)).max(WIDTH / 2);
-        // The end of an error often has its cause.
+        // An error gets several rows, because its end often has the cause.
         let rows = if is_error(&line.text) { ERROR_ROWS } else { 1 };
         for row in folded(&clipped(&harmless(&line.text), rows * width), width) {
             text.push_str(&format!("{}\n", style.charset.text(&format!("{head}{row}"))));
@@ -155,11 +168,12 @@ fn logged(lines: &[Logged], style: Style) -> String {
     text
 }
 
-/// What a witness looks like.
+/// Builds the diagram of a violation.
 ///
 /// # Errors
 /// The history or its trace can't be read.
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
+    // Diagnose first, with what shrinking has found, so that the drawing shows the faults that the text blames.
     let mut sources = Sources::read(history, (property, witness))?;
     let diagnosis = sources.diagnose(history, history.shrunk(witness))?;
     if let Some(traffic) = &mut sources.traffic {
@@ -167,6 +181,8 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     }
 
     let mut diagram = diagram::compose_with(sources.material(), &diagnosis);
+    // Add what only the history knows: which node served each request, the steps' lines in the user's file, the
+    // system's own ids for messages, and the definition of the property.
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
     diagram.use_ids(sources.ids);
@@ -175,9 +191,11 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
         diagram.cluster.times = diagram::Times::OrderOnly;
         diagram.cluster.opening = None;
     }
-    let step_of = |index: u64| witness.steps.iter().position(|step| step.index == index).unwrap_or(0) + 1;
-    diagram.cluster.quotes =
-        history.quotes(witness).into_iter().map(|(index, quote)| (step_of(index), quote)).collect();
+    // If the history was made from log files, quote the line behind each step.
+    for (index, quote) in history.quotes(witness) {
+        let step = witness.steps.iter().position(|step| step.index == index).unwrap_or(0) + 1;
+        diagram.cluster.quotes.push((step, quote));
+    }
     diagram.cluster.quotes.sort_by_key(|(step, _)| *step);
     Ok(diagram)
 }
@@ -196,6 +214,7 @@ pub(crate) fn diagnosis_json(history: &History, (property, witness): Violation<'
 /// What the files of a run say about one violation.
 struct Sources<'a> {
     violation: Violation<'a>,
+    /// The roles of the nodes, and when they were members.
     roster: &'a Roster,
     evidence: Evidence,
     ids: MessageIds,
@@ -210,6 +229,7 @@ impl<'a> Sources<'a> {
         let (evidence, ids) =
             evidence::read_with_ids(history.bytes()?, witness, steps).with_context(|| history.failed())?;
 
+        // If no frame names a message of the witness, fall back on the totals of each link, except for a crash.
         let frames = frames(history, witness, &evidence)?;
         let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
         let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
@@ -222,7 +242,7 @@ impl<'a> Sources<'a> {
     }
 
     fn diagnose(&self, history: &History, shrunk: Option<Shrunk>) -> Result<Diagnosis> {
-        // Without times there is no window to look for.
+        // A diagnosis compares the faults with the time at which things went wrong, so it needs times.
         if !history.has_times() {
             return Ok(Diagnosis::default());
         }
@@ -235,16 +255,19 @@ impl<'a> Sources<'a> {
 /// The traffic between the steps of a witness, if there is a trace.
 fn traffic(history: &History, witness: &Witness, evidence: &Evidence) -> Result<Option<Traffic>> {
     let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, evidence)) else { return Ok(None) };
-    let traffic = traffic.behind_clients(history.roster()?, evidence);
-    let read = || -> Result<Option<Traffic>> {
-        let file = File::open(path)?;
-        if is_packed(&file)? {
-            return Ok(traffic.read(unpacked(&file)?, witness, evidence)?);
-        }
-        let at = frames::begin(&file, traffic.begin_ns())?;
-        Ok(traffic.read(FromStart { file: &file, at }, witness, evidence)?)
-    };
-    read().with_context(|| format!("failed to read {}", path.display()))
+    let traffic = traffic.with_backends(history.roster()?, evidence);
+    read_traffic(path, traffic, witness, evidence).with_context(|| format!("failed to read {}", path.display()))
+}
+
+fn read_traffic(trace: &Path, traffic: Traffic, witness: &Witness, evidence: &Evidence) -> io::Result<Option<Traffic>> {
+    let file = File::open(trace)?;
+    // A compressed trace can only be read from its beginning.
+    if is_packed(&file)? {
+        return traffic.read(unpacked(&file)?, witness, evidence);
+    }
+
+    let at = frames::begin(&file, traffic.begin_ns())?;
+    traffic.read(FromStart { file: &file, at }, witness, evidence)
 }
 
 /// The frames of a witness; none where there is no trace.
@@ -259,19 +282,24 @@ pub fn frames(history: &History, witness: &Witness, evidence: &Evidence) -> Resu
         acknowledgements: witness.shape == "duplicate",
         until: witness.steps.iter().map(|step| step.time).max().unwrap_or(0),
     };
-    let failed = || format!("failed to read {}", path.display());
-    let file = File::open(path).with_context(failed)?;
-    let from = evidence.first(&sought.messages);
-    if let (Some(from), false) = (from, is_packed(&file).with_context(failed)?) {
-        let at = frames::begin(&file, from).with_context(failed)?;
-        let found = frames::read(FromStart { file: &file, at }, &evidence.nodes, &sought).with_context(failed)?;
-        // The last arrival may have been long before.
+    read_frames(path, &sought, evidence).with_context(|| format!("failed to read {}", path.display()))
+}
+
+fn read_frames(trace: &Path, sought: &Sought, evidence: &Evidence) -> io::Result<Frames> {
+    let file = File::open(trace)?;
+
+    // Skip ahead to the first broadcast of the messages, since no earlier frame carried them.
+    if !is_packed(&file)?
+        && let Some(from) = evidence.first(&sought.messages)
+    {
+        let at = frames::begin(&file, from)?;
+        let found = frames::read(FromStart { file: &file, at }, &evidence.nodes, sought)?;
+        // If the last arrival before an unexplained step is missing, it may be in the skipped part.
         if at == 0 || found.last_before.iter().all(Option::is_some) {
             return Ok(found);
         }
     }
-    let bytes = unpacked(&file).with_context(failed)?;
-    frames::read(bytes, &evidence.nodes, &sought).with_context(failed)
+    frames::read(unpacked(&file)?, &evidence.nodes, sought)
 }
 
 /// The first violation as a sequence diagram; `None` if there is none.

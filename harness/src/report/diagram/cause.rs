@@ -1,4 +1,9 @@
-//! The causes of a violation: the faults that dropped, delayed or duplicated the messages of its witness, one sentence each.
+//! The sentences above a diagram that say what probably caused a violation.
+//!
+//! If the run's faults have been ranked, that *diagnosis* ([`Opening`]) comes first. The rest is read off the diagram:
+//! it has a *lane* for each node, a *row* for each event with *marks* on the lanes, *arrows* for messages, and *spans*
+//! of rows during which a fault lasts. A *step* is a row that is part of the violation's proof. A diagram's *obstacles*
+//! are ready-made sentences about effects that no arrow shows, such as lost writes or dropped packets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +16,7 @@ use crate::host::text::{and_listed, capitalised};
 const NAMED: usize = 3;
 
 impl Diagram {
-    /// The likeliest cause in words, such as `Partition #1 dropped m1 on its way from n3 to n1 and n2.`; `None` without faults.
+    /// The likeliest cause, such as `Partition #1 dropped m1 on its way from n3 to n1 and n2.`; `None` without faults.
     pub fn cause(&self) -> Option<String> {
         let paragraphs = self.cause_paragraphs();
         (!paragraphs.is_empty()).then(|| paragraphs.join(" "))
@@ -19,6 +24,7 @@ impl Diagram {
 
     /// The text of [`Self::cause`], in the parts that each begin a line.
     pub(crate) fn cause_paragraphs(&self) -> Vec<String> {
+        // A cause that is likelier than any fault, such as reads that never return anything, replaces all others.
         if let Some(suspicion) = &self.suspicion {
             return vec![suspicion.clone()];
         }
@@ -34,14 +40,14 @@ impl Diagram {
             .collect()
     }
 
-    /// The window, the cause with its effects, and the other suspects.
+    /// The paragraphs of a diagnosis: when things went wrong, the cause with its effects, and the other suspects.
     fn diagnosed(&self, opening: &Opening) -> Vec<Vec<String>> {
         let mut cause = Vec::from_iter(opening.cause.clone());
         if opening.has_cleared_faults {
-            // The arrows would blame those too.
+            // Shrinking has ruled out some faults. Leave out the arrows' sentences, which would blame those too.
             cause.extend(self.obstacles.clone());
         } else {
-            cause.extend([self.effects(), self.given_up(), self.cluster.causes.clone()].concat());
+            cause.extend([self.effects(), self.never_resent(), self.cluster.causes.clone()].concat());
         }
 
         let window = opening.window.iter().map(|sentence| vec![sentence.clone()]);
@@ -50,10 +56,11 @@ impl Diagram {
 
     /// What the drawing shows of faults, for a diagram without a diagnosis.
     fn drawn_faults(&self) -> Vec<String> {
-        let mut sentences = [self.effects(), self.restarts(), self.given_up()].concat();
+        let mut sentences = [self.effects(), self.restarts(), self.never_resent()].concat();
         if sentences.is_empty() {
-            sentences = self.in_force();
+            sentences = self.active_link_faults();
         }
+        // Add the faults that have no visible effect: changes of members or versions, pauses, and operators' commands.
         sentences.extend(self.cluster.causes.iter().cloned());
         sentences.extend(self.pauses());
         sentences.extend(self.actions());
@@ -66,42 +73,49 @@ impl Diagram {
             return self.obstacles.clone();
         }
 
-        let mut causes: Vec<(Key, Vec<usize>)> = Vec::new();
+        // Messages that differ only in their receivers share a sentence.
+        let mut causes: Vec<(Incident, Vec<usize>)> = Vec::new();
         let touched = self.arrows.iter().filter(|arrow| !arrow.why.is_empty() && arrow.fate != Fate::Inferred);
         for arrow in touched {
-            let key = Key { carries: arrow.carries.clone(), from: arrow.from.0, why: arrow.why.clone() };
-            match causes.iter_mut().find(|(other, _)| *other == key) {
+            let incident = Incident { carries: arrow.carries.clone(), from: arrow.from.0, why: arrow.why.clone() };
+            match causes.iter_mut().find(|(other, _)| *other == incident) {
                 Some((_, to)) => to.push(arrow.to.0),
-                None => causes.push((key, vec![arrow.to.0])),
+                None => causes.push((incident, vec![arrow.to.0])),
             }
         }
+        // The fault that the diagnosis blames comes first.
         if let Some(blamed) = self.cluster.opening.as_ref().and_then(|opening| opening.fault_name.as_ref()) {
-            causes.sort_by_key(|(key, _)| !key.why.ends_with(blamed));
+            causes.sort_by_key(|(incident, _)| !incident.why.ends_with(blamed));
         }
-        causes.iter().take(NAMED).map(|(key, to)| self.sentence(key, to)).collect()
+        causes.iter().take(NAMED).map(|(incident, to)| self.sentence(incident, to)).collect()
     }
 
     /// The link faults that were in force when the property broke, or else at the latest step that had any.
-    fn in_force(&self) -> Vec<String> {
-        let links = || self.spans.iter().filter(|span| span.lasts == Lasts::Links);
-        let during = |at: usize| links().filter(move |span| span.from < at && span.to.is_none_or(|to| to >= at));
-        let steps = self.rows.iter().enumerate().rev().filter(|(_, row)| row.step.is_some() && !row.marks.is_empty());
-        let Some((at, row)) = steps.into_iter().find(|(at, _)| during(*at).next().is_some()) else { return Vec::new() };
-        let when =
-            row.step.filter(|_| at + 1 < self.rows.len()).map_or(String::new(), |step| format!(" at step {step}"));
-        let describe = |span: &Span| {
-            let (name, place) = match self.row_kind(span.from).into_owned() {
-                RowKind::Fault { name, place } => (name, place),
-                _ => (self.rows[span.from].note.clone(), String::new()),
-            };
-            let place = if place.is_empty() { String::new() } else { format!(" ({place})") };
-            format!("{} was active{when}{place}", capitalised(&name))
-        };
-        during(at).map(describe).take(NAMED).collect()
+    fn active_link_faults(&self) -> Vec<String> {
+        for (at, row) in self.rows.iter().enumerate().rev().filter(|(_, row)| !row.marks.is_empty()) {
+            let Some(step) = row.step else { continue };
+            let when = if at + 1 < self.rows.len() { format!(" at step {step}") } else { String::new() };
+
+            let link_faults = self.spans.iter().filter(|span| span.lasts == Lasts::Links);
+            let active = link_faults.filter(|span| span.from < at && span.to.is_none_or(|to| to >= at));
+            let sentences = Vec::from_iter(active.take(NAMED).map(|span| self.active_fault_sentence(span, &when)));
+            if !sentences.is_empty() {
+                return sentences;
+            }
+        }
+        Vec::new()
     }
 
-    /// The nodes that were killed and restarted between the first row and the last one. They lost everything that they had not
-    /// stored.
+    fn active_fault_sentence(&self, span: &Span, when: &str) -> String {
+        let (name, place) = match self.row_kind(span.from).into_owned() {
+            RowKind::Fault { name, place } => (name, place),
+            _ => (self.rows[span.from].note.clone(), String::new()),
+        };
+        let place = if place.is_empty() { String::new() } else { format!(" ({place})") };
+        format!("{} was active{when}{place}", capitalised(&name))
+    }
+
+    /// The nodes that were killed and restarted within the diagram. They lost everything that they had not stored.
     fn restarts(&self) -> Vec<String> {
         // The latest kill first, each with its victims.
         let mut kills: Vec<(&str, BTreeSet<usize>)> = Vec::new();
@@ -111,15 +125,17 @@ impl Diagram {
             if is_told_elsewhere && !self.obstacles.is_empty() {
                 continue;
             }
-            let marks = || self.rows[at..].iter().flat_map(|row| &row.marks);
-            let returns = |lane: &usize| marks().any(|mark| mark.lane == *lane && mark.sort == Sort::Start);
-            for lane in row.marks.iter().filter(|mark| mark.sort == Sort::End).map(|mark| mark.lane).filter(returns) {
+            let killed = row.marks.iter().filter(|mark| mark.sort == Sort::End).map(|mark| mark.lane);
+            for lane in killed.filter(|lane| self.restarts_after(at, *lane)) {
                 match kills.iter_mut().find(|(note, _)| *note == row.note) {
-                    Some((_, lanes)) => drop(lanes.insert(lane)),
+                    Some((_, lanes)) => {
+                        lanes.insert(lane);
+                    }
                     None => kills.push((&row.note, BTreeSet::from([lane]))),
                 }
             }
         }
+        // Name the latest kills, in the order of time.
         kills
             .iter()
             .take(NAMED)
@@ -128,7 +144,12 @@ impl Diagram {
             .collect()
     }
 
-    /// `n1 was`, `n1 and n2 were`.
+    /// Whether the node of a lane starts at this row or later.
+    fn restarts_after(&self, row: usize, lane: usize) -> bool {
+        self.rows[row..].iter().flat_map(|row| &row.marks).any(|mark| mark.lane == lane && mark.sort == Sort::Start)
+    }
+
+    /// The nodes of these lanes with their verb: `n1 was`, `n1 and n2 were`.
     fn were(&self, lanes: &BTreeSet<usize>) -> String {
         let verb = if lanes.len() == 1 { "was" } else { "were" };
         format!("{} {verb}", and_listed(lanes.iter().map(|lane| self.lanes[*lane].as_str())))
@@ -145,7 +166,7 @@ impl Diagram {
         (!paused.is_empty()).then(|| format!("{} paused meanwhile", self.were(&paused)))
     }
 
-    /// The actions in the drawing, without their evidence.
+    /// The operators' commands in the drawing, without their output.
     fn actions(&self) -> impl Iterator<Item = String> {
         (0..self.rows.len()).filter_map(|at| match &*self.row_kind(at) {
             RowKind::Action { summary, .. } => Some(format!("{} meanwhile", capitalised(summary))),
@@ -153,46 +174,50 @@ impl Diagram {
         })
     }
 
-    /// What did not happen after a fault, though it would have helped.
-    fn given_up(&self) -> Vec<String> {
+    /// The messages that a fault dropped, and that no node sent again once it had ended.
+    fn never_resent(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         for holders in &self.holders {
             let mut faults: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
             for (fault, node) in &holders.given_up {
                 faults.entry(fault).or_default().push(node);
             }
+
             let message = self.cluster.ids.name(holders.message);
-            let sentence = |(fault, nodes): (&str, Vec<&str>)| {
+            for (fault, nodes) in faults {
                 let nodes = and_listed(nodes.into_iter());
-                format!("After the end of {fault}, no node sent {message} to {nodes} again")
-            };
-            sentences.extend(faults.into_iter().map(sentence));
+                sentences.push(format!("After the end of {fault}, no node sent {message} to {nodes} again"));
+            }
         }
         sentences.truncate(NAMED);
         sentences
     }
 
-    /// What became of a frame on its way to these lanes, without the full stop.
-    fn sentence(&self, key: &Key, to: &[usize]) -> String {
+    /// What became of a message on its way to these lanes, without the full stop.
+    fn sentence(&self, incident: &Incident, to: &[usize]) -> String {
         let lanes: BTreeMap<usize, &str> = to.iter().map(|lane| (*lane, self.lanes[*lane].as_str())).collect();
         let to = and_listed(lanes.into_values());
-        let what = if key.carries.is_empty() { "a message" } else { &key.carries };
-        let way = format!("on its way from {} to {to}", self.lanes[key.from]);
-        match (key.why.split_once(" by "), key.why.strip_prefix("lost: ")) {
+        let what = if incident.carries.is_empty() { "a message" } else { &incident.carries };
+        let way = format!("on its way from {} to {to}", self.lanes[incident.from]);
+
+        match (incident.why.split_once(" by "), incident.why.strip_prefix("lost: ")) {
             (Some((did, fault)), _) => {
                 let did = if did == "doubled" { "duplicated" } else { did };
                 format!("{} {did} {what} {way}", capitalised(fault))
             }
             (None, Some(why)) => format!("{} was lost {way}: {why}", capitalised(what)),
-            (None, None) => format!("{} was {} {way}", capitalised(what), key.why),
+            (None, None) => format!("{} was {} {way}", capitalised(what), incident.why),
         }
     }
 }
 
-/// The key that distinguishes causes.
+/// What happened to a message of one sender.
 #[derive(PartialEq, Eq)]
-struct Key {
+struct Incident {
+    /// The content, such as `m17`; may be empty.
     carries: String,
+    /// The sender's lane.
     from: usize,
+    /// `dropped by partition #1`, `lost: n2 is down`, or only a participle.
     why: String,
 }

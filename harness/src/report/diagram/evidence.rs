@@ -1,11 +1,11 @@
-//! The parts of a history that concern a witness, from a second reading.
+//! Reads a history a second time, to collect the *evidence* that the diagram of a violation needs.
 //!
-//! This keeps the steps, other ops with the same messages, the starts and ends of nodes, the faults, and parts of the orders of
-//! the nodes concerned. The reading ends at the last step, or a little later, when the faults at that moment have ended.
+//! The verdict has only a *witness*: the few ops, called *steps*, that prove the violation. The diagram also shows
+//! other ops with the same messages, the starts and exits of nodes, the faults, and *tracks*: the parts of a node's
+//! order of broadcasts or deliveries around those messages. temblor only reads and keeps all that if somebody asks.
 //!
-//! **Why does `explain` read the history and the trace again?** The verdict names only a few ops. The diagram also shows which
-//! other nodes delivered a message, which frames were lost, and what came before in a node's order. temblor only reads and
-//! keeps that if somebody asks.
+//! The reading ends at the last step, or a little later, when the faults at that moment have ended. *Typed steps* are
+//! the steps as data, where the witness has them as text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -36,7 +36,7 @@ const SLACK: u64 = 100_000;
 /// The number of lines to read after the last step, to find the next deliveries.
 const NEIGHBOURS: u64 = 1_000;
 /// The most ops per node to keep that are not steps.
-const KEPT_A_NODE: usize = 64;
+const KEPT_PER_NODE: usize = 64;
 
 /// The most leaders to keep that began to lead after the first step.
 const LEADERS_AFTER: usize = 2;
@@ -52,7 +52,7 @@ pub struct Evidence {
     pub faults: Vec<FaultSpan>,
     /// The kills that belong to larger faults.
     pub kills: Vec<Kill>,
-    /// Pieces of orders.
+    /// The relevant parts of the nodes' orders.
     pub tracks: Vec<Track>,
     /// The terms, logs, charges and copies in the witness.
     pub tables: Vec<Table>,
@@ -65,7 +65,7 @@ pub struct Evidence {
 /// An op that matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelevantOp {
-    /// Its line, counted from 0.
+    /// The op's line, counted from 0.
     pub index: u64,
     /// ns since the run began.
     pub time: u64,
@@ -86,21 +86,21 @@ pub enum OpMeaning {
     Client(Option<u64>),
     /// The node claims a term.
     Leads(u64),
-    /// A life begins: which.
+    /// The node starts, with this incarnation number.
     Starts(u32),
-    /// A life ends: its status.
+    /// The node exits, with this status.
     Exits(String),
-    /// The run is healed and drained.
+    /// All faults have healed, and the system has had time to settle.
     Drained,
     /// Any other op: its `f` and its object.
     Other(String),
 }
 
-/// Reads the evidence for `witness` from a history. To learn the types of its steps, this keeps the history in memory and judges it.
+/// Reads the evidence for `witness`. To get its typed steps, this keeps the history in memory and checks it again.
 pub fn read(mut input: impl Read, witness: &Witness) -> Result<Evidence, HistoryError> {
     let mut history = Vec::new();
-    let failed = |error| HistoryError { line: 1, offset: 0, what: ErrorKind::Io(error) };
-    input.read_to_end(&mut history).map_err(failed)?;
+    input.read_to_end(&mut history).map_err(|error| HistoryError { line: 1, offset: 0, what: ErrorKind::Io(error) })?;
+
     let typed = check_typed(|| Ok(history.as_slice()), &Options::default()).ok();
     let steps = typed.as_ref().and_then(|typed| typed.steps_of(witness)).cloned();
     read_typed(history.as_slice(), witness, steps.unwrap_or_default())
@@ -111,52 +111,41 @@ pub(crate) fn read_typed(input: impl Read, witness: &Witness, steps: TypedSteps)
     read_with_ids(input, witness, steps).map(|(evidence, _)| evidence)
 }
 
-/// The same, with the ids of its messages.
+/// Like [`read_typed`], and also returns the ids by which the system itself names the messages.
 pub(crate) fn read_with_ids(
     input: impl Read,
     witness: &Witness,
     steps: TypedSteps,
 ) -> Result<(Evidence, MessageIds), HistoryError> {
     let mut reader = Reader::new(input);
-    let mut reading = Reading::of(witness, &steps);
+    let mut collector = Collector::new(witness, &steps);
     while let Some(op) = reader.next()? {
-        reading.has_own_requests = reader.header().is_some_and(|header| header.checker.is_some());
-        if !reading.take(&op, reader.names()) {
+        collector.has_own_requests = reader.header().is_some_and(|header| header.checker.is_some());
+        if !collector.record(&op, reader.names()) {
             break;
         }
     }
-    let nodes: Vec<String> = reader.names().iter().map(|(_, name)| name.to_owned()).collect();
-    let tracks = reading.tracks.into_iter().filter(|track| track.items.iter().any(|item| item.named)).collect();
-    let tables = [
-        reading.elections.table(&steps.numbers(Subject::Term), &nodes),
-        reading.logs.table(&steps.numbers(Subject::Entry), reader.names()),
-        reading.payments.table(&steps.numbers(Subject::Charge)),
-        reading.copies.table(&nodes),
-    ];
-    let tables = tables.into_iter().flatten().collect();
-    let suspicion = reading.silence.cause();
-    reading.seen.extend(reading.events.into_ops());
-    reading.seen.sort_cold_by_key(|seen| seen.index);
-    let (faults, kills) = reading.faults.into_all();
+
     let ids = MessageIds::new(steps.message_ids().clone(), reader.names().clone(), witness);
-    Ok((Evidence { nodes, seen: reading.seen, faults, kills, tracks, tables, suspicion, steps }, ids))
+    Ok((collector.finish(steps, reader.names()), ids))
 }
 
 impl Evidence {
-    /// When the first of these messages was requested or broadcast, in ns; no earlier frame carried it. `None` if this is
-    /// unknown for one of them.
+    /// When the first of these messages was requested or broadcast, in ns; no earlier frame carried it. `None` if this
+    /// is unknown for one of them.
     pub fn first(&self, messages: &BTreeSet<u64>) -> Option<u64> {
-        let begun = |message: &u64| {
-            let of =
-                |what: &OpMeaning| matches!(what, OpMeaning::Broadcast(m) | OpMeaning::Client(Some(m)) if m == message);
-            self.seen.iter().filter(|seen| of(&seen.what)).map(|seen| seen.time).min()
-        };
-        let begun: Option<Vec<u64>> = messages.iter().map(begun).collect();
-        begun?.into_iter().min()
+        let times: Option<Vec<u64>> = messages.iter().map(|message| self.created_ns(*message)).collect();
+        times?.into_iter().min()
     }
 
-    /// Steps without a visible cause, each as a node and a time: the delivery of a message that no node broadcast, or an exit
-    /// without a fault. The last frame that arrived there may be the cause.
+    /// When a message was first requested or broadcast.
+    fn created_ns(&self, message: u64) -> Option<u64> {
+        let creations = [OpMeaning::Broadcast(message), OpMeaning::Client(Some(message))];
+        self.seen.iter().filter(|seen| creations.contains(&seen.what)).map(|seen| seen.time).min()
+    }
+
+    /// Steps without a visible cause, each as a node and a time: the delivery of a message that no node broadcast, or
+    /// an exit. The last network message that arrived there may be the cause.
     pub fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
         let broadcast = |message: u64| self.seen.iter().any(|seen| seen.what == OpMeaning::Broadcast(message));
         let steps = self.seen.iter().filter(|seen| witness.steps.iter().any(|step| step.index == seen.index));
@@ -170,42 +159,49 @@ impl Evidence {
 }
 
 /// A node's action in a word or two: `vote n1`, `commit 3`.
-fn deed(other: &Other) -> String {
-    let part = |key: &str| match other.value.get(key)? {
+fn short_label(other: &Other) -> String {
+    let object = ["for", "index", "leader"].into_iter().find_map(|key| match other.value.get(key)? {
         serde_json::Value::String(text) => Some(text.clone()),
         value => value.as_u64().map(|number| number.to_string()),
-    };
-    let object = ["for", "index", "leader"].iter().find_map(|key| part(key));
+    });
     object.map_or_else(|| other.f.clone(), |object| format!("{} {object}", other.f))
 }
 
-/// A reading that goes on.
-struct Reading {
+/// Collects the evidence op by op.
+struct Collector {
+    /// The messages of the witness.
     messages: BTreeSet<u64>,
+    /// The lines of the steps.
     steps: BTreeSet<u64>,
     /// By process: the line of its last step.
     last_steps: BTreeMap<String, u64>,
-    /// The processes whose orders matter: those that deliver or broadcast in a step.
+    /// The orders that need a track and have none yet: those of the processes that deliver or broadcast in a step.
     orders: Vec<(String, OrderOf)>,
     tracks: Vec<Track>,
-    /// The group of the witness. The orders leave out the messages of others.
+    /// The group of messages, such as a topic, that the witness is about. Tracks leave out all others.
     group: Option<std::sync::Arc<Group>>,
     seen: Vec<RelevantOp>,
     /// The number of ops kept for each node.
     kept: Vec<usize>,
     faults: Faults,
+    /// The named events from the nodes' logs.
     events: Events,
+    /// The table of terms and votes.
     elections: Elections,
+    /// The table of replicated logs.
     logs: Logs,
+    /// The table of the payment workload's charges.
     payments: Payments,
+    /// The table of replicas that were compared.
     copies: Copies,
+    /// Notices if no read ever returns anything, which is a likelier cause than any fault.
     silence: Silence,
-    /// Whether a description defines the requests. Then their names mean nothing.
+    /// Whether the user defines the requests. Then a name such as `read` has no known meaning.
     has_own_requests: bool,
 }
 
-impl Reading {
-    fn of(witness: &Witness, typed: &TypedSteps) -> Self {
+impl Collector {
+    fn new(witness: &Witness, typed: &TypedSteps) -> Self {
         let mut orders = Vec::new();
         for step in &witness.steps {
             let of = match typed.action(step.index) {
@@ -217,6 +213,7 @@ impl Reading {
                 orders.push((step.process.clone(), of));
             }
         }
+
         Self {
             messages: messages_of(witness),
             steps: witness.steps.iter().map(|step| step.index).collect(),
@@ -237,30 +234,53 @@ impl Reading {
         }
     }
 
+    fn finish(mut self, steps: TypedSteps, names: &Names) -> Evidence {
+        let nodes: Vec<String> = names.iter().map(|(_, name)| name.to_owned()).collect();
+        let tables = [
+            self.elections.table(&steps.numbers(Subject::Term), &nodes),
+            self.logs.table(&steps.numbers(Subject::Entry), names),
+            self.payments.table(&steps.numbers(Subject::Charge)),
+            self.copies.table(&nodes),
+        ];
+        let tables = tables.into_iter().flatten().collect();
+
+        // A track is only worth showing if it has a message of the witness.
+        self.tracks.retain(|track| track.items.iter().any(|item| item.named));
+        self.seen.extend(self.events.into_ops());
+        self.seen.sort_cold_by_key(|seen| seen.index);
+
+        let (faults, kills) = self.faults.into_all();
+        let suspicion = self.silence.cause();
+        Evidence { nodes, seen: self.seen, faults, kills, tracks: self.tracks, tables, suspicion, steps }
+    }
+
     /// Records the next op. Returns whether to continue reading.
-    fn take(&mut self, op: &Op, names: &Names) -> bool {
+    fn record(&mut self, op: &Op, names: &Names) -> bool {
         let last = self.steps.last().copied().unwrap_or(0);
-        let past = op.index > last;
+        let is_past_steps = op.index > last;
         if matches!(op.process, Process::Client(_)) && !self.has_own_requests {
             self.silence.take(op);
         }
+
         // If reads have returned nothing yet, the rest of the run shows whether they ever do.
-        if past && !self.silence.lasts() && !self.goes_on(op.index - last) {
+        if is_past_steps && !self.silence.lasts() && !self.needs_more(op.index - last) {
             return false;
         }
-        self.faults.take(op, names);
+
+        self.faults.record(op, names);
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
-                self.start_anew(op, other, names);
+                self.reset_tracks_on_join(op, other, names);
                 let drained = matches!(&*other.f, "drained" | "return") && self.steps.contains(&op.index);
                 if drained {
-                    self.see(op, None, OpMeaning::Drained);
+                    self.keep(op, None, OpMeaning::Drained);
                 }
             }
-            (Process::Node(node), Event::Deliver { message, pos }) if past => {
+            // After the last step, deliveries still complete the tracks, and nothing else matters.
+            (Process::Node(node), Event::Deliver { message, pos }) if is_past_steps => {
                 self.track(*node, OrderOf::Deliveries, *message, *pos, names);
             }
-            _ if past => {}
+            _ if is_past_steps => {}
             (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.steps.contains(&op.index) => {
                 self.events.take(op, *node, other);
             }
@@ -270,49 +290,56 @@ impl Reading {
                 {
                     self.copies.take(*node, other);
                 }
-                self.note(*node, event);
-                self.node_did(op, *node, event, names);
+                self.update_tables(*node, event);
+                self.record_node_op(op, *node, event, names);
             }
-            (Process::Client(_), Event::Other(other)) => {
-                self.payments.asked(op.kind, other);
-                if !self.steps.contains(&op.index) {
-                    return true;
-                }
-                let number = |key: &str| other.value.get(key).and_then(serde_json::Value::as_u64);
-                let node = other.value.get("node").and_then(|name| names.find(name.as_str()?));
-                self.see(op, node.map(Node::at), OpMeaning::Client(number("charge")));
-            }
+            (Process::Client(_), Event::Other(other)) => self.record_other_request(op, other, names),
             (_, Event::Request { node, message }) if self.steps.contains(&op.index) => {
-                self.see(op, Some(node.at()), OpMeaning::Client(Some(*message)));
+                self.keep(op, Some(node.at()), OpMeaning::Client(Some(*message)));
             }
             (_, Event::Read { node, .. } | Event::Write { node, .. } | Event::Cas { node, .. })
                 if self.steps.contains(&op.index) =>
             {
-                self.see(op, Some(node.at()), OpMeaning::Client(None));
+                self.keep(op, Some(node.at()), OpMeaning::Client(None));
             }
             _ => {}
         }
         true
     }
 
-    /// If the process of a later step begins to join, the order of its predecessor does not matter.
-    fn start_anew(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
-        let name = value["node"].as_str().filter(|_| f == "join" && op.kind == Kind::Invoke);
-        let acts_later = |name: &&str| self.last_steps.get(*name).is_some_and(|last| *last > op.index);
-        let Some(node) = name.filter(acts_later).and_then(|name| names.find(name)) else { return };
+    /// Records a client's op that is about neither a broadcast nor a register.
+    fn record_other_request(&mut self, op: &Op, request: &Other, names: &Names) {
+        self.payments.asked(op.kind, request);
+        if self.steps.contains(&op.index) {
+            let node = request.value["node"].as_str().and_then(|name| names.find(name));
+            self.keep(op, node.map(Node::at), OpMeaning::Client(request.value["charge"].as_u64()));
+        }
+    }
+
+    /// Empties a node's tracks if it joins the cluster before a step of its own. They belong to its predecessor.
+    fn reset_tracks_on_join(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
+        if f != "join" || op.kind != Kind::Invoke {
+            return;
+        }
+        let Some(name) = value["node"].as_str() else { return };
+        if self.last_steps.get(name).is_none_or(|last| *last <= op.index) {
+            return;
+        }
+
+        let Some(node) = names.find(name) else { return };
         for track in self.tracks.iter_mut().filter(|track| track.node == node.at()) {
             *track = Track::new(track.node, track.of);
         }
     }
 
     /// Whether the history may still have something interesting this many lines after the last step.
-    fn goes_on(&self, lines: u64) -> bool {
-        let hungry = lines <= NEIGHBOURS && self.tracks.iter().any(Track::wants_more);
-        hungry || lines <= SLACK && self.faults.in_force()
+    fn needs_more(&self, lines: u64) -> bool {
+        let has_open_track = lines <= NEIGHBOURS && self.tracks.iter().any(Track::wants_more);
+        has_open_track || lines <= SLACK && self.faults.in_force()
     }
 
     /// Records the data for the tables.
-    fn note(&mut self, node: Node, event: &Event) {
+    fn update_tables(&mut self, node: Node, event: &Event) {
         match event {
             Event::Leader { term } => self.elections.leads(node, *term),
             Event::Other(other) => {
@@ -324,7 +351,8 @@ impl Reading {
         }
     }
 
-    fn node_did(&mut self, op: &Op, node: Node, event: &Event, names: &Names) {
+    /// Adds a node's op to its track, and keeps it if the diagram may show it.
+    fn record_node_op(&mut self, op: &Op, node: Node, event: &Event, names: &Names) {
         let what = match event {
             Event::Broadcast(message) => {
                 self.track(node, OrderOf::Broadcasts, *message, None, names);
@@ -339,16 +367,17 @@ impl Reading {
             Event::Other(other) if other.f == "exit" => {
                 OpMeaning::Exits(other.value.get("status").and_then(|s| s.as_str()).unwrap_or_default().to_owned())
             }
-            // It is not tracked: with snapshots and replays, a node's nth delivery is not the nth entry.
+            // The delivery of a log entry has no track: with snapshots and replays, the nth is not the nth entry.
             Event::Other(other) if other.f == "deliver" => match other.value["message"].as_u64() {
                 Some(message) => OpMeaning::Deliver(message),
                 None => OpMeaning::Other(format!("index {}", other.value["index"])),
             },
-            Event::Other(other) => OpMeaning::Other(deed(other)),
+            Event::Other(other) => OpMeaning::Other(short_label(other)),
             // Only clients send requests.
             Event::Request { .. } | Event::Unavailable { .. } => return,
             Event::Read { .. } | Event::Write { .. } | Event::Cas { .. } => return,
         };
+
         let concerns = match &what {
             OpMeaning::Broadcast(message) | OpMeaning::Deliver(message) => self.messages.contains(message),
             OpMeaning::Starts(_) | OpMeaning::Exits(_) => true,
@@ -356,11 +385,12 @@ impl Reading {
             _ => false,
         };
         if concerns || self.steps.contains(&op.index) {
-            self.see(op, Some(node.at()), what);
+            self.keep(op, Some(node.at()), what);
         }
     }
 
-    /// Of the leaders that are no steps only a few matter: who led at the first step, and who followed.
+    /// Whether to keep the election at this line. Apart from steps, only the last one before the first step matters,
+    /// so this drops older ones, and the next [`LEADERS_AFTER`].
     fn wants_leader(&mut self, index: u64) -> bool {
         let first = self.steps.first().copied().unwrap_or(0);
         let is_bystander =
@@ -371,24 +401,26 @@ impl Reading {
         self.seen.iter().filter(|seen| is_bystander(seen) && seen.index > first).count() < LEADERS_AFTER
     }
 
-    fn see(&mut self, op: &Op, node: Option<usize>, what: OpMeaning) {
+    /// Adds an op to the evidence, unless its node has too many already and it is not a step.
+    fn keep(&mut self, op: &Op, node: Option<usize>, what: OpMeaning) {
         let at = node.unwrap_or(0);
         if at >= self.kept.len() {
             self.kept.resize(at + 1, 0);
         }
-        if self.kept[at] < KEPT_A_NODE || self.steps.contains(&op.index) {
+
+        if self.kept[at] < KEPT_PER_NODE || self.steps.contains(&op.index) {
             self.kept[at] += 1;
             self.seen.push(RelevantOp { index: op.index, time: op.time, node, what });
         }
     }
 
+    /// Adds a message to one of a node's orders, if that order is tracked.
     fn track(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
         if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
             return;
         }
 
-        let asked = |(name, kind): &(String, OrderOf)| *kind == of && name == names.name(node);
-        if let Some(at) = self.orders.iter().position(asked) {
+        if let Some(at) = self.orders.iter().position(|(name, kind)| *kind == of && name == names.name(node)) {
             self.orders.remove(at);
             self.tracks.push(Track::new(node.at(), of));
         }

@@ -1,4 +1,9 @@
-//! The faults of the [`FaultTimeline`] as a diagram shows them: their places, and their evidence in words.
+//! Collects the faults of a history in the form that diagrams need: when each began and ended, what it hit, and what it
+//! did, in words.
+//!
+//! The checker's [`FaultTimeline`] decides which ops begin and end a fault. The op that completes a fault has its
+//! *evidence*: what it was observed to do. Nodes are positions among the history's names. A *frame* is a message
+//! between nodes, an *action* is an operator's command, and a *served* disk is a file system that temblor provides.
 
 use std::collections::BTreeSet;
 
@@ -22,23 +27,23 @@ const KEPT: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(Default))]
 pub struct FaultSpan {
-    /// What it was: `kill`, `partition`, ...
+    /// The kind of fault: `kill`, `partition`, ...
     pub f: String,
-    /// Its number in the history.
+    /// The fault's number in the history.
     pub id: u64,
     /// The line of its `invoke`, counted from 0, and the time.
     pub began: (u64, u64),
     /// The line and the time of its end; `None` if it lasted until the end of the reading.
     pub ended: Option<(u64, u64)>,
-    /// The node that it hit, if it was one.
+    /// The victim of a fault on a single node.
     pub node: Option<usize>,
-    /// The directed links that it hit.
+    /// The directed links that the fault hit.
     pub links: Vec<(usize, usize)>,
     /// What a partition does to frames, or when the server gets the call of a `call`.
     pub mode: String,
-    /// The number of frames that it blocked, as far as known.
+    /// The number of frames that the fault hit, as far as known.
     pub struck: u64,
-    /// What it did to files, in words; empty if it is not a disk fault.
+    /// What a disk fault did to files, in words; empty for other faults, and on served disks.
     pub damage: String,
     /// The name of an action; empty for other faults.
     pub action: String,
@@ -48,17 +53,17 @@ pub struct FaultSpan {
     pub(crate) nodes: Vec<usize>,
     /// The completion of a fault that had an effect on a served disk or on a clock.
     pub(crate) evidence: Option<Value>,
-    /// The daemon that it hit, if it left the rest of the node alone.
+    /// The daemon that the fault hit, if it left the rest of the node alone.
     pub(crate) process: Option<String>,
-    /// Its aim, such as `db/dcs`; empty without one.
+    /// The roles of the nodes that the fault was aimed at, such as `db/dcs`; may be empty.
     pub(crate) on: String,
-    /// Whether it changed the members or a version.
+    /// Whether the fault changed the members or a version.
     pub(crate) is_change: bool,
-    /// Whether it left connections half open or hit a call, which may show much later.
+    /// Whether the fault left connections half open or hit a call, which may show much later.
     pub(crate) lingers: bool,
-    /// The remote call that it hit.
+    /// The remote call that the fault hit.
     pub(crate) hit: Option<CallHit>,
-    /// Whether it is a pause whose node exited instead of continuing.
+    /// Whether the fault is a pause whose node exited instead of continuing.
     pub(crate) ends_with_node: bool,
 }
 
@@ -77,16 +82,17 @@ pub struct Faults {
 pub struct Kill {
     /// The line of its `invoke`, counted from 0.
     pub index: u64,
-    /// Whom it hit.
+    /// The node that was killed.
     pub node: usize,
-    /// The fault: `crash-loop 3`.
+    /// The name of the larger fault: `crash-loop #3`.
     pub of: String,
 }
 
 impl Faults {
-    /// Reads any op of a history.
-    pub fn take(&mut self, op: &Op, names: &Names) {
+    /// Records what the next op of a history does to the faults.
+    pub fn record(&mut self, op: &Op, names: &Names) {
         let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) else {
+            // A node's exit or start can end a fault too.
             for change in self.timeline.observe(op, names) {
                 self.end(&change, op);
             }
@@ -98,6 +104,7 @@ impl Faults {
         if f == "run" {
             self.has_disks = value["disk"].is_string();
         }
+        // A kill without an id of its own is part of a larger fault.
         if fault.kind() == FaultKind::Kill && op.kind == Kind::Invoke && fault.id.is_none() {
             self.kills.extend(self.kill(op.index, &fault, names));
         }
@@ -148,14 +155,16 @@ impl Faults {
         fault.result = result(effect, op, value);
         fault.lingers = fault.f == "silent-drop" && links.closed.is_some_and(|closed| !closed.is_empty());
 
+        // The evidence on clocks and served disks is kept whole, for a detailed account. Other damage is summed up now.
         let class = op.class.as_deref().unwrap_or_default();
-        let is_of_machine = class == "clock" || self.has_disks && matches!(class, "disk" | "io");
-        if is_of_machine {
+        let keeps_evidence = class == "clock" || self.has_disks && matches!(class, "disk" | "io");
+        if keeps_evidence {
             fault.evidence = (effect == Effect::Observed).then(|| value.clone());
         } else if let Some(files) = evidence::read::<CrashEvidence>(value).files {
             fault.damage = damage(&files);
         }
 
+        // A fault that waited for a call on several links is narrowed to the link on which it hit one.
         if fault.is_call()
             && effect == Effect::Observed
             && let Some(CallEvidence { hit, .. }) = CallEvidence::read(value)
@@ -168,15 +177,16 @@ impl Faults {
         }
     }
 
+    /// Marks a fault as ended by `op`, or forgets one that was never applied.
     fn end(&mut self, change: &FaultChange, op: &Op) {
         match change {
             FaultChange::Ended(ended, by) => {
-                if let Some(fault) = self.all.iter_mut().rfind(|fault| fault.began.0 == ended.began.index) {
+                if let Some(fault) = self.all.iter_mut().rfind(|fault| fault.begin_index() == ended.began.index) {
                     fault.ended = Some((op.index, op.time));
                     fault.ends_with_node = *by == EndedBy::Exit;
                 }
             }
-            FaultChange::NotApplied(failed) => self.all.retain(|fault| fault.began.0 != failed.began.index),
+            FaultChange::NotApplied(failed) => self.all.retain(|fault| fault.begin_index() != failed.began.index),
             _ => {}
         }
     }
@@ -208,7 +218,20 @@ impl FaultSpan {
         }
     }
 
-    /// `partition #3`, as the notes of a diagram call it; `action compact #4`.
+    /// The index of the op with which the fault began.
+    pub(super) fn begin_index(&self) -> u64 {
+        self.began.0
+    }
+
+    pub(super) fn begin_ns(&self) -> u64 {
+        self.began.1
+    }
+
+    pub(super) fn end_ns(&self) -> Option<u64> {
+        self.ended.map(|(_, time)| time)
+    }
+
+    /// The fault's name in the notes of a diagram: `partition #3`, `action compact #4`.
     pub fn name(&self) -> String {
         if self.is_action() {
             format!("action {} #{}", self.action, self.id)
@@ -217,50 +240,52 @@ impl FaultSpan {
         }
     }
 
-    /// The nodes that it hit.
+    /// The nodes that the fault hit.
     pub(crate) fn victims(&self) -> Vec<usize> {
         // A power failure of one node names it in both fields.
         let others = self.nodes.iter().copied().filter(|node| Some(*node) != self.node);
         self.node.into_iter().chain(others).collect()
     }
 
-    /// Whether it is an operator's command.
+    /// Whether the fault is an operator's command.
     pub fn is_action(&self) -> bool {
         self.f == "action"
     }
 
-    /// Whether it waits for one remote call.
+    /// Whether the fault waits for one remote call.
     pub(super) fn is_call(&self) -> bool {
         self.f == "call" && !self.links.is_empty()
     }
 
-    /// Its effect on frames, in a word.
+    /// The fault's effect on frames, in a word.
     pub fn did(&self) -> &'static str {
         match (self.f.as_str(), self.mode.as_str()) {
             ("partition", "hold") => "held",
             ("delay" | "jitter" | "rate" | "reorder", _) => "delayed",
             ("duplicate", _) => "doubled",
+            // This fault has a rule of its own for each frame.
             ("bites", _) => "hit",
             _ => "dropped",
         }
     }
 
-    /// Whether it stops a node, once or again and again.
+    /// Whether the fault stops a node, once or repeatedly.
     pub fn pauses(&self) -> bool {
         matches!(self.f.as_str(), "pause" | "stutter")
     }
 
-    /// Whether it lasts for a while on a machine whose node goes on.
+    /// Whether the fault impairs the clock or disk of a node that keeps running.
     pub(crate) fn degrades(&self) -> bool {
         ["clock-", "disk-"].iter().any(|family| self.f.starts_with(family)) || self.f.ends_with("-error")
     }
 
-    /// The affected links, in words: `n1 | n2, n3` for both directions, `n1 → n3` for one. If there is no such pattern, links
-    /// between `drawn` nodes come first.
+    /// The affected links, in words: `n1 | n2, n3` for both directions, `n1 → n3` for one. If there is no such pattern,
+    /// links between `drawn` nodes come first.
     pub fn place(&self, nodes: &[String], drawn: &[usize]) -> String {
         let pairs: BTreeSet<(usize, usize)> = self.links.iter().copied().collect();
         let from: BTreeSet<usize> = pairs.iter().map(|(from, _)| *from).collect();
         let to: BTreeSet<usize> = pairs.iter().map(|(_, to)| *to).collect();
+        // The pairs are distinct, so their number shows whether they fill a pattern.
         if nodes.len() > 2 && pairs.len() == nodes.len() * (nodes.len() - 1) {
             return "all links".to_owned();
         }
@@ -271,28 +296,42 @@ impl FaultSpan {
         if from.is_disjoint(&to) && pairs.len() == from.len() * to.len() {
             return format!("{} → {}", named(&from), named(&to));
         }
-        // The neighbours of one node, and the neighbours of one of those. If the cut has two sides, these are the sides.
-        let beyond = |node: usize| -> BTreeSet<usize> {
-            pairs.iter().filter(|(from, _)| *from == node).map(|(_, to)| *to).collect()
-        };
-        let other = from.first().map(|node| beyond(*node)).unwrap_or_default();
-        let one = other.first().map(|node| beyond(*node)).unwrap_or_default();
-        let both_ways = one.iter().all(|node| beyond(*node) == other) && other.iter().all(|node| beyond(*node) == one);
-        if both_ways && one.is_disjoint(&other) && pairs.len() == 2 * one.len() * other.len() {
+        if let Some([one, other]) = sides_of_cut(&pairs) {
             return format!("{} | {}", named(&one), named(&other));
         }
         if pairs.len() == from.len() * (nodes.len() - 1) {
             return format!("{} → all others", named(&from));
         }
-        let near = |(from, to): &&(usize, usize)| drawn.contains(from) && drawn.contains(to);
-        let (mut links, far): (Vec<_>, Vec<_>) = pairs.iter().partition(near);
-        links.extend(far);
-        let shown = links.iter().take(LINKS_SHOWN).map(|(from, to)| format!("{} → {}", nodes[*from], nodes[*to]));
-        let shown = shown.collect::<Vec<_>>().join(", ");
-        match links.len().saturating_sub(LINKS_SHOWN) {
-            0 => shown,
-            more => format!("{shown} and {}", counted(more, "more link", "more links")),
-        }
+        list_links(&pairs, nodes, drawn)
+    }
+}
+
+/// The two groups of nodes between which these are exactly the links, in both directions; `None` if there are none.
+fn sides_of_cut(links: &BTreeSet<(usize, usize)>) -> Option<[BTreeSet<usize>; 2]> {
+    // If the cut has two sides, the receivers of any node are the opposite side.
+    let other = links.first().map(|(from, _)| receivers(links, *from)).unwrap_or_default();
+    let one = other.first().map(|node| receivers(links, *node)).unwrap_or_default();
+
+    let is_symmetric = one.iter().all(|node| receivers(links, *node) == other)
+        && other.iter().all(|node| receivers(links, *node) == one);
+    let is_cut = is_symmetric && one.is_disjoint(&other) && links.len() == 2 * one.len() * other.len();
+    is_cut.then_some([one, other])
+}
+
+fn receivers(links: &BTreeSet<(usize, usize)>, sender: usize) -> BTreeSet<usize> {
+    links.iter().filter(|(from, _)| *from == sender).map(|(_, to)| *to).collect()
+}
+
+/// Names a few links, preferring those between `drawn` nodes, and counts the rest.
+fn list_links(links: &BTreeSet<(usize, usize)>, nodes: &[String], drawn: &[usize]) -> String {
+    let (near, far): (Vec<_>, Vec<_>) =
+        links.iter().copied().partition(|(from, to)| drawn.contains(from) && drawn.contains(to));
+    let shown = near.into_iter().chain(far).take(LINKS_SHOWN);
+    let shown = Vec::from_iter(shown.map(|(from, to)| format!("{} → {}", nodes[from], nodes[to]))).join(", ");
+
+    match links.len().saturating_sub(LINKS_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {}", counted(more, "more link", "more links")),
     }
 }
 
@@ -332,6 +371,7 @@ fn file_change(file: &Value) -> Option<String> {
     Some(if before == after { format!("changed {name}") } else { format!("cut {name} from {before} to {after} bytes") })
 }
 
+/// Text from a history, with its control characters escaped, and cut to [`TEXT_MAX`].
 fn shortened(text: &str) -> String {
     clipped(&harmless(text), TEXT_MAX)
 }

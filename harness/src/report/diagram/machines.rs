@@ -1,4 +1,8 @@
-//! What faults did to the disks and clocks of machines: a sentence for each blamed fault, and a table of the files.
+//! Describes what faults did to the disks and clocks of nodes, for the explanation of a violation: a sentence for each
+//! blamed fault, and a table of the files.
+//!
+//! The source is a fault's *evidence*: the JSON value of the op that completes it. For a disk fault, that has a list
+//! of `files`; see [`Loss`].
 
 use std::collections::BTreeSet;
 
@@ -9,8 +13,9 @@ use super::{Table, TableRow};
 use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
 
-/// The most clauses for one fault, and the most files to list.
+/// The most clauses in the sentence of one fault.
 const CLAUSES_MAX: usize = 3;
+/// The most files in the table.
 const FILES_MAX: usize = 8;
 /// The greatest width of a file's name in a sentence, in columns.
 const NAME_MAX: usize = 48;
@@ -19,6 +24,13 @@ const POWER: &str = "The power failed";
 /// What one file of a node has lost.
 struct Loss<'a> {
     node: &'a str,
+    /// The file's entry in the evidence:
+    ///
+    /// - `file`: the path;
+    /// - `bytes`: the lengths before and after the fault;
+    /// - `differ`, `at`: how many bytes changed, and where;
+    /// - `name`: set if the directory entry was `lost`, came `back`, or points to an older file again;
+    /// - `renamed_from`: the old path, if a rename was lost.
     file: &'a Value,
 }
 
@@ -33,19 +45,17 @@ pub(super) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
 }
 
 fn sentence(fault: &FaultSpan) -> Option<String> {
+    // Damage to files on an ordinary disk is already in words.
     if !fault.damage.is_empty() {
         return Some(format!("{} {}", capitalised(&fault.name()), fault.damage));
     }
 
-    let (value, name) = (fault.evidence.as_ref()?, capitalised(&fault.name()));
-    let (node, files) = (value["node"].as_str().unwrap_or_default(), losses(value));
-    let calls = |one: &str, many: &str| {
-        let names: BTreeSet<String> = files.iter().map(Loss::name).collect();
-        let place =
-            if names.len() > 2 { counted(names.len(), "file", "files") } else { Vec::from_iter(names).join(" and ") };
-        format!("{} of {place} on {node}", counted(value["calls"].as_u64().unwrap_or(0), one, many))
-    };
+    let value = fault.evidence.as_ref()?;
+    let name = capitalised(&fault.name());
+    let node = value["node"].as_str().unwrap_or_default();
+    let files = losses(value);
     let time = |key: &str| format!("{} s", seconds(value[key].as_i64().unwrap_or(0).unsigned_abs()));
+
     Some(match fault.f.as_str() {
         "power-failure" | "lose-unsynced" => format!("{POWER}{}", unsynced(&files)),
         "crash-at-io" => format!("{name} crashed {node} {}{}", moment(&value["at"]), unsynced(&files)),
@@ -53,14 +63,17 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
             let end = if value["kills"].is_null() { "" } else { ", and then crashed it" };
             format!("{name} held {node} for {} {}{end}{}", time("stalled_us"), moment(&value["at"]), unsynced(&files))
         }
-        "disk-full" => format!("{name} left no room for {}", calls("write", "writes")),
-        "disk-slow" => format!("{name} added {} to {}", time("delay_us"), calls("call", "calls")),
-        "fsync-error" => format!("{name} failed {}, whose data never reached the disk", calls("sync", "syncs")),
-        "read-error" => format!("{name} failed {}", calls("read", "reads")),
+        "disk-full" => format!("{name} left no room for {}", hit_calls(value, "write", "writes")),
+        "disk-slow" => format!("{name} added {} to {}", time("delay_us"), hit_calls(value, "call", "calls")),
+        "fsync-error" => {
+            format!("{name} failed {}, whose data never reached the disk", hit_calls(value, "sync", "syncs"))
+        }
+        "read-error" => format!("{name} failed {}", hit_calls(value, "read", "reads")),
         "wipe" => format!("{name} removed all files of {node}"),
         "bitflip" | "torn-write" | "truncate-tail" => {
             format!("{name} damaged {} on {node}: {}", files.first()?.name(), files.first()?.change())
         }
+        // All remaining faults with evidence are those of clocks.
         _ => {
             let way = if value["offset_us"].as_i64().is_some_and(i64::is_negative) { "behind" } else { "ahead" };
             let bound = if fault.f == "clock-jump" { "" } else { "up to " };
@@ -70,18 +83,28 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
     })
 }
 
+/// The system calls that a fault hit, as in `3 writes of 1.wal on n1`. `one` and `many` are the words for them.
+fn hit_calls(evidence: &Value, one: &str, many: &str) -> String {
+    let node = evidence["node"].as_str().unwrap_or_default();
+    let names: BTreeSet<String> = losses(evidence).iter().map(Loss::name).collect();
+    let place =
+        if names.len() > 2 { counted(names.len(), "file", "files") } else { Vec::from_iter(names).join(" and ") };
+    format!("{} of {place} on {node}", counted(evidence["calls"].as_u64().unwrap_or(0), one, many))
+}
+
 /// The files that these faults have changed; `None` if there are none.
 pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     let mut rows = Vec::new();
     for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.evidence.as_ref()?))) {
         let mut changed: Vec<Loss<'_>> =
             losses(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
-        changed.sort_cold_by_key(|loss| std::cmp::Reverse(loss.differ()));
-        let cells = |loss: Loss<'_>| {
-            vec![format!("#{}", fault.id), loss.node.to_owned(), loss.path().to_owned(), loss.change()]
-        };
-        rows.extend(changed.into_iter().map(|loss| TableRow { cells: cells(loss), ..TableRow::default() }));
+        changed.sort_cold_by_key(|loss| std::cmp::Reverse(loss.changed_bytes()));
+        for loss in changed {
+            let cells = vec![format!("#{}", fault.id), loss.node.to_owned(), loss.path().to_owned(), loss.change()];
+            rows.push(TableRow { cells, ..TableRow::default() });
+        }
     }
+
     let more = if rows.len() > FILES_MAX {
         format!(" ({FILES_MAX} of {}; the history has more)", rows.len())
     } else {
@@ -103,24 +126,19 @@ fn losses(value: &Value) -> Vec<Loss<'_>> {
 fn unsynced(files: &[Loss<'_>]) -> String {
     let mut seen = BTreeSet::new();
     let mut groups: Vec<Vec<&Loss<'_>>> = Vec::new();
-    let is_old_name =
-        |loss: &Loss<'_>| files.iter().any(|of| of.node == loss.node && of.file["renamed_from"] == loss.path());
-    for loss in files.iter().filter(|loss| !is_old_name(loss) && seen.insert(loss.node)) {
+    for loss in files {
+        // A lost rename is listed under both names, of which the new one says more.
+        let is_old_name =
+            files.iter().any(|other| other.node == loss.node && other.file["renamed_from"] == loss.path());
+        if is_old_name || !seen.insert(loss.node) {
+            continue;
+        }
         match groups.iter_mut().find(|group| group[0].words("") == loss.words("")) {
             Some(group) => group.push(loss),
             None => groups.push(vec![loss]),
         }
     }
-    let clause = |group: &Vec<&Loss<'_>>| {
-        let (nodes, amounts): (BTreeSet<&str>, BTreeSet<u64>) =
-            group.iter().map(|loss| (loss.node, loss.amount())).unzip();
-        let [least, most] = [amounts.first(), amounts.last()].map(|amount| amount.copied().unwrap_or(0));
-        let amount = if least == most { bytes(most) } else { format!("{} to {}", grouped(least), bytes(most)) };
-        let is_plain = !nodes.iter().any(|node| node.contains('-'));
-        let nodes = and_listed(nodes.into_iter());
-        format!("{} lost {}", if is_plain { nodes.replace('-', " to ") } else { nodes }, group[0].words(&amount))
-    };
-    let clauses: Vec<String> = groups.iter().take(CLAUSES_MAX).map(clause).collect();
+    let clauses: Vec<String> = groups.iter().take(CLAUSES_MAX).map(|group| loss_clause(group)).collect();
     match seen.len() {
         0 => String::new(),
         count => {
@@ -129,7 +147,20 @@ fn unsynced(files: &[Loss<'_>]) -> String {
     }
 }
 
-/// `just before a sync of 1.wal`
+/// Losses of one kind in words: `n1 and n2 lost the last 10 to 40 bytes of 1.wal`.
+fn loss_clause(group: &[&Loss<'_>]) -> String {
+    let least = group.iter().map(|loss| loss.amount()).min().unwrap_or(0);
+    let most = group.iter().map(|loss| loss.amount()).max().unwrap_or(0);
+    let amount = if least == most { bytes(most) } else { format!("{} to {}", grouped(least), bytes(most)) };
+
+    // The list has ranges such as `n1-n3`. Spell those out, unless a hyphen may be part of a name.
+    let nodes: BTreeSet<&str> = group.iter().map(|loss| loss.node).collect();
+    let is_plain = !nodes.iter().any(|node| node.contains('-'));
+    let nodes = and_listed(nodes.into_iter());
+    format!("{} lost {}", if is_plain { nodes.replace('-', " to ") } else { nodes }, group[0].words(&amount))
+}
+
+/// The system call at which a fault struck: `just before a sync of 1.wal`.
 fn moment(at: &Value) -> String {
     let call = match at["call"].as_str().unwrap_or_default() {
         "write" => "a write to",
@@ -139,11 +170,12 @@ fn moment(at: &Value) -> String {
         _ => "the creation of",
     };
     let target = at["to"].as_str().map_or(String::new(), |to| format!(" to {}", base_name(to)));
-    let (when, file) = (if at["after"] == true { "after" } else { "before" }, at["file"].as_str().unwrap_or_default());
-    format!(
-        "just {when} {call} {}{target}",
-        if file == "." { "its data directory".to_owned() } else { base_name(file) }
-    )
+    let when = if at["after"] == true { "after" } else { "before" };
+    let file = match at["file"].as_str().unwrap_or_default() {
+        "." => "its data directory".to_owned(),
+        path => base_name(path),
+    };
+    format!("just {when} {call} {file}{target}")
 }
 
 impl Loss<'_> {
@@ -159,18 +191,20 @@ impl Loss<'_> {
         [0, 1].map(|at| self.file["bytes"][at].as_u64().unwrap_or(0))
     }
 
-    fn differ(&self) -> u64 {
+    fn changed_bytes(&self) -> u64 {
         self.file["differ"].as_u64().unwrap_or(0)
     }
 
+    /// The number of bytes that were cut off, or else changed.
     fn amount(&self) -> u64 {
         let [before, after] = self.lengths();
-        if after < before { before - after } else { self.differ() }
+        if after < before { before - after } else { self.changed_bytes() }
     }
 
     /// What was lost, with these words for the number of bytes.
     fn words(&self, amount: &str) -> String {
-        let ([before, after], name) = (self.lengths(), self.name());
+        let [before, after] = self.lengths();
+        let name = self.name();
         match self.file["name"].as_str() {
             Some("lost") => match self.file["renamed_from"].as_str() {
                 Some(from) if base_name(from) == name => format!("the rename that moved {name} to its directory"),
@@ -186,6 +220,7 @@ impl Loss<'_> {
         }
     }
 
+    /// What happened to the file, for a cell of the table.
     fn change(&self) -> String {
         let [before, after] = self.lengths();
         match (self.file["name"].as_str(), self.file["at"].as_u64()) {
@@ -194,7 +229,7 @@ impl Loss<'_> {
             (Some(_), _) => "reverted to an older file".to_owned(),
             (None, Some(at)) => format!("changed at byte {}", grouped(at)),
             (None, None) if before != after => format!("from {} to {}", grouped(before), bytes(after)),
-            (None, None) => format!("{} differ", bytes(self.differ())),
+            (None, None) => format!("{} differ", bytes(self.changed_bytes())),
         }
     }
 }
@@ -207,7 +242,7 @@ fn bytes(count: u64) -> String {
     counted(grouped(count), "byte", "bytes")
 }
 
-/// `4,604`
+/// A number with separators: `4,604`.
 fn grouped(number: u64) -> String {
     if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
 }

@@ -1,16 +1,14 @@
-//! The space-time diagram of a witness: the few events that prove a violation, in the order of time. Each important node has a
-//! lane. The diagram also shows the frames between the nodes, and the faults.
+//! The space-time diagram of a *witness*: the few events, called *steps*, that prove a violation. Each important node
+//! has a *lane*, and each event a *row*. The diagram also shows the faults, and the *frames*: the network messages that
+//! carried the broadcast messages.
 //!
-//! A diagram is data ([`Diagram`]), independent of its presentation: [`text`] draws it in 80 columns, in Unicode or ASCII. It
-//! comes from three sources: the judge's witness, a second reading of the history ([`evidence`]) and, if the run has a trace,
-//! the frames that carried the messages ([`frames`]). Both files are read as streams. The memory depends on the witness and the
-//! number of nodes, not on the length of the run.
+//! A [`Diagram`] is plain data, so that the terminal ([`text`]), the HTML report and Mermaid draw the same thing. It
+//! comes from the witness, a second reading of the history ([`evidence`]) and, if the run has one, the trace of its
+//! [`frames`]. Both files are read as streams, so memory depends on the witness and the number of nodes, not on the
+//! length of the run.
 //!
-//! Time runs down: the lectures' diagrams, turned by 90 degrees. There are few lanes, so each row has room for words. Rows are
-//! events, not lengths of time; if much time passes between two of them, the diagram says how much.
-//!
-//! **Why is a diagram data?** The terminal draws it in 80 columns, and the page and Mermaid use the same lanes, rows, arrows
-//! and spans.
+//! In the terminal, time runs down. There are few lanes, so each row has room for words. Rows are events, not lengths
+//! of time; if much time passes between two of them, the diagram says how much.
 
 pub mod bars;
 mod body;
@@ -35,6 +33,7 @@ pub(crate) mod message_ids;
 mod orders;
 mod passage;
 mod payments;
+pub(crate) mod positions;
 mod probes;
 pub(crate) mod row_kind;
 pub(crate) mod served;
@@ -56,9 +55,9 @@ pub use compat::values_of;
 pub use compose::compose;
 pub(crate) use compose::{Material, compose_with};
 
-/// The diagram shows a gap between two rows if it is longer than this part of the whole time ...
+/// The diagram shows a gap between two rows only if it is longer than the whole time divided by this.
 const GAP_PART: u64 = 12;
-/// ... and at least this long, in ns.
+/// The shortest gap to show, in ns.
 const GAP_MIN_NS: u64 = 1_000_000;
 
 /// The picture of a witness.
@@ -76,18 +75,18 @@ pub struct Diagram {
     pub spans: Vec<Span>,
     /// The orders in which nodes broadcast and delivered: empty but for properties of order.
     pub orders: Vec<NodeOrder>,
-    /// How these are to be compared.
+    /// How the orders are to be compared.
     pub arrangement: Arrangement,
     /// Who delivered a message and who did not: empty but for properties of liveness.
     pub holders: Vec<Holders>,
-    /// Terms, logs or charges; empty for all other properties.
+    /// Tables for particular properties and faults: election terms, logs, payments, traffic, damaged files.
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// What came between the nodes according to their [`traffic`], and what happened to their disks and clocks, in sentences;
-    /// empty if the arrows show that.
+    /// What came between the nodes according to their [`traffic`], and what happened to their disks and clocks, in
+    /// sentences; empty if the arrows show that.
     pub obstacles: Vec<String>,
-    /// How the nodes could make the picture better.
+    /// A hint on how the nodes could name their messages, to get a more precise diagram.
     pub advice: Option<String>,
     /// The line of each step in the user's file, from 1; empty if that follows from its index.
     pub file_lines: Vec<u64>,
@@ -95,16 +94,17 @@ pub struct Diagram {
     pub cluster: Cluster,
 }
 
-/// What a diagram says about a cluster whose nodes differ or change.
+/// What a diagram says about a cluster whose nodes differ or change. This also holds the diagram's private fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cluster {
-    /// The role of each lane; empty if the system has none.
+    /// The role (kind of node, such as `broker`) of each lane; empty if the system has none.
     pub roles: Vec<String>,
     /// The changes of members and versions in the drawing, and the faults of single processes, in sentences.
     pub causes: Vec<String>,
-    /// The diagnosis in words; `None` for a story, or a run without faults.
+    /// The text on which faults probably caused the violation; `None` for a run without violations or faults.
     pub(crate) opening: Option<diagnosis::Opening>,
+    /// The ids by which the system itself names the messages.
     pub(crate) ids: message_ids::MessageIds,
     /// The log lines that steps were made from, each with the number of its step.
     pub(crate) quotes: Vec<(usize, Quote)>,
@@ -145,18 +145,18 @@ impl Cluster {
 /// A table, for data that is best seen side by side.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
-    /// What it shows.
+    /// The caption.
     pub title: String,
-    /// The titles of its columns.
+    /// The titles of the columns.
     pub head: Vec<String>,
-    /// Its rows, each with as many cells.
+    /// The rows, each with a cell for every column.
     pub rows: Vec<TableRow>,
 }
 
 /// A row of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableRow {
-    /// Its cells.
+    /// One text for each column.
     pub cells: Vec<String>,
     /// Whether this row shows the violation.
     pub wrong: bool,
@@ -201,9 +201,9 @@ pub enum Sort {
     Client,
     /// The node claims to lead.
     Leader,
-    /// A life of the node ends.
+    /// The node exits or is killed.
     End,
-    /// A life of the node begins.
+    /// The node starts.
     Start,
     /// At the end, the node has delivered the message.
     Has,
@@ -216,19 +216,19 @@ pub enum Sort {
 /// An arrow from one lane to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrow {
-    /// Where it leaves: lane and row.
+    /// Where the arrow begins: lane and row.
     pub from: (usize, usize),
-    /// Where it arrives, or would have arrived: lane and row.
+    /// Where the frame arrives, or would have arrived: lane and row.
     pub to: (usize, usize),
-    /// Whether it arrived.
+    /// Whether the frame arrived.
     pub fate: Fate,
-    /// Its content, if known: `m17`, `ack of m17`; may be empty.
+    /// The frame's content, if known: `m17`, `ack of m17`; may be empty.
     pub carries: String,
-    /// What delayed or dropped it, in a few words: `dropped by partition 3`; may be empty.
+    /// What delayed or dropped the frame, in a few words: `dropped by partition #3`; may be empty.
     pub why: String,
 }
 
-/// The fate of a frame.
+/// The outcome of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
     /// A frame that arrived.
@@ -242,11 +242,11 @@ pub enum Fate {
 /// A condition that lasts for some rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// What.
+    /// The condition.
     pub lasts: Lasts,
-    /// Its first row.
+    /// The first row.
     pub from: usize,
-    /// Its last row; `None` if it lasts beyond the diagram.
+    /// The last row; `None` if the condition lasts beyond the diagram.
     pub to: Option<usize>,
 }
 
@@ -287,20 +287,20 @@ pub enum Arrangement {
 /// Which order of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrderOf {
-    /// Its own broadcasts.
+    /// The order of the node's own broadcasts.
     Broadcasts,
-    /// Its deliveries.
+    /// The order of the node's deliveries.
     Deliveries,
 }
 
 /// One position in an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// From 1.
+    /// The position, from 1.
     pub position: u64,
     /// Which message.
     pub message: u64,
-    /// Whether it belongs to the witness.
+    /// Whether the message belongs to the witness.
     pub named: bool,
 }
 
@@ -325,17 +325,17 @@ pub struct Holders {
 
 impl Diagram {
     /// The line in the user's file of the step at this position.
-    pub(crate) fn file_line(&self, at: usize, step: &temblor_checkers::verdict::Step) -> u64 {
+    pub(crate) fn file_line(&self, at: usize, step: &Step) -> u64 {
         self.file_lines.get(at).copied().unwrap_or(step.index + 1)
     }
 
-    /// Whether the file has these steps elsewhere than a history that temblor wrote.
-    pub(crate) fn has_moved_lines(&self, steps: &[temblor_checkers::verdict::Step]) -> bool {
+    /// Whether any step's line differs from its index plus one, as it may in another tool's history.
+    pub(crate) fn has_moved_lines(&self, steps: &[Step]) -> bool {
         steps.iter().enumerate().any(|(at, step)| self.file_line(at, step) != step.index + 1)
     }
 
     /// Says how the line numbers of these steps relate to `index`.
-    pub(crate) fn line_note(&self, steps: &[temblor_checkers::verdict::Step]) -> Option<String> {
+    pub(crate) fn line_note(&self, steps: &[Step]) -> Option<String> {
         let index = steps.first()?.index;
         Some(if self.has_moved_lines(steps) {
             "Line numbers refer to the input file, from 1, not to an op's \"index\".".to_owned()
@@ -344,10 +344,11 @@ impl Diagram {
         })
     }
 
-    /// The time of its first row, in ns. An election may be much older, and does not count.
+    /// The time of the first row, in ns. An election that is not a step may be much older, and does not count.
     pub(crate) fn begin_ns(&self) -> Option<u64> {
-        let is_lead = |row: &&Row| row.step.is_none() && row.marks.iter().any(|mark| mark.sort == Sort::Leader);
-        self.rows.iter().find(|row| !is_lead(row)).map(|row| row.time)
+        let mut rows = self.rows.iter();
+        let first = rows.find(|row| row.step.is_some() || row.marks.iter().all(|mark| mark.sort != Sort::Leader))?;
+        Some(first.time)
     }
 
     /// The length of the gap before a row, in ns, if it is long compared to the whole diagram.
@@ -368,12 +369,12 @@ pub fn messages_of(witness: &Witness) -> BTreeSet<u64> {
     witness.messages.iter().copied().collect()
 }
 
-/// The same, and the values that its clients wrote or added.
+/// The messages in a witness, and the values that its clients wrote or added.
 pub(crate) fn values(witness: &Witness, steps: &TypedSteps) -> BTreeSet<u64> {
     &messages_of(witness) | &steps.numbers(Subject::Value)
 }
 
-/// Whether a step is a fault, which only gives the context of a witness.
+/// Whether a step is a fault, which only gives context. The nemesis's op that says the run has settled is not one.
 fn is_fault(step: &Step, steps: &TypedSteps) -> bool {
     step.actor() == Actor::Nemesis && steps.action(step.index) != Action::Drains
 }

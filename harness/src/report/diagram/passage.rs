@@ -1,131 +1,157 @@
-//! Which frames a diagram draws, with their notes: the frames that brought each message that was delivered or should have been,
-//! and those that were lost.
+//! Chooses the *frames* (network messages) that the diagram of a violation draws, and writes their notes. Each becomes
+//! a [`Passage`].
 //!
-//! **Why does the reading begin in the middle of a long trace?** The lines are almost in the order of time, so a binary search
-//! finds a moment. Each message of a witness was broadcast at a known time, and no earlier frame carried it.
+//! A broadcast message travels in many frames. The diagram needs the one that led to each delivery, the first that
+//! reached a node that never delivered it, and those that were lost. [`Frames`] has the candidates from the proxy's
+//! trace, and [`Evidence`] the relevant ops (`seen`) and faults from the history.
 
 use super::evidence::{Evidence, OpMeaning};
 use super::frames::{Frames, Lost, TracedFrame};
-use crate::host::text::counted;
+use crate::host::text::{counted, time_ms};
 
-/// The largest difference between the harness's clocks, in ns. The history has the time at which temblor read a node's line;
-/// the trace has the time at which a frame passed.
+/// How far the history's time of an event may be from the trace's, in ns. The history has the time at which temblor
+/// read a node's line; the trace has the time at which a frame passed.
 pub const LAG_NS: u64 = 5_000_000;
 
 /// A frame in the drawing.
 #[derive(Clone, Debug)]
 pub struct Passage {
-    /// Its message, if known.
+    /// The broadcast message in the frame, if known.
     pub message: Option<u64>,
     /// The sender, as a position in the history's names.
     pub from: usize,
     /// The receiver.
     pub to: usize,
-    /// When it left, ns; never before its message was broadcast.
+    /// When the frame left, in ns; never before its message was broadcast.
     pub sent: u64,
-    /// When it arrived or was lost, ns.
+    /// When the frame arrived or was lost, in ns.
     pub ended: u64,
-    /// Whether it arrived.
+    /// Whether the frame arrived.
     pub arrived: bool,
-    /// The delivery that it caused, as a position in [`Evidence::seen`].
+    /// The delivery that the frame caused, as a position in [`Evidence::seen`].
     pub delivery: Option<usize>,
     /// The number of the responsible fault in the history.
     pub fault: Option<u64>,
     /// A note for the reader; may be empty.
     pub note: String,
-    /// Its content: `m17`, `ack of m17`; empty if unknown.
+    /// The content: `m17`, `ack of m17`; empty if unknown.
     pub carries: String,
-    /// What delayed or dropped it, in a few words: `dropped by partition 3`; may be empty.
+    /// What delayed or dropped the frame, in a few words: `dropped by partition #3`; may be empty.
     pub why: String,
 }
 
-/// All frames that matter to the nodes of the argument; their senders may have no lane.
+/// All frames that matter to the `concerned` nodes, which the violation is about. Their senders may not be drawn.
 pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Passage> {
-    let concerned = |node: &usize| concerned.contains(node);
     let mut passages = Vec::new();
     for ((message, to), arrived) in &frames.arrived {
         let carrying = carrying(evidence, *message, *to, arrived);
         // How other nodes got it only matters if they forwarded it; then the drawing has their delivery.
-        passages.extend(carrying.into_iter().filter(|passage| passage.delivery.is_some() || concerned(to)));
+        passages.extend(carrying.into_iter().filter(|passage| passage.delivery.is_some() || concerned.contains(to)));
     }
     for ((message, to), lost) in &frames.lost {
-        let delivered = deliveries(evidence, *message, *to).next().map_or(u64::MAX, |(_, time)| time);
-        // A lost acknowledgement matters to the node that sent it, because the message comes again.
-        let matters = |lost: &&Lost| match lost.first.key.starts_with("ack/") {
-            true => concerned(&lost.first.from),
-            false => concerned(to) && lost.first.sent <= delivered,
-        };
-        for lost in lost.iter().filter(matters) {
-            let again = match lost.count {
-                1 => String::new(),
-                count => {
-                    format!(
-                        ", {count} times until {} ms",
-                        crate::host::text::time_ms(lost.last).trim_end_matches(" ms")
-                    )
-                }
+        let delivered_ns = deliveries(evidence, *message, *to).next().map_or(u64::MAX, |(_, time)| time);
+        for lost in lost {
+            // A lost acknowledgement matters to the node that sent it, because the message comes again. A lost message
+            // matters to its receiver, until that has delivered it.
+            let matters = if lost.first.key.starts_with("ack/") {
+                concerned.contains(&lost.first.from)
+            } else {
+                concerned.contains(to) && lost.first.sent <= delivered_ns
             };
-            let note = format!("{}{again}", fate(evidence, &lost.first, *message));
-            passages.push(passage(evidence, &lost.first, Told { message: Some(*message), delivery: None, note }));
+            if matters {
+                passages.push(lost_passage(evidence, lost, *message));
+            }
         }
     }
-    // Packets arrive all the time, so the last one before a crash says nothing.
-    let before = frames.last_before.iter().flatten().filter(|frame| !super::traffic::is_flow(frame)).map(|frame| {
+
+    // Add the last frame before each unexplained event, such as a crash. Flows of raw packets are left out: they
+    // arrive all the time, so the last one says nothing.
+    for frame in frames.last_before.iter().flatten().filter(|frame| !super::traffic::is_flow(frame)) {
         let name = if frame.body.is_empty() { frame.key.clone() } else { super::body::summary(&frame.body) };
-        passage(evidence, frame, Told { message: None, delivery: None, note: format!("{name} arrives") })
-    });
-    passages.extend(before);
+        let note = format!("{name} arrives");
+        passages.push(passage(evidence, frame, Annotation { message: None, delivery: None, note }));
+    }
     passages
 }
 
-/// The frame that caused each delivery of a message at a node; if the node never delivered it, the first frame that arrived.
+/// One passage for all copies of a message that were lost in the same way.
+fn lost_passage(evidence: &Evidence, lost: &Lost, message: u64) -> Passage {
+    let mut note = loss_note(evidence, &lost.first, message);
+    if lost.count != 1 {
+        note += &format!(", {} times until {} ms", lost.count, time_ms(lost.last).trim_end_matches(" ms"));
+    }
+    passage(evidence, &lost.first, Annotation { message: Some(message), delivery: None, note })
+}
+
+/// The frame that caused each delivery of a message at a node; if there is none, the first frame that arrived.
 fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame]) -> Vec<Passage> {
     let mut passages = Vec::new();
     let mut earlier = None;
     for (delivery, time) in deliveries(evidence, message, to) {
         if let Some(frame) = carrier(arrived, earlier, time) {
-            let note = manner(evidence, frame, message);
-            passages.push(passage(evidence, frame, Told { message: Some(message), delivery: Some(delivery), note }));
+            let note = arrival_note(evidence, frame, message);
+            passages.push(passage(
+                evidence,
+                frame,
+                Annotation { message: Some(message), delivery: Some(delivery), note },
+            ));
             earlier = frame.arrived;
         }
     }
-    let own = broadcast(evidence, message).is_some_and(|(node, _)| node == to);
-    if let (true, false, Some(frame)) = (passages.is_empty(), own, arrived.first()) {
-        let note = manner(evidence, frame, message);
-        passages.push(passage(evidence, frame, Told { message: Some(message), delivery: None, note }));
+    // The node that broadcast the message needs no frame to have it.
+    let is_origin = broadcast(evidence, message).is_some_and(|(node, _)| node == to);
+    if passages.is_empty()
+        && !is_origin
+        && let Some(frame) = arrived.first()
+    {
+        let note = arrival_note(evidence, frame, message);
+        passages.push(passage(evidence, frame, Annotation { message: Some(message), delivery: None, note }));
     }
     passages
 }
 
-/// The frame that caused a delivery at `by`. For the first delivery, that is the first frame. A node may ignore many more before one
-/// makes it deliver again, so then it is the last one; or a repeated frame, if one came at almost the same time.
+/// The frame that caused a delivery at the time `by`. `earlier` is when the cause of the previous delivery arrived.
 fn carrier(arrived: &[TracedFrame], earlier: Option<u64>, by: u64) -> Option<&TracedFrame> {
     let mut new = arrived.iter().enumerate().filter(|(_, frame)| frame.arrived > earlier && frame.arrived <= Some(by));
-    let weight = |(at, frame): &(usize, &TracedFrame)| {
+    if earlier.is_none() {
+        return new.next().map(|(_, frame)| frame);
+    }
+
+    // A node may ignore many copies before one makes it deliver again. Prefer one that arrived at that very time, then
+    // a sender's repetition that arrived just before, then the latest.
+    let likeliest = new.max_by_key(|(at, frame)| {
         let is_repeated = arrived[..*at].iter().any(|first| first.from == frame.from);
         (frame.arrived == Some(by), is_repeated && frame.arrived >= Some(by.saturating_sub(LAG_NS)), frame.arrived)
-    };
-    let found = if earlier.is_none() { new.next() } else { new.max_by_key(weight) };
-    found.map(|(_, frame)| frame)
+    });
+    likeliest.map(|(_, frame)| frame)
 }
 
-/// The role of a frame in the argument.
-struct Told {
-    /// Its message.
+/// The fields of a [`Passage`] that its frame doesn't determine.
+struct Annotation {
     message: Option<u64>,
-    /// The delivery that it caused.
     delivery: Option<usize>,
     note: String,
 }
 
-fn passage(evidence: &Evidence, frame: &TracedFrame, Told { message, delivery, note }: Told) -> Passage {
+fn passage(evidence: &Evidence, frame: &TracedFrame, Annotation { message, delivery, note }: Annotation) -> Passage {
+    // The history may record a broadcast after its frame passed, but an arrow must not begin before it.
     let begun = message.and_then(|message| broadcast(evidence, message)).filter(|(node, _)| *node == frame.from);
     let sent = frame.sent.max(begun.map_or(0, |(_, time)| time));
     let ended = frame.arrived.unwrap_or(sent).max(sent);
-    let (from, to, arrived) = (frame.from, frame.to, frame.arrived.is_some());
-    let (why, ack) = (why(evidence, frame), if frame.key.starts_with("ack/") { "ack of " } else { "" });
-    let carries = message.map_or(String::new(), |message| format!("{ack}m{message}"));
-    Passage { message, from, to, sent, ended, arrived, delivery, fault: frame.fault, note, carries, why }
+    let ack = if frame.key.starts_with("ack/") { "ack of " } else { "" };
+    Passage {
+        message,
+        from: frame.from,
+        to: frame.to,
+        sent,
+        ended,
+        arrived: frame.arrived.is_some(),
+        delivery,
+        fault: frame.fault,
+        note,
+        carries: message.map_or(String::new(), |message| format!("{ack}m{message}")),
+        why: why(evidence, frame),
+    }
 }
 
 /// What delayed or dropped a frame; empty if nothing did.
@@ -138,14 +164,14 @@ pub fn why(evidence: &Evidence, frame: &TracedFrame) -> String {
 }
 
 /// What happened to a frame that arrived, if anything did.
-fn manner(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
+fn arrival_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
     let by = by_fault(evidence, frame.fault);
     let kept = frame.arrived.unwrap_or(frame.sent).saturating_sub(frame.sent);
     match frame.fate.as_str() {
         "held" => format!("held {} ms{by}", kept / 1_000_000),
         "delayed" => format!("{} ms late{by}", kept / 1_000_000),
         "doubled" => format!("a second copy{by}"),
-        // Its number comes from the leader.
+        // In an `order` frame, the leader gives the message its sequence number.
         _ if frame.key.split('/').any(|step| step == "order") => format!("ordered by {}", evidence.nodes[frame.from]),
         _ => match broadcast(evidence, message) {
             Some((node, time)) if node == frame.from && frame.sent > time + LAG_NS => "sent again".to_owned(),
@@ -155,7 +181,7 @@ fn manner(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
 }
 
 /// How a frame was lost.
-fn fate(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
+fn loss_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
     let by = by_fault(evidence, frame.fault);
     if frame.key.starts_with("ack/") {
         return format!("{} {}{by}", frame.key, frame.fate);
@@ -167,6 +193,7 @@ fn fate(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
     }
 }
 
+/// The suffix ` by partition #3`; empty without a fault.
 fn by_fault(evidence: &Evidence, id: Option<u64>) -> String {
     let Some(id) = id else { return String::new() };
     let known = evidence.faults.iter().find(|fault| fault.id == id);

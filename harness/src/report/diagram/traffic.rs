@@ -1,34 +1,40 @@
-//! The traffic between the steps of a witness: how much each link carried, and what the faults did to it.
+//! Sums up the traffic during a *witness* (the ops, called *steps*, that prove a violation): how much each link
+//! carried, and what the faults did to it.
 //!
-//! Often no key says which frames belong to a witness: only clients saw the violation, or the nodes don't name their frames, or a real
-//! system sent packets. The trace still shows which fault really came between the nodes, and which one was merely in force.
+//! The *trace* has a line for each *frame* (network message), or for each *flow* (up to a second of raw packets). Often
+//! no key says which frames belong to a witness: only clients saw the violation, or the nodes don't name their frames.
+//! The trace still shows which fault really came between the nodes, and which one was merely in force.
+//!
+//! The best explanation is a *carrier*: a frame that contains a value from the witness. Failing that, it is the first
+//! frame that each likely fault hit. This file finds both, and `wording` turns them into sentences and a table.
+
+mod wording;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
 use temblor_checkers::steps::Action;
-use temblor_checkers::verdict::{Bar, Witness};
+use temblor_checkers::verdict::{Step, Witness};
 
 use super::evidence::{Evidence, OpMeaning};
 use super::faults::FaultSpan;
 use super::frames::{self, TracedFrame};
 use super::passage::{self, Passage};
-use super::{Table, TableRow, body, is_fault, lanes, values};
+use super::{body, is_fault, lanes, values};
 use crate::host::sort::SortCold;
-use crate::host::text::{and_listed, capitalised, counted};
 use crate::store::roster::Roster;
 
 /// A line of packets covers up to this long, and lines are out of order by up to this much, in ns.
 const LINE_NS: u64 = 1_000_000_000;
-/// The most frames to draw, faults to name, and links to list.
+/// The most frames to draw.
 const DRAWN: usize = 4;
+/// The most faults to name.
 const NAMED: usize = 2;
-const LISTED: usize = 8;
 /// The most frames to keep that contain a value of the witness.
 const CARRIERS_MAX: usize = 256;
-/// The fate of a frame that no fault touched, but that arrived after the last step.
+/// The outcome of a frame that no fault touched, but that arrived after the last step.
 const IN_FLIGHT: &str = "still in flight";
-/// What is said where faults of links explain nothing.
+/// The sentence for when link faults explain nothing.
 pub(super) const UNTOUCHED: &str = "no link fault touched a message of these nodes";
 
 /// The traffic of the nodes in a witness.
@@ -36,7 +42,7 @@ pub(super) const UNTOUCHED: &str = "no link fault touched a message of these nod
 pub struct Traffic {
     /// The lowest and the highest number of a step that is not a fault, from 1.
     steps: (usize, usize),
-    /// The number of the latest one. The steps of a cycle are in the order of its argument, not of time.
+    /// The number of the latest step. The steps of a cycle are in the order of its argument, not of time.
     latest: usize,
     /// From the first request to the last step, in ns.
     window: (u64, u64),
@@ -48,7 +54,7 @@ pub struct Traffic {
     bygone: BTreeSet<u64>,
     /// The faults that were in force at a step, or during a request.
     at_steps: BTreeSet<u64>,
-    /// The nodes whose role gets no requests. No witness names them, but their traffic matters most.
+    /// The nodes that get no requests, such as brokers. No witness names them, but their traffic matters most.
     backends: Vec<usize>,
     /// The senders whose messages reached a broker, since another node has them. Their links explain no loss.
     cleared: Vec<usize>,
@@ -66,12 +72,12 @@ pub struct Traffic {
 /// How much a trace says about its frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Naming {
-    /// The nodes gave them keys.
+    /// The nodes gave their frames keys, such as `relay/17`.
     #[default]
     Keys,
-    /// It has the beginnings of their bodies.
+    /// The trace has the beginnings of the frames' bodies.
     Bodies,
-    /// It only has flows of packets.
+    /// The trace only has flows of packets.
     Flows,
 }
 
@@ -79,7 +85,7 @@ enum Naming {
 #[derive(Debug, Default)]
 struct LinkTraffic {
     undisturbed: u64,
-    /// By their fate in words: the amount, and the first frame.
+    /// For each outcome in words: the amount, and the first frame.
     disturbed: BTreeMap<String, (u64, TracedFrame)>,
     /// The lower port of each flow, which is usually the server's.
     ports: BTreeSet<u16>,
@@ -88,39 +94,35 @@ struct LinkTraffic {
 impl Traffic {
     /// The traffic of a witness before any frame was read; `None` if the witness has no two steps.
     pub fn of(witness: &Witness, evidence: &Evidence) -> Option<Self> {
-        let steps = witness.steps.iter().zip(1..);
-        let steps = steps.filter(|(step, _)| !is_fault(step, &evidence.steps));
-        let numbers = (steps.clone().next()?.1, steps.clone().last()?.1);
-        let times = Vec::from_iter(steps.clone().map(|(step, _)| (step.time, &step.process)));
-        let is_at_step = |fault: &&FaultSpan| {
-            let meets = |from: u64, to: u64| fault.began.1 <= to && fault.ended.is_none_or(|(_, end)| from <= end);
-            // Two steps of one process in a row are usually a request and its reply.
-            times.iter().any(|(time, _)| meets(*time, *time))
-                || times.windows(2).any(|two| two[0].1 == two[1].1 && meets(two[0].0, two[1].0))
-        };
-        let at_steps = evidence.faults.iter().filter(is_at_step).map(|fault| fault.id).collect();
-        let (first, last) =
-            (steps.clone().min_by_key(|(step, _)| step.time)?, steps.max_by_key(|(step, _)| step.time)?);
-        let begin = witness.bars.iter().map(|bar| bar.begin_ns).fold(first.0.time, u64::min);
-        let acted = evidence.seen.iter().find(|seen| seen.index == last.0.index).and_then(|seen| seen.node);
-        let is_read = |bar: &Bar| bar.lines.iter().any(|line| evidence.steps.action(*line) == Action::Reads);
-        let writes = witness.bars.iter().filter(|bar| !bar.is_wrong && !is_read(bar));
-        let written = writes.map(|bar| bar.begin_ns).max().unwrap_or(begin);
-        let bygone = evidence.faults.iter().filter(|fault| fault.ended.is_some_and(|(_, time)| time < written));
-        (first.1 != last.1).then(|| Self {
-            steps: numbers,
-            latest: last.1,
-            window: (begin, last.0.time),
-            target: acted.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
+        let numbered = witness.steps.iter().zip(1..);
+        let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step, &evidence.steps)).collect();
+        let &(earliest, earliest_number) = steps.iter().min_by_key(|(step, _)| step.time)?;
+        let &(latest, latest_number) = steps.iter().max_by_key(|(step, _)| step.time)?;
+        if earliest_number == latest_number {
+            return None;
+        }
+
+        // The bars of a witness are its clients' operations, which may begin before its first step.
+        let begin_ns = witness.bars.iter().map(|bar| bar.begin_ns).fold(earliest.time, u64::min);
+        let written_ns = last_write_ns(witness, evidence).unwrap_or(begin_ns);
+        let bygone = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|end| end < written_ns));
+        let at_steps = evidence.faults.iter().filter(|fault| is_in_force_at(fault, &steps));
+
+        let last_node = evidence.seen.iter().find(|seen| seen.index == latest.index).and_then(|seen| seen.node);
+        Some(Self {
+            steps: (steps.first()?.1, steps.last()?.1),
+            latest: latest_number,
+            window: (begin_ns, latest.time),
+            target: last_node.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
             values: values(witness, &evidence.steps),
-            at_steps,
+            at_steps: at_steps.map(|fault| fault.id).collect(),
             bygone: bygone.map(|fault| fault.id).collect(),
             ..Self::default()
         })
     }
 
-    /// The same, with the traffic of the nodes behind those that serve.
-    pub(crate) fn behind_clients(mut self, roster: &Roster, evidence: &Evidence) -> Self {
+    /// Includes the traffic of the backends, if the system has any.
+    pub(crate) fn with_backends(mut self, roster: &Roster, evidence: &Evidence) -> Self {
         self.backends = (0..roster.nodes.len()).filter(|node| roster.is_backend(*node)).collect();
         if !self.backends.is_empty() {
             self.cleared = self.values.iter().filter_map(|message| self.cleared_sender(*message, evidence)).collect();
@@ -144,53 +146,73 @@ impl Traffic {
         self.window.0.saturating_sub(LINE_NS)
     }
 
-    /// Reads a trace. `None` if it adds nothing: there was no traffic, or the nodes report their own steps and name their frames.
+    /// Reads a trace. `None` if that adds nothing: there was no traffic, or the nodes report their own steps and name
+    /// their frames.
     ///
     /// # Errors
     /// The trace can't be read.
     pub fn read(mut self, trace: impl Read, witness: &Witness, evidence: &Evidence) -> io::Result<Option<Self>> {
-        let (concerned, (begin, end)) =
-            ([lanes::concerned(witness, evidence), self.backends.clone()].concat(), self.window);
-        let needs_keys = lanes::is_about_requests(witness);
-        // A held frame gets its line when its fault ends.
-        let ends = evidence.faults.iter().filter(|fault| fault.began.1 <= end).filter_map(|fault| fault.ended);
+        let concerned = [lanes::concerned(witness, evidence), self.backends.clone()].concat();
+        let (_, end) = self.window;
+
+        // Read on until the faults have ended, because a held frame only gets its line then.
+        let ends = evidence.faults.iter().filter(|fault| fault.begin_ns() <= end).filter_map(|fault| fault.ended);
         let until = ends.map(|(_, time)| time).fold(end, u64::max).saturating_add(LINE_NS);
-        let was_over = |id| evidence.faults.iter().any(|f| f.id == id && f.ended.is_some_and(|(_, time)| time < begin));
         frames::each(trace, &evidence.nodes, |frame| {
-            let (naming, sent) = (Naming::of(&frame), frame.sent);
-            let reaches_in = naming == Naming::Flows && sent >= self.begin_ns() && !frame.fault.is_some_and(was_over);
+            let naming = Naming::of(&frame);
+            let sent = frame.sent;
             let is_near = concerned.contains(&frame.from) || concerned.contains(&frame.to);
-            if is_near && (sent >= begin || reaches_in) && sent <= end {
-                self.naming = if naming == Naming::Keys { self.naming } else { naming };
+            if is_near && self.is_in_window(&frame, naming, evidence) {
+                if naming != Naming::Keys {
+                    self.naming = naming;
+                }
                 self.count(frame, evidence);
             }
             sent <= until
         })?;
-        Ok((!self.links.is_empty() && (needs_keys || self.naming != Naming::Keys)).then_some(self))
+
+        let is_useful = !self.links.is_empty() && (lanes::is_about_requests(witness) || self.naming != Naming::Keys);
+        Ok(is_useful.then_some(self))
     }
 
+    fn is_in_window(&self, frame: &TracedFrame, naming: Naming, evidence: &Evidence) -> bool {
+        let (begin, end) = self.window;
+        if frame.sent >= begin {
+            return frame.sent <= end;
+        }
+
+        // A flow that began a little earlier may reach into the window, unless its fault was over by then.
+        let mut ended = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|time| time < begin));
+        naming == Naming::Flows
+            && frame.sent >= self.begin_ns()
+            && frame.fault.is_none_or(|id| ended.all(|fault| fault.id != id))
+    }
+
+    /// Adds a frame to the totals of its link, and records it as a carrier if it is one.
     fn count(&mut self, frame: TracedFrame, evidence: &Evidence) {
         for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
-            *self.losses.entry((value, frame.from, frame.to)).or_default() += u64::from(frame.arrived.is_none());
-            let way = |frame: &TracedFrame| (frame.to, frame.arrived.is_some(), frame.fault);
-            let is_new = self.carriers.iter().all(|(other, first)| (*other, way(first)) != (value, way(&frame)));
+            if frame.arrived.is_none() {
+                *self.losses.entry((value, frame.from, frame.to)).or_default() += 1;
+            }
+            let is_new = !self.carriers.iter().any(|(other, first)| *other == value && ended_alike(first, &frame));
             if is_new && self.carriers.len() < CARRIERS_MAX {
                 self.carriers.push((value, frame.clone()));
             }
         }
-        let (fate, amount) = (self.fate(&frame, evidence), if self.naming == Naming::Flows { frame.bytes } else { 1 });
+        let outcome = self.outcome(&frame, evidence);
+        let amount = if self.naming == Naming::Flows { frame.bytes } else { 1 };
         let link = self.links.entry((frame.from, frame.to)).or_default();
         link.ports.extend(port(&frame.key));
-        let sum = if fate.is_empty() {
+        let sum = if outcome.is_empty() {
             &mut link.undisturbed
         } else {
-            &mut link.disturbed.entry(fate).or_insert((0, frame)).0
+            &mut link.disturbed.entry(outcome).or_insert((0, frame)).0
         };
         *sum = sum.saturating_add(amount);
     }
 
-    /// `dropped by partition #1`; empty if the frame arrived in time and untouched.
-    fn fate(&self, frame: &TracedFrame, evidence: &Evidence) -> String {
+    /// What became of a frame, such as `dropped by partition #1`; empty if it arrived in time and untouched.
+    fn outcome(&self, frame: &TracedFrame, evidence: &Evidence) -> String {
         let why = passage::why(evidence, frame);
         if why.is_empty() && self.is_missed(frame) && self.naming != Naming::Flows { IN_FLIGHT.to_owned() } else { why }
     }
@@ -200,8 +222,8 @@ impl Traffic {
         frame.arrived.is_none_or(|arrived| arrived > self.window.1)
     }
 
-    /// Links to the target matter most, then those from it. Behind clients, the links among the other nodes do.
-    fn rank(&self, (from, to): (usize, usize)) -> (bool, bool) {
+    /// A sort key that puts the links to the target first, then those from it. With backends, those among them lead.
+    fn link_rank(&self, (from, to): (usize, usize)) -> (bool, bool) {
         if !self.backends.is_empty() {
             return (!self.backends.contains(&from) || !self.backends.contains(&to), false);
         }
@@ -214,36 +236,42 @@ impl Traffic {
         if all.is_empty() {
             all = self.carriers.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
         }
+
         all.dedup_by_key(|(_, frame)| frame);
         all.sort_cold_by_key(|(_, frame)| !self.is_missed(frame));
         all.truncate(DRAWN);
         all
     }
 
-    /// The first frame of each fault that did most to keep the nodes apart, with its fate.
-    fn casualties(&self) -> Vec<(&String, &TracedFrame)> {
-        let all = self.links.values().flat_map(|link| &link.disturbed).map(|(fate, (_, frame))| (fate, frame));
+    /// The first frame that was hit by each of the faults that did most to keep the nodes apart, with its outcome.
+    fn first_hits(&self) -> Vec<(&String, &TracedFrame)> {
+        let all = self.links.values().flat_map(|link| &link.disturbed).map(|(outcome, (_, frame))| (outcome, frame));
         let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some_and(|id| self.may_blame(id))).collect();
         all.retain(|(_, frame)| !self.cleared.contains(&frame.from) && !self.cleared.contains(&frame.to));
-        let weight = |frame: &TracedFrame| {
-            // Behind clients, every fault is near the witness. Those in force at one of its steps come first.
-            let is_at_step = self.backends.is_empty() || frame.fault.is_some_and(|id| self.at_steps.contains(&id));
-            (!is_at_step, !self.is_missed(frame), self.rank((frame.from, frame.to)))
-        };
-        all.sort_cold_by_key(|(_, frame)| (weight(frame), frame.sent));
+        all.sort_cold_by_key(|(_, frame)| (self.hit_rank(frame), frame.sent));
         let Some((_, first)) = all.first().copied() else { return all };
         // Another fault only counts if it did the same at about the same time.
-        let is_alike = |frame: &TracedFrame| weight(frame) == weight(first) && frame.sent - first.sent < LINE_NS / 2;
         let mut named = BTreeSet::new();
-        all.retain(|(_, frame)| is_alike(frame) && named.insert(frame.fault));
+        all.retain(|(_, frame)| {
+            let is_alike = self.hit_rank(frame) == self.hit_rank(first) && frame.sent - first.sent < LINE_NS / 2;
+            is_alike && named.insert(frame.fault)
+        });
         all.truncate(NAMED);
         all
+    }
+
+    /// A sort key for frames that a fault hit: those that didn't arrive in time come first, then those on closer links.
+    fn hit_rank(&self, frame: &TracedFrame) -> (bool, bool, (bool, bool)) {
+        // With backends, every fault is near the witness, so those in force at one of its steps go before all others.
+        let is_at_step = self.backends.is_empty() || frame.fault.is_some_and(|id| self.at_steps.contains(&id));
+        (!is_at_step, !self.is_missed(frame), self.link_rank((frame.from, frame.to)))
     }
 
     fn may_blame(&self, fault: u64) -> bool {
         self.blamed.as_ref().map_or(!self.bygone.contains(&fault), |blamed| blamed.contains(&fault))
     }
 
+    /// Restricts the faults that are named and drawn to these ids.
     pub(crate) fn blame(&mut self, faults: BTreeSet<u64>) {
         self.blamed = Some(faults);
     }
@@ -260,141 +288,51 @@ impl Traffic {
 
     /// The frames to draw.
     pub fn passages(&self, evidence: &Evidence) -> Vec<Passage> {
-        let casualties = self.casualties().into_iter().map(|(_, frame)| frame).filter(|_| !self.has_culprit());
-        let passage = |frame: &TracedFrame| {
-            let (carries, content) = match Naming::of(frame) {
-                Naming::Keys => (frame.key.clone(), frame.key.clone()),
-                Naming::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
-                Naming::Flows => ("packets".to_owned(), "packets".to_owned()),
-            };
-            let why = passage::why(evidence, frame);
-            let note = if why.is_empty() { content } else { format!("{content} {why}") };
-            let TracedFrame { from, to, sent, arrived, fault, .. } = *frame;
-            let (ended, arrived) = (arrived.unwrap_or(sent).max(sent), arrived.is_some());
-            Passage { message: None, from, to, sent, ended, arrived, delivery: None, fault, note, carries, why }
-        };
-        self.carriers().into_iter().map(|(_, frame)| frame).chain(casualties).map(passage).collect()
-    }
-
-    /// What came between the nodes, in sentences without full stops.
-    pub fn causes(&self, evidence: &Evidence) -> Vec<String> {
-        if self.has_culprit() {
-            let carriers = self.carriers().into_iter();
-            return carriers
-                .filter_map(|(value, frame)| self.of_carrier(*value, frame, evidence))
-                .take(NAMED)
-                .collect();
+        let mut frames = Vec::from_iter(self.carriers().into_iter().map(|(_, frame)| frame));
+        if !self.has_culprit() {
+            frames.extend(self.first_hits().into_iter().map(|(_, frame)| frame));
         }
-        let mut sentences: Vec<String> =
-            self.casualties().into_iter().map(|(fate, first)| self.of_fault(fate, first, evidence)).collect();
-        // A connection that has been cut for a while sends hardly any packets.
-        let is_calm =
-            self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
-        if is_calm && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
-            sentences.push(UNTOUCHED.to_owned());
-        }
-        let begun = |(at, text): (usize, &String)| {
-            capitalised(&if at == 0 { format!("{}, {text}", self.when()) } else { text.clone() })
-        };
-        sentences.iter().enumerate().map(begun).collect()
+        frames.into_iter().map(|frame| to_passage(frame, evidence)).collect()
     }
+}
 
-    fn of_carrier(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
-        let (from, to) = (&evidence.nodes[frame.from], &evidence.nodes[frame.to]);
-        let name = if frame.body.is_empty() { frame.key.clone() } else { body::kind(&frame.body) };
-        let (what, fate) = (
-            format!("a message ({name}) containing {value} on its way from {from} to {to}"),
-            self.fate(frame, evidence),
-        );
-        let sentence = match fate.split_once(" by ") {
-            Some((did, fault)) => format!("{fault} {did} {what}"),
-            None if fate == IN_FLIGHT => {
-                format!("at step {}, {}", self.latest, what.replace(" on its way", " was still on its way"))
-            }
-            None => format!("{what} was {fate}"),
-        };
-        let again = match self.losses.get(&(value, frame.from, frame.to)) {
-            Some(lost @ 2..) if frame.arrived.is_none() => format!("; this link lost {lost} such messages in all"),
-            _ => String::new(),
-        };
-        (!fate.is_empty()).then(|| capitalised(&(sentence + &again)))
-    }
+/// Whether a fault was in force at one of these steps, or during a request.
+fn is_in_force_at(fault: &FaultSpan, steps: &[(&Step, usize)]) -> bool {
+    let overlaps = |from: u64, to: u64| fault.begin_ns() <= to && fault.end_ns().is_none_or(|end| from <= end);
+    let steps = steps.iter().map(|(step, _)| step);
 
-    /// `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`, for the links that matter as much as that of `first`.
-    fn of_fault(&self, fate: &str, first: &TracedFrame, evidence: &Evidence) -> String {
-        let is_alike = |(from, to): (usize, usize)| {
-            if Some(first.to) == self.target { to == first.to } else { from == first.from }
-        };
-        let (mut senders, mut receivers, mut hit, mut all) = (BTreeSet::new(), BTreeSet::new(), 0_u64, 0_u64);
-        for (&(from, to), link) in self.links.iter().filter(|(ends, _)| is_alike(**ends)) {
-            let Some((amount, _)) = link.disturbed.get(fate) else { continue };
-            senders.insert(from);
-            receivers.insert(to);
-            hit = hit.saturating_add(*amount);
-            all = link
-                .disturbed
-                .values()
-                .map(|(amount, _)| *amount)
-                .chain([link.undisturbed])
-                .fold(all, u64::saturating_add);
-        }
-        let amount = match self.naming {
-            Naming::Flows => "packets".to_owned(),
-            _ if hit == all => "every message".to_owned(),
-            _ => format!("{hit} of {}", counted(all, "message", "messages")),
-        };
-        let names = |nodes: BTreeSet<usize>| and_listed(nodes.into_iter().map(|node| evidence.nodes[node].as_str()));
-        let (did, fault) = fate.split_once(" by ").unwrap_or(("hit", "a fault"));
-        format!("{fault} {did} {amount} from {} to {}", names(senders), names(receivers))
-    }
+    // Two steps of one process in a row are usually a request and its reply.
+    let mut requests = steps.clone().zip(steps.clone().skip(1)).filter(|(one, next)| one.process == next.process);
+    steps.clone().any(|step| overlaps(step.time, step.time))
+        || requests.any(|(request, reply)| overlaps(request.time, reply.time))
+}
 
-    fn when(&self) -> String {
-        let (first, last) = self.steps;
-        match self.naming {
-            Naming::Flows => format!("around steps {first} to {last}"),
-            _ => format!("during steps {first} to {last}"),
-        }
-    }
+/// When the last write of a witness began, not counting the operation that broke the property.
+fn last_write_ns(witness: &Witness, evidence: &Evidence) -> Option<u64> {
+    let correct = witness.bars.iter().filter(|bar| !bar.is_wrong);
+    let writes = correct.filter(|bar| bar.lines.iter().all(|line| evidence.steps.action(*line) != Action::Reads));
+    writes.map(|bar| bar.begin_ns).max()
+}
 
-    /// The links that matter most, with a row for each fate; `None` if single frames show the cause, or no fault touched named ones.
-    pub fn table(&self, nodes: &[String]) -> Option<Table> {
-        if self.has_culprit() || self.naming == Naming::Keys && self.casualties().is_empty() {
-            return None;
-        }
-        let mut links: Vec<_> = self.links.iter().collect();
-        links.sort_cold_by_key(|(ends, link)| (self.rank(**ends), link.disturbed.is_empty()));
-        let is_of_flows = self.naming == Naming::Flows;
-        let mut rows = Vec::new();
-        for ((from, to), link) in links.iter().take(LISTED) {
-            let ports: Vec<String> = link.ports.iter().take(2).map(u16::to_string).collect();
-            let mut front = vec![format!("{} → {}", nodes[*from], nodes[*to])];
-            front.extend(is_of_flows.then(|| ports.join(", ")).into_iter().chain([link.undisturbed.to_string()]));
-            let mut fates: Vec<_> = link.disturbed.iter().collect();
-            fates.sort_cold_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
-            let others = fates.split_off(fates.len().min(NAMED));
-            let mut fates: Vec<String> = fates.iter().map(|(fate, (amount, _))| format!("{amount} {fate}")).collect();
-            let others = others.iter().map(|(_, (amount, _))| *amount).reduce(u64::saturating_add);
-            fates.extend(others.map(|amount| format!("{amount} more")));
-            fates.resize(fates.len().max(1), String::new());
-            for fate in fates {
-                rows.push(TableRow { cells: [front.as_slice(), &[fate]].concat(), ..TableRow::default() });
-                front.fill(String::new());
-            }
-        }
-        let part = if links.len() > LISTED { format!(" ({LISTED} of {} links)", links.len()) } else { String::new() };
-        let title = format!("{} {}{part}", if is_of_flows { "Bytes sent" } else { "Messages sent" }, self.when());
-        let head = ["link", "ports", "passed", "others"].into_iter().filter(|title| is_of_flows || *title != "ports");
-        Some(Table { title, head: head.map(str::to_owned).collect(), rows })
-    }
+/// Whether two frames to the same node both arrived or were both lost, under the same fault.
+fn ended_alike(one: &TracedFrame, other: &TracedFrame) -> bool {
+    one.to == other.to && one.arrived.is_some() == other.arrived.is_some() && one.fault == other.fault
+}
 
-    /// What one more field in the nodes' frames would bring.
-    pub fn advice(&self) -> Option<String> {
-        let value = self.values.first().filter(|_| self.naming == Naming::Bodies)?;
-        Some(format!(
-            "These nodes don't name their messages, so temblor searched the beginning of each body. To see exactly the messages \
-             that carry {value}, put a name such as \"key\":\"send/{value}\" before \"body\" in their envelopes."
-        ))
-    }
+/// A frame with the labels of its arrow.
+fn to_passage(frame: &TracedFrame, evidence: &Evidence) -> Passage {
+    let (carries, content) = match Naming::of(frame) {
+        Naming::Keys => (frame.key.clone(), frame.key.clone()),
+        Naming::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
+        Naming::Flows => ("packets".to_owned(), "packets".to_owned()),
+    };
+    let why = passage::why(evidence, frame);
+    let note = if why.is_empty() { content } else { format!("{content} {why}") };
+
+    let TracedFrame { from, to, sent, fault, .. } = *frame;
+    let ended = frame.arrived.unwrap_or(sent).max(sent);
+    let arrived = frame.arrived.is_some();
+    Passage { message: None, from, to, sent, ended, arrived, delivery: None, fault, note, carries, why }
 }
 
 /// Whether a line of a trace stands for packets, and not for one message.

@@ -1,7 +1,11 @@
-//! A diagram as SVG: time to the right, a lane for each node, numbered steps above, times below.
+//! Draws the space-time diagram of a violation as SVG, for the HTML report.
 //!
-//! Columns are events, not lengths of time, like the rows of the text. If much time passes between two of them, the page says
-//! how much. Shapes and words carry the meaning; colours only repeat it.
+//! Time runs to the right, so each *row* of the [`Diagram`] (one event) becomes a column here. Columns are not to
+//! scale; if much time passes between two, the page says how much. Each node has a horizontal *lane* with *marks* for
+//! its events, an arrow is a *frame* (network message), and a *span* is a fault or state that lasts for some columns.
+//! The *steps* of the proof are numbered at the top. Shapes and words carry the meaning; colours only repeat it.
+
+use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
@@ -12,26 +16,30 @@ use crate::report::diagram::Times;
 use crate::report::diagram::{Arrow, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
 
 /// Half the width of a mark.
-const R: f64 = 7.0;
+const MARK_RADIUS: f64 = 7.0;
 /// How far to the left a frame begins if it leaves and arrives in the same column.
 const SLANT: f64 = 26.0;
 /// The greatest enlargement of a drawing, if there is room.
-const GROWS: f64 = 1.3;
-/// It shrinks this much in a narrow space before it scrolls.
-const SHRINKS: f64 = 0.7;
-/// Where a lost frame ends on its way, from 0 to 1 ...
+const SCALE_MAX: f64 = 1.3;
+/// The smallest scale of a drawing in a narrow window, before it scrolls.
+const SCALE_MIN: f64 = 0.7;
+/// Where a lost frame ends on its way, from 0 to 1.
 const LOST_AT: f64 = 0.8;
-/// ... and where the label of a frame that arrived is.
-const WORDS_AT: f64 = 0.4;
+/// Where the label of a frame that arrived is on its way, from 0 to 1.
+const LABEL_AT: f64 = 0.4;
 
 /// The whole drawing. `number` distinguishes the names of its patterns from those of other drawings on the page.
 pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
     let layout = Layout::of(diagram);
-    let (width, height) = (layout.width, layout.height());
+    let width = layout.width;
+    let height = layout.height();
     let hatch = format!("hatch{number}");
+
     // The drawing fits the window as long as its words can be read.
-    let (most, least) = (width * GROWS, width * SHRINKS);
+    let most = width * SCALE_MAX;
+    let least = width * SCALE_MIN;
     let style = format!("width: min(100%, {most:.0}px); min-width: {least:.0}px; height: auto");
+    // Later elements cover earlier ones: backgrounds come first, then lanes, arrows and marks.
     html! {
         svg class="witness" role="img" aria-label=(safe_text(about)) style=(style) width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) {
             defs {
@@ -42,16 +50,19 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
                     path d="M0 0L8 4L0 8Z" class="head" {}
                 }
             }
-            @for span in diagram.spans.iter().filter(|span| span.lasts == Lasts::Links) { (links(diagram, span, &layout, &hatch)) }
+            @for span in diagram.spans.iter().filter(|span| span.lasts == Lasts::Links) { (link_fault(diagram, span, &layout, &hatch)) }
             @for (at, row) in diagram.rows.iter().enumerate() { (column(row, diagram.cluster.times, at, &layout)) }
             @for at in 0..diagram.lanes.len() { (lane(diagram, at, &layout)) }
-            @for span in &diagram.spans { (on_lane(span, &layout, &hatch)) }
-            @for (at, _) in diagram.rows.iter().enumerate() { (gap(diagram, at, &layout)) }
+            @for span in &diagram.spans { (node_state(span, &layout, &hatch)) }
+            @for at in 0..diagram.rows.len() { (gap(diagram, at, &layout)) }
             @for arrow in &diagram.arrows { (self::arrow(arrow, &layout, number)) }
             @for (at, row) in diagram.rows.iter().enumerate() {
                 @for mark in &row.marks {
-                    (self::mark(mark, row.wrong, (layout.x(at), layout.y(mark.lane))))
-                    (words(&label(mark, &diagram.row_kind(at), &diagram.lanes), row.wrong, (layout.x(at), layout.y(mark.lane) + label_side(diagram, (mark.lane, at)))))
+                    @let x = layout.x(at);
+                    @let y = layout.y(mark.lane);
+                    @let text = label(mark, &diagram.row_kind(at), &diagram.lanes);
+                    (self::mark(mark, row.wrong, (x, y)))
+                    (mark_label(&text, row.wrong, (x, y + label_offset(diagram, (mark.lane, at)))))
                 }
             }
         }
@@ -60,8 +71,10 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
 
 /// The number of the step above, the time below, and a coloured background for the violation.
 fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
-    let (x, bottom) = (layout.x(at), layout.bottom());
-    let [left, right] = [layout.left(at), layout.right(at)];
+    let x = layout.x(at);
+    let bottom = layout.bottom();
+    let left = layout.left(at);
+    let right = layout.right(at);
     html! {
         @if row.wrong { rect class="wrong-ground" x=(left) y="2" width=(right - left) height=(bottom - 2.0) {} }
         @if let Some(step) = row.step {
@@ -74,10 +87,12 @@ fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
     }
 }
 
+/// A node's line with its name and role (kind of node). A rule separates the lanes of different roles.
 fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
     let y = layout.y(at);
-    let is_gap = |span: &&Span| [Lasts::Down(at), Lasts::Out(at)].contains(&span.lasts);
-    let mut downs: Vec<(f64, f64)> = diagram.spans.iter().filter(is_gap).map(|span| layout.span(span)).collect();
+    // The line is interrupted while the node is down or not a member.
+    let absences = diagram.spans.iter().filter(|span| [Lasts::Down(at), Lasts::Out(at)].contains(&span.lasts));
+    let mut downs: Vec<(f64, f64)> = absences.map(|span| layout.span(span)).collect();
     downs.sort_by(|one, other| one.0.total_cmp(&other.0));
     let mut path = String::new();
     let mut from = layout.begin();
@@ -86,6 +101,7 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
         from = end.max(from);
     }
     path.push_str(&format!("M{from} {y}H{}", layout.end()));
+
     html! {
         path class="lane" d=(path) {}
         text class="name" x="8" y=(y + 5.0) { (clipped(&harmless(&diagram.lanes[at]), NAME_MAX)) title { (safe_text(&diagram.lanes[at])) } }
@@ -99,10 +115,11 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
 }
 
 /// A link fault: a hatched background over all lanes, with its name at the top.
-fn links(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> Markup {
+fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> Markup {
     let (from, to) = layout.span(span);
     let line = layout.label_line(span);
-    let (top, bottom) = (TOP - 6.0, layout.bottom());
+    let top = TOP - 6.0;
+    let bottom = layout.bottom();
     html! {
         rect class="fault-ground" x=(from) y=(top) width=(to - from) height=(bottom - top) fill=(format!("url(#{hatch})")) {}
         path class="fault-edge" d=(format!("M{from} {top}V{bottom}")) {}
@@ -112,7 +129,7 @@ fn links(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> Markup
 }
 
 /// A node that is paused, down, or not a member.
-fn on_lane(span: &Span, layout: &Layout, hatch: &str) -> Markup {
+fn node_state(span: &Span, layout: &Layout, hatch: &str) -> Markup {
     let (from, to) = layout.span(span);
     html! {
         @match span.lasts {
@@ -146,63 +163,94 @@ fn gap(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
     }
 }
 
+/// The straight line between the centres of an arrow's ends, as `(x, y)`.
+struct Segment {
+    from: (f64, f64),
+    to: (f64, f64),
+}
+
+impl Segment {
+    fn extent(&self) -> (f64, f64) {
+        (self.to.0 - self.from.0, self.to.1 - self.from.1)
+    }
+
+    /// The point at this fraction of the way.
+    fn at(&self, fraction: f64) -> (f64, f64) {
+        let (dx, dy) = self.extent();
+        (self.from.0 + dx * fraction, self.from.1 + dy * fraction)
+    }
+
+    /// Moves a point by this distance in the segment's direction.
+    fn advance(&self, (x, y): (f64, f64), distance: f64) -> (f64, f64) {
+        let (dx, dy) = self.extent();
+        let length = dx.hypot(dy).max(1.0);
+        (x + dx / length * distance, y + dy / length * distance)
+    }
+}
+
 fn arrow(arrow: &Arrow, layout: &Layout, number: usize) -> Markup {
-    let (mut from, to) = (layout.point(arrow.from), layout.point(arrow.to));
-    // Nothing else happened while the frame travelled, so the arrow stays within one column, but still has a width.
-    if arrow.from.1 == arrow.to.1 {
-        from.0 -= SLANT;
+    // An arrow's ends are `(lane, column)`. If nothing else happened while the frame travelled, both have the same
+    // column, and the arrow is slanted to give it a width.
+    let mut segment = Segment { from: layout.point(arrow.from), to: layout.point(arrow.to) };
+    let is_in_one_column = arrow.from.1 == arrow.to.1;
+    if is_in_one_column {
+        segment.from.0 -= SLANT;
     }
-    let (dx, dy) = (to.0 - from.0, to.1 - from.1);
-    let length = dx.hypot(dy).max(1.0);
-    let off = |part: f64| (dx / length * part, dy / length * part);
-    let at_mark = if arrow.from.1 == arrow.to.1 { 0.0 } else { R + 2.0 };
-    let (start, stop) = (off(at_mark), off(R + 3.0));
+
+    // Keep clear of the marks at both ends.
     let lost = arrow.fate == Fate::Lost;
-    let (x1, y1, mut x2, mut y2) = (from.0 + start.0, from.1 + start.1, to.0 - stop.0, to.1 - stop.1);
-    if lost {
-        (x2, y2) = (from.0 + dx * LOST_AT, from.1 + dy * LOST_AT);
-    }
+    let (x1, y1) = segment.advance(segment.from, if is_in_one_column { 0.0 } else { MARK_RADIUS + 2.0 });
+    let (x2, y2) = if lost { segment.at(LOST_AT) } else { segment.advance(segment.to, -(MARK_RADIUS + 3.0)) };
+
     let class = match arrow.fate {
         Fate::Arrived => "frame",
         Fate::Lost => "frame lost",
         Fate::Inferred => "frame inferred",
     };
     let head = (!lost).then(|| format!("url(#head{number})"));
+
     let words = [arrow.carries.as_str(), arrow.why.as_str()];
     let words = words.iter().filter(|word| !word.is_empty()).copied().collect::<Vec<_>>().join(" ");
     // The label is beside the arrow, or beside the cross at its end, on the side of the next column.
-    let part = if lost { LOST_AT } else { WORDS_AT };
-    let (x, y) = (from.0 + dx * part + 8.0, from.1 + dy * part + 5.0);
-    let told_by_mark = arrow.fate == Fate::Inferred;
+    let (x, y) = segment.at(if lost { LOST_AT } else { LABEL_AT });
+    let x = x + 8.0;
+    let y = y + 5.0;
+    // An inferred arrow joins a broadcast to its delivery, whose marks already name the message.
+    let needs_label = arrow.fate != Fate::Inferred;
+
     html! {
         path class=(class) d=(format!("M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}")) marker-end=[head] { title { (safe_text(&words)) } }
         @if lost { path class="cross" d=(format!("M{:.1} {:.1}l10 10m0 -10l-10 10", x2 - 5.0, y2 - 5.0)) {} }
-        @if !told_by_mark { text class=(if arrow.why.is_empty() { "message" } else { "why" }) x=(format!("{x:.1}")) y=(format!("{y:.1}")) { (safe_text(&words)) } }
+        @if needs_label {
+            @let class = if arrow.why.is_empty() { "message" } else { "why" };
+            text class=(class) x=(format!("{x:.1}")) y=(format!("{y:.1}")) { (safe_text(&words)) }
+        }
     }
 }
 
-/// The distance of a label below its mark. It is above the mark, unless a frame leaves or arrives there.
-fn label_side(diagram: &Diagram, (lane, row): (usize, usize)) -> f64 {
+/// How far below its mark a label goes. It goes above, unless an arrow joins the mark to a higher lane.
+fn label_offset(diagram: &Diagram, (lane, row): (usize, usize)) -> f64 {
     let above = |from: (usize, usize), to: (usize, usize)| to == (lane, row) && from.0 < lane;
     let crossed = diagram.arrows.iter().any(|arrow| above(arrow.from, arrow.to) || above(arrow.to, arrow.from));
     if crossed { 23.0 } else { -13.0 }
 }
 
 fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Markup {
+    // In the column of a missing message, the nodes that have it are not at fault.
     let wrong = wrong && mark.sort != Sort::Has;
-    let class = format!("mark {}{}", name(mark.sort), if wrong { " wrong" } else { "" });
+    let class = format!("mark {}{}", css_class(mark.sort), if wrong { " wrong" } else { "" });
     html! { path class=(class) d=(shape(mark.sort, x, y)) { title { (meaning(mark.sort)) " " (safe_text(&mark.label)) } } }
 }
 
 /// The words at a mark: in the middle if they are short, else from the mark to the right, where there is room.
-fn words(label: &str, wrong: bool, (x, y): (f64, f64)) -> Markup {
+fn mark_label(label: &str, wrong: bool, (x, y): (f64, f64)) -> Markup {
     let class = match (columns(label) > SHORT, wrong) {
         (false, false) => "label",
         (false, true) => "label wrong",
         (true, false) => "label long",
         (true, true) => "label long wrong",
     };
-    let x = if columns(label) > SHORT { x - R } else { x };
+    let x = if columns(label) > SHORT { x - MARK_RADIUS } else { x };
     html! { @if !label.is_empty() { text class=(class) x=(x) y=(y) { (safe_text(label)) } } }
 }
 
@@ -211,19 +259,19 @@ fn shape(sort: Sort, x: f64, y: f64) -> String {
     let circle = |r: f64| format!("M{} {y}a{r} {r} 0 1 0 {} 0a{r} {r} 0 1 0 {} 0Z", x - r, 2.0 * r, -2.0 * r);
     match sort {
         Sort::Broadcast => format!("M{x} {}l8 8l-8 8l-8 -8Z", y - 8.0),
-        Sort::Delivery => circle(R),
-        Sort::Has => format!("{}M{} {y}l3 4l6 -8", circle(R + 2.0), x - 4.0),
+        Sort::Delivery => circle(MARK_RADIUS),
+        Sort::Has => format!("{}M{} {y}l3 4l6 -8", circle(MARK_RADIUS + 2.0), x - 4.0),
         Sort::Client => format!("M{} {}h12v12h-12Z", x - 6.0, y - 6.0),
         Sort::Leader => format!("M{x} {}l9 15h-18Z", y - 9.0),
         Sort::End => format!("M{} {}l12 12m0 -12l-12 12", x - 6.0, y - 6.0),
         Sort::Start => format!("M{} {}l11 7l-11 7Z", x - 4.0, y - 7.0),
-        Sort::Lacks => format!("{}M{} {}l10 10", circle(R), x - 5.0, y - 5.0),
+        Sort::Lacks => format!("{}M{} {}l10 10", circle(MARK_RADIUS), x - 5.0, y - 5.0),
         Sort::Other => circle(4.0),
     }
 }
 
 /// The name of the kind in the style sheet.
-fn name(sort: Sort) -> &'static str {
+fn css_class(sort: Sort) -> &'static str {
     match sort {
         Sort::Broadcast => "broadcast",
         Sort::Delivery => "delivery",
@@ -254,27 +302,26 @@ pub fn meaning(sort: Sort) -> &'static str {
 
 /// The legend of a diagram.
 pub fn legend(diagram: &Diagram) -> Markup {
-    let sorts: std::collections::BTreeSet<Sort> =
-        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
-    let fates: std::collections::BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
+    let sorts: BTreeSet<Sort> = diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
+    let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
     html! {
         ul class="legend" {
             @for sort in sorts {
                 li {
-                    svg width="22" height="22" aria-hidden="true" { path class=(format!("mark {}", name(sort))) d=(shape(sort, 11.0, 11.0)) {} }
+                    svg width="22" height="22" aria-hidden="true" { path class=(format!("mark {}", css_class(sort))) d=(shape(sort, 11.0, 11.0)) {} }
                     (meaning(sort))
                 }
             }
-            @for fate in fates {
+            @for outcome in outcomes {
                 li {
                     svg width="34" height="22" aria-hidden="true" {
-                        @match fate {
+                        @match outcome {
                             Fate::Arrived => { path class="frame" d="M2 11H26" {} path class="head" d="M26 7L33 11L26 15Z" {} }
                             Fate::Inferred => { path class="frame inferred" d="M2 11H26" {} path class="head" d="M26 7L33 11L26 15Z" {} }
                             Fate::Lost => { path class="frame lost" d="M2 11H24" {} path class="cross" d="M20 6l10 10m0 -10l-10 10" {} }
                         }
                     }
-                    @match fate { Fate::Arrived => "message", Fate::Inferred => "from its broadcast; path unknown", Fate::Lost => "message lost" }
+                    @match outcome { Fate::Arrived => "message", Fate::Inferred => "from its broadcast; path unknown", Fate::Lost => "message lost" }
                 }
             }
             @if diagram.spans.iter().any(|span| !matches!(span.lasts, Lasts::Down(_) | Lasts::Out(_))) {

@@ -1,4 +1,9 @@
-//! The page itself: head, violations, every property, the environment.
+//! Assembles the HTML report of a run: the verdict, the violations with their diagrams, a table of all properties,
+//! latency charts, a viewer for the whole trace, and the environment. Sibling modules render the larger parts.
+//!
+//! A violation's *witness* is the checker's proof of it. A property has a *judgement* (whether it held) and a
+//! *standing* (whether the system promises it in this run), and is *exercised* each time that it could have failed.
+//! Text from a run is untrusted, so it goes through [`safe_text`] or [`harmless`], which escape control characters.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use temblor_checkers::outage::Outage;
@@ -27,9 +32,9 @@ const CAUSE_MAX: usize = 2_000;
 pub struct DrawnViolation<'a> {
     /// The property.
     pub property: &'a str,
-    /// Its proof.
+    /// The proof of the violation.
     pub witness: &'a Witness,
-    /// Its diagram.
+    /// The diagram of the witness.
     pub diagram: &'a Diagram,
 }
 
@@ -58,7 +63,8 @@ impl Page<'_> {
         self.html_with(&[], None, None, None)
     }
 
-    /// The same, with sentences on how a history of another tool was read, a table of the nodes, and the error of a crash.
+    /// Like [`Self::html`], with optional parts: sentences on how another tool's history was read, a table of the
+    /// nodes, the times without service, and the error of a crashed node.
     pub(crate) fn html_with(
         &self,
         reading: &[String],
@@ -81,19 +87,10 @@ impl Page<'_> {
                 body {
                     (self.header(reading, error))
                     main {
-                        @for (at, violation) in self.violations.iter().enumerate() {
-                            @if at == 1 { h2 { "Other violations after this one" } }
-                            (violation.section(at))
-                            @if at == 0 { (self.logged()) }
-                        }
-                        (self.rest())
+                        (self.violation_sections())
+                        (self.omitted_violations())
                         (self.properties(outages))
-                        @if let Some(nodes) = nodes {
-                            section {
-                                h2 { "Nodes" }
-                                div class="scroll" tabindex="0" role="region" aria-label="Nodes" { (panels::table(nodes)) }
-                            }
-                        }
+                        @if let Some(nodes) = nodes { (nodes_section(nodes)) }
                         (self.pulse.charts())
                         (explorer::explorer(self.trace))
                         (self.environment())
@@ -102,6 +99,17 @@ impl Page<'_> {
             }
         };
         markup.into_string()
+    }
+
+    /// The drawn violations, with the nodes' logs after the first.
+    fn violation_sections(&self) -> Markup {
+        html! {
+            @for (at, violation) in self.violations.iter().enumerate() {
+                @if at == 1 { h2 { "Other violations after this one" } }
+                (violation.section(at))
+                @if at == 0 { (self.logged()) }
+            }
+        }
     }
 
     /// The outcome: its class in the style sheet, its word, and the path of its symbol.
@@ -114,6 +122,7 @@ impl Page<'_> {
         })
     }
 
+    /// The top of the page: the verdict, its likely cause, and the commands that repeat or explain the run.
     fn header(&self, reading: &[String], error: Option<&str>) -> Markup {
         let (class, word, symbol) = self.word();
         html! {
@@ -125,11 +134,7 @@ impl Page<'_> {
                 }
                 h1 { (self.sentence()) }
                 @if let Some(error) = error { p class="cause" { (safe_text(error)) } }
-                @if let Some(first) = self.violations.first().filter(|first| first.diagram.cause().is_some()) {
-                    @for paragraph in first.diagram.cause_paragraphs() { p class="cause" { (clipped(&harmless(&paragraph), CAUSE_MAX)) } }
-                } @else if !self.violations.is_empty() && self.verdict.counts.bites.is_empty() {
-                    p class="cause" { "No fault took effect in this run." }
-                }
+                (self.cause())
                 @for sentence in reading { p { (capitalised(&safe_text(sentence))) "." } }
                 @if !reading.is_empty() { p class="faint" { "The whole trace below shows the ops as temblor converted them, with their own line numbers." } }
                 @if let Some(shrunk) = &self.facts.shrunk { p { (shrunk) } }
@@ -140,20 +145,32 @@ impl Page<'_> {
         }
     }
 
-    /// The violation in a sentence that names nodes and messages.
-    fn sentence(&self) -> String {
-        match self.violations.first() {
-            Some(first) => {
-                let sentence = format!("{}.", safe_text(first.witness.sentence.trim_end_matches('.')));
-                let begins_with_node = first.diagram.lanes.iter().any(|node| sentence.split(' ').next() == Some(node));
-                if begins_with_node { sentence } else { capitalised(&sentence) }
+    /// The likely cause of the first violation, if there is one.
+    fn cause(&self) -> Markup {
+        let Some(first) = self.violations.first() else { return html! {} };
+        let paragraphs = first.diagram.cause_paragraphs();
+        let effective_faults = &self.verdict.counts.bites;
+
+        html! {
+            @for paragraph in &paragraphs { p class="cause" { (clipped(&harmless(paragraph), CAUSE_MAX)) } }
+            @if paragraphs.is_empty() && effective_faults.is_empty() {
+                p class="cause" { "No fault took effect in this run." }
             }
-            None => super::closing(&summary::closing(self.verdict)),
         }
     }
 
+    /// The headline: the first violation in a sentence, or else the closing line of the summary.
+    fn sentence(&self) -> String {
+        let Some(first) = self.violations.first() else { return super::closing(&summary::closing(self.verdict)) };
+        let sentence = format!("{}.", safe_text(first.witness.sentence.trim_end_matches('.')));
+
+        // A node's name keeps its case.
+        let begins_with_node = first.diagram.lanes.iter().any(|node| sentence.split(' ').next() == Some(node));
+        if begins_with_node { sentence } else { capitalised(&sentence) }
+    }
+
     /// The violations that are not drawn. A verdict keeps only a few examples of each property.
-    fn rest(&self) -> Markup {
+    fn omitted_violations(&self) -> Markup {
         let kept = violations(self.verdict).len().saturating_sub(self.violations.len()) as u64;
         html! {
             @if self.more > 0 {
@@ -177,7 +194,15 @@ impl Page<'_> {
                     div class="scroll" tabindex="0" role="region" aria-label="Logs" {
                         table {
                             thead { tr { th scope="col" { "Time" } th scope="col" { "Node" } th scope="col" { "Line" } } }
-                            tbody { @for line in self.logged { tr { td class="n" { (line.time_ms) " ms" } td { (safe_text(&line.node)) } td { (safe_text(&line.text)) } } } }
+                            tbody {
+                                @for line in self.logged {
+                                    tr {
+                                        td class="n" { (line.time_ms) " ms" }
+                                        td { (safe_text(&line.node)) }
+                                        td { (safe_text(&line.text)) }
+                                    }
+                                }
+                            }
                         }
                     }
                 }
@@ -194,7 +219,7 @@ impl Page<'_> {
                 div class="scroll" tabindex="0" role="region" aria-label="All properties" {
                     table tabindex="0" {
                         thead { tr { th scope="col" { "Property" } th scope="col" { "Verdict" } th scope="col" { "Checks" } } }
-                        tbody { @for property in shown { (self::property(property)) } }
+                        tbody { @for property in shown { (property_row(property)) } }
                     }
                 }
                 @for figures in summary::figures_with(self.verdict, outages) { p class="figures" { (super::sentence(&figures)) "." } }
@@ -212,6 +237,15 @@ impl Page<'_> {
     }
 }
 
+fn nodes_section(nodes: &Table) -> Markup {
+    html! {
+        section {
+            h2 { "Nodes" }
+            div class="scroll" tabindex="0" role="region" aria-label="Nodes" { (panels::table(nodes)) }
+        }
+    }
+}
+
 /// The class of an outcome in the style sheet, its word, and the path of its symbol.
 pub fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
     match outcome {
@@ -224,7 +258,7 @@ pub fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
 }
 
 impl DrawnViolation<'_> {
-    /// Its part of the page; only the first violation is unfolded.
+    /// The section for the violation at position `at`. All but the first are collapsed.
     pub fn section(&self, at: usize) -> Markup {
         let DrawnViolation { property, witness, .. } = self;
         html! {
@@ -248,7 +282,7 @@ impl DrawnViolation<'_> {
         }
     }
 
-    /// Its drawing with all panels; `at` distinguishes it from others on the page.
+    /// The violation's drawing with all panels; `at` distinguishes it from others on the page.
     pub fn drawn(&self, at: usize) -> Markup {
         let DrawnViolation { witness, diagram, .. } = self;
         html! {
@@ -258,7 +292,9 @@ impl DrawnViolation<'_> {
             @if let Some(cycle) = Cycle::of(witness) { (cycle.html()) }
             (bars::bars(&witness.bars, diagram.cluster.times, at))
             figure {
-                div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: what happened", at + 1)) { (drawing::drawing(diagram, at, &witness.sentence)) }
+                div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: what happened", at + 1)) {
+                    (drawing::drawing(diagram, at, &witness.sentence))
+                }
                 figcaption {
                     (drawing::legend(diagram))
                     p class="faint" {
@@ -270,8 +306,15 @@ impl DrawnViolation<'_> {
                     }
                 }
             }
-            div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: why it is wrong", at + 1)) { (panels::steps(witness, diagram)) }
-            div class="panels" { (panels::orders(diagram)) (panels::holders(diagram)) (panels::tables(diagram)) (panels::quotes(diagram)) }
+            div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: why it is wrong", at + 1)) {
+                (panels::steps(witness, diagram))
+            }
+            div class="panels" {
+                (panels::orders(diagram))
+                (panels::holders(diagram))
+                (panels::tables(diagram))
+                (panels::quotes(diagram))
+            }
         }
     }
 }
@@ -294,9 +337,9 @@ pub fn property_words(property: &PropertyVerdict) -> (&'static str, String) {
     }
 }
 
-fn property(property: &PropertyVerdict) -> Markup {
+fn property_row(property: &PropertyVerdict) -> Markup {
     let (class, words) = property_words(property);
-    // A broken property was exercised, whatever the count says.
-    let chances = if property.exercised == 0 { String::new() } else { property.exercised.to_string() };
-    html! { tr class=(class) { th scope="row" { (property.property) } td { (safe_text(&words)) } td class="n" { (chances) } } }
+    // A count of 0 is left blank: a broken property was exercised, whatever the count says.
+    let checks = if property.exercised == 0 { String::new() } else { property.exercised.to_string() };
+    html! { tr class=(class) { th scope="row" { (property.property) } td { (safe_text(&words)) } td class="n" { (checks) } } }
 }

@@ -1,47 +1,65 @@
-//! The panels beside a drawing: the table "why it is wrong", the orders side by side, and which nodes have a message.
-
-use std::collections::BTreeSet;
+//! The tables below a violation's drawing in the HTML report: why it is wrong, the nodes' orders side by side, which
+//! nodes have a message, and quoted log lines.
+//!
+//! The *witness* is the proof of the violation: numbered *steps*, each with the *fact* that it shows. The [`Diagram`]
+//! has a *lane* for each node, and a *row* for each step and for other events around them. An order is an excerpt of
+//! what a node broadcast or delivered, whose items are *named* if their message is part of the witness.
 
 use maud::{Markup, html};
-use temblor_checkers::verdict::Witness;
+use temblor_checkers::verdict::{Step, Witness};
 
 use super::safe_text;
 use crate::host::text::{counted, listed};
 use crate::report::diagram::message_ids::MessageIds;
+use crate::report::diagram::positions::compare_positions;
 use crate::report::diagram::row_kind::RowKind;
 use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
 
 /// The numbered steps with their reasons, and between them, without numbers, the other events of the drawing.
 pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
     let asides = diagram.rows.iter().enumerate().filter(|(_, row)| row.step.is_none() && !row.note.is_empty());
-    let mut notes = asides.peekable();
-    let is_moved = diagram.has_moved_lines(&witness.steps);
+    let mut asides = asides.peekable();
+
     // Events to the left of a step in the drawing are above it in the table.
-    let place = |number: usize| diagram.rows.iter().position(|row| row.step == Some(number)).unwrap_or(0);
+    let mut rows = Vec::new();
+    for (at, step) in witness.steps.iter().enumerate() {
+        let drawn_at = diagram.rows.iter().position(|row| row.step == Some(at + 1)).unwrap_or(0);
+        while let Some((position, row)) = asides.next_if(|(position, _)| *position < drawn_at) {
+            rows.push(aside(position, row, diagram));
+        }
+        rows.push(step_row(at, step, diagram));
+    }
+    rows.extend(asides.map(|(position, row)| aside(position, row, diagram)));
+
+    // The steps of another tool's history have their lines in that file.
+    let line_title = if diagram.has_moved_lines(&witness.steps) { "Line of the file" } else { "Line of history.jsonl" };
+    let titles = ["#", "Time", "Who", "What", "Why it matters", line_title];
     html! {
         table class="steps" tabindex="0" {
             caption { "Why it is wrong" }
-            thead { tr { th scope="col" { "#" } th scope="col" { "Time" } th scope="col" { "Who" } th scope="col" { "What" } th scope="col" { "Why it matters" } th scope="col" { (if is_moved { "Line of the file" } else { "Line of history.jsonl" }) } } }
-            tbody {
-                @for (at, step) in witness.steps.iter().enumerate() {
-                    @while notes.peek().is_some_and(|(row, _)| *row < place(at + 1)) { (aside(notes.next(), diagram)) }
-                    tr class=(if is_wrong(diagram, at + 1) { "wrong" } else { "" }) {
-                        th scope="row" { (at + 1) }
-                        td class="n" { (diagram.cluster.times.show(step.time)) }
-                        td { (safe_text(&step.process)) }
-                        td { (safe_text(&step.what)) (safe_text(&evidence(diagram, at + 1))) }
-                        td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
-                        td class="n" { a href=(format!("#e={}", step.index + 1)) { (diagram.file_line(at, step)) } }
-                    }
-                }
-                @while notes.peek().is_some() { (aside(notes.next(), diagram)) }
-            }
+            thead { tr { @for title in titles { th scope="col" { (title) } } } }
+            tbody { @for row in rows { (row) } }
         }
         @if let Some(note) = diagram.line_note(&witness.steps) { p class="faint" { (note) } }
     }
 }
 
-/// What the drawing adds to a step: the result of an action, or the node that served a request.
+/// The table row of the step at position `at`. Its line number links to the op in the trace viewer.
+fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Markup {
+    let number = at + 1;
+    html! {
+        tr class=(if is_wrong(diagram, number) { "wrong" } else { "" }) {
+            th scope="row" { (number) }
+            td class="n" { (diagram.cluster.times.show(step.time)) }
+            td { (safe_text(&step.process)) }
+            td { (safe_text(&step.what)) (safe_text(&evidence(diagram, number))) }
+            td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
+            td class="n" { a href=(format!("#e={}", step.index + 1)) { (diagram.file_line(at, step)) } }
+        }
+    }
+}
+
+/// What the drawing adds to a step: the result of an operator's command, or the node that served a request.
 fn evidence(diagram: &Diagram, step: usize) -> String {
     let Some(row) = diagram.rows.iter().position(|row| row.step == Some(step)) else { return String::new() };
     match &*diagram.row_kind(row) {
@@ -51,9 +69,8 @@ fn evidence(diagram: &Diagram, step: usize) -> String {
     }
 }
 
-/// The events of the drawing that are not steps.
-fn aside(shown: Option<(usize, &Row)>, diagram: &Diagram) -> Markup {
-    let Some((at, row)) = shown else { return html! {} };
+/// The table row of an event that is not a step.
+fn aside(at: usize, row: &Row, diagram: &Diagram) -> Markup {
     let class = if row.wrong { "aside wrong" } else { "aside" };
     html! {
         tr class=(class) {
@@ -66,9 +83,10 @@ fn aside(shown: Option<(usize, &Row)>, diagram: &Diagram) -> Markup {
     }
 }
 
-/// The subject of a row: a node, a frame between two nodes, or the nemesis.
+/// The subject of a row: a node, a message between two nodes, or the nemesis.
 fn who(at: usize, row: &Row, diagram: &Diagram) -> String {
     let name = |lane: usize| diagram.lanes[lane].as_str();
+    // The ends of an arrow are `(lane, row)`.
     let frame = diagram.arrows.iter().find(|arrow| arrow.to.1 == at || arrow.from.1 == at);
     match (row.marks.first(), frame) {
         (Some(mark), _) => name(mark.lane).to_owned(),
@@ -110,52 +128,38 @@ fn sequences(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
     }
 }
 
+/// The items of an order, with a count wherever the excerpt skips positions.
 fn items(items: &[Item], ids: &MessageIds) -> Markup {
-    let mut next = 1;
     html! {
-        @for item in items {
+        @for (at, item) in items.iter().enumerate() {
+            @let next = if at == 0 { 1 } else { items[at - 1].position + 1 };
             @if item.position > next { li class="more" { "… " (item.position - next) " more" } }
             li class=(if item.named { "named" } else { "" }) { span class="position" { (item.position) } " " (ids.name(item.message)) }
-            (advance(&mut next, item.position))
         }
     }
 }
 
-/// Continues without any output.
-fn advance(next: &mut u64, position: u64) -> &'static str {
-    *next = position + 1;
-    ""
-}
-
 /// The deliveries of several nodes, by position, with a mark at the first row that differs.
 fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
-    let all: BTreeSet<u64> = orders.iter().flat_map(|order| order.items.iter().map(|item| item.position)).collect();
-    let at = |order: &NodeOrder, position: u64| order.items.iter().find(|item| item.position == position).copied();
-    let tells = |position: &u64| {
-        let items: Vec<Option<Item>> = orders.iter().map(|order| at(order, *position)).collect();
-        items.iter().all(Option::is_some) || items.iter().flatten().any(|item| item.named)
-    };
-    let differs = |position: u64| {
-        let messages: BTreeSet<u64> = orders.iter().filter_map(|order| Some(at(order, position)?.message)).collect();
-        messages.len() > 1
-    };
-    let shown: Vec<u64> = all.into_iter().filter(tells).collect();
-    let first = shown.iter().copied().find(|position| differs(*position));
     html! {
         table class="positions" tabindex="0" {
             caption { "Delivered as number …" }
-            thead { tr { th scope="col" { "Position" } @for order in orders { th scope="col" { (safe_text(&order.node)) } } th scope="col" { span class="unseen" { "Remark" } } } }
+            thead { tr {
+                th scope="col" { "Position" }
+                @for order in orders { th scope="col" { (safe_text(&order.node)) } }
+                th scope="col" { span class="unseen" { "Remark" } }
+            } }
             tbody {
-                @for position in shown {
-                    tr class=(if Some(position) == first { "wrong" } else { "" }) {
-                        th scope="row" { (position) }
-                        @for order in orders {
-                            @match at(order, position) {
+                @for row in compare_positions(orders) {
+                    tr class=(if row.is_first_difference { "wrong" } else { "" }) {
+                        th scope="row" { (row.position) }
+                        @for item in &row.items {
+                            @match item {
                                 Some(item) => td class=(if item.named { "named" } else { "" }) { (ids.name(item.message)) },
                                 None => td { "…" },
                             }
                         }
-                        td { @if Some(position) == first { "first difference" } }
+                        td { @if row.is_first_difference { "first difference" } }
                     }
                 }
             }
@@ -192,11 +196,12 @@ fn holders_of(holders: &Holders, ids: &MessageIds) -> Markup {
     }
 }
 
-/// Terms, logs, charges.
+/// The diagram's further tables, such as election terms or logs, and its hint on how to get a better one.
 pub fn tables(diagram: &Diagram) -> Markup {
     html! { @for table in &diagram.tables { (self::table(table)) } @if let Some(advice) = &diagram.advice { p { (advice) } } }
 }
 
+/// Any table, with a column of remarks if a row has one.
 pub fn table(table: &Table) -> Markup {
     let remarked = table.rows.iter().any(|row| !row.remark.is_empty());
     html! {

@@ -1,4 +1,5 @@
-//! The first page: campaigns, and runs with filters for algorithm, fault, verdict and seed.
+//! The front page of temblor's web server. It searches the results folder, and lists the *campaigns* (batches of many
+//! runs, with a report of their own) and the runs, with filters for algorithm, fault, verdict and seed.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,18 +18,23 @@ const DEPTH_MAX: usize = 4;
 /// The most runs to show.
 const SHOWN: usize = 500;
 /// The most runs to read.
-const SEEN: usize = 20_000;
+const READ_MAX: usize = 20_000;
 
 /// The data of a run in the list.
 #[derive(Clone, Debug, Default)]
 struct Run {
+    /// The run's folder, relative to the results folder.
     path: String,
     system: String,
+    /// The bug that was planted on purpose, if any.
     bug: Option<String>,
+    /// How the nodes ran: as processes, in lockstep, or simulated.
     executor: String,
     seed: u64,
     outcome: String,
+    /// The promised properties that were violated.
     broken: Vec<String>,
+    /// The kinds of faults that took effect.
     faults: Vec<String>,
 }
 
@@ -39,11 +45,14 @@ pub fn is_run(folder: &Path) -> bool {
 
 /// The page for a query.
 pub fn page(root: &Path, query: &Query) -> String {
-    let (mut runs, mut campaigns) = (Vec::new(), Vec::new());
+    let mut runs = Vec::new();
+    let mut campaigns = Vec::new();
     walk(root, root, 0, &mut runs, &mut campaigns);
+    // Descending paths put the newest first.
     runs.sort_by(|a, b| b.path.cmp(&a.path));
     campaigns.sort_by(|a, b| b.cmp(a));
-    let shown: Vec<&Run> = runs.iter().filter(|run| fits(run, query)).collect();
+    let shown: Vec<&Run> = runs.iter().filter(|run| matches_query(run, query)).collect();
+
     let body = html! {
         header { h1 { "Runs in " (safe_text(&root.display().to_string())) } }
         main {
@@ -58,6 +67,7 @@ pub fn page(root: &Path, query: &Query) -> String {
     document("temblor: runs", &body)
 }
 
+/// Collects the runs and campaigns in `folder`, which is `depth` levels below `root`.
 fn walk(root: &Path, folder: &Path, depth: usize, runs: &mut Vec<Run>, campaigns: &mut Vec<String>) {
     let name = || folder.strip_prefix(root).unwrap_or(folder).display().to_string();
     if depth > 0 && is_run(folder) {
@@ -65,11 +75,12 @@ fn walk(root: &Path, folder: &Path, depth: usize, runs: &mut Vec<Run>, campaigns
     } else if depth > 0 && folder.join("index.html").is_file() && folder.join("campaign.json").is_file() {
         campaigns.push(name());
     }
-    if depth == DEPTH_MAX || runs.len() >= SEEN {
+
+    if depth == DEPTH_MAX || runs.len() >= READ_MAX {
         return;
     }
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        // `latest` is only a second name for another folder.
+        // Symbolic links, such as `latest`, would list a run twice. `nodes` has only the nodes' logs and data.
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         if is_folder && entry.file_name() != "nodes" && !entry.file_name().to_string_lossy().starts_with('.') {
             walk(root, &entry.path(), depth + 1, runs, campaigns);
@@ -78,11 +89,13 @@ fn walk(root: &Path, folder: &Path, depth: usize, runs: &mut Vec<Run>, campaigns
 }
 
 impl Run {
+    /// Reads a run's folder. What is missing or damaged stays empty.
     fn read(folder: &Path, path: String) -> Self {
         let run = RunFile::read(folder);
         let verdict = read_within(folder, "verdict.json").unwrap_or_default();
         let verdict: Value = serde_json::from_str(&verdict).unwrap_or_default();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        // An outcome is a word, or an object that maps the word to its reasons.
         let outcome = match &verdict["outcome"] {
             Value::String(word) => word.clone(),
             Value::Object(reason) => reason.keys().next().cloned().unwrap_or_default(),
@@ -91,6 +104,8 @@ impl Run {
         let properties = verdict["properties"].as_array().into_iter().flatten();
         let broken =
             properties.filter(|property| property["judgement"] == "invalid" && property["standing"] == "promised");
+        let effective_faults = verdict["counts"]["bites"].as_object();
+
         Self {
             path,
             system: text(&verdict["system"]),
@@ -99,26 +114,29 @@ impl Run {
             seed: run.seed.unwrap_or(0),
             outcome,
             broken: broken.map(|property| text(&property["property"])).collect(),
-            faults: verdict["counts"]["bites"].as_object().map_or(Vec::new(), |bites| bites.keys().cloned().collect()),
+            faults: effective_faults.map_or(Vec::new(), |counts| counts.keys().cloned().collect()),
         }
     }
 }
 
-fn fits(run: &Run, query: &Query) -> bool {
-    let is = |key: &str, value: &str| query.get(key).is_none_or(|wanted| wanted == value);
-    let fault = query.get("fault").is_none_or(|wanted| run.faults.iter().any(|fault| fault == wanted));
-    is("algorithm", &run.system) && is("verdict", &run.outcome) && is("seed", &run.seed.to_string()) && fault
+/// Whether a run passes every filter that the query sets.
+fn matches_query(run: &Run, query: &Query) -> bool {
+    query.get("algorithm").is_none_or(|wanted| wanted == run.system)
+        && query.get("verdict").is_none_or(|wanted| wanted == run.outcome)
+        && query.get("seed").is_none_or(|wanted| wanted == run.seed.to_string())
+        && query.get("fault").is_none_or(|wanted| run.faults.iter().any(|fault| fault == wanted))
 }
 
+/// The form with the filters, which offer the values that occur in any run.
 fn filters(runs: &[Run], query: &Query) -> Markup {
     let systems: BTreeSet<&str> = runs.iter().map(|run| run.system.as_str()).collect();
     let outcomes: BTreeSet<&str> = runs.iter().map(|run| run.outcome.as_str()).collect();
     let faults: BTreeSet<&str> = runs.iter().flat_map(|run| run.faults.iter().map(String::as_str)).collect();
     html! {
         form class="toolbar" method="get" action="/" {
-            (choice("algorithm", "Algorithm", &systems, query))
-            (choice("fault", "Fault that took effect", &faults, query))
-            (choice("verdict", "Verdict", &outcomes, query))
+            (dropdown("algorithm", "Algorithm", &systems, query))
+            (dropdown("fault", "Fault that took effect", &faults, query))
+            (dropdown("verdict", "Verdict", &outcomes, query))
             label { "Seed " input name="seed" inputmode="numeric" size="12" value=(query.get("seed").map(safe_text).unwrap_or_default()); }
             button { "Filter" }
             a href="/" { "All" }
@@ -126,7 +144,7 @@ fn filters(runs: &[Run], query: &Query) -> Markup {
     }
 }
 
-fn choice(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> Markup {
+fn dropdown(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> Markup {
     html! {
         label { (title) " "
             select name=(name) {
@@ -139,13 +157,14 @@ fn choice(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> Ma
 
 /// The table of runs; two of them can be selected for comparison.
 fn table(runs: &[&Run]) -> Markup {
+    let titles = ["a", "b", "Run", "System", "Verdict", "Faults that took effect", "On", "Seed", "Files"];
     html! {
         p class="faint" { (runs.len()) " runs" @if runs.len() > SHOWN { ", of which the newest " (SHOWN) " are shown" } ". Choose one in each column to compare two." }
         form method="get" action="/compare" {
             button { "Compare" }
             div class="scroll" tabindex="0" role="region" aria-label="Runs" {
                 table {
-                    thead { tr { th scope="col" { "a" } th scope="col" { "b" } th scope="col" { "Run" } th scope="col" { "System" } th scope="col" { "Verdict" } th scope="col" { "Faults that took effect" } th scope="col" { "On" } th scope="col" { "Seed" } th scope="col" { "Files" } } }
+                    thead { tr { @for title in titles { th scope="col" { (title) } } } }
                     tbody { @for (at, run) in runs.iter().take(SHOWN).enumerate() { (row(run, at)) } }
                 }
             }
@@ -153,8 +172,10 @@ fn table(runs: &[&Run]) -> Markup {
     }
 }
 
+/// The row of a run. The first two are preselected for comparison.
 fn row(run: &Run, at: usize) -> Markup {
     let path = encoded(&run.path);
+    let (_, verdict, _) = word(&run.outcome);
     let label = |which: &str| format!("{which}: {}", safe_text(&run.path));
     html! {
         tr class=(if run.outcome == "violation" { "wrong" } else { "" }) {
@@ -162,7 +183,7 @@ fn row(run: &Run, at: usize) -> Markup {
             td { input type="radio" name="b" value=(run.path) checked[at == 1] aria-label=(label("b")); }
             th scope="row" { a href=(format!("/run/{path}")) { (safe_text(&run.path)) } }
             td { (safe_text(&run.system)) @if let Some(bug) = &run.bug { ", bug " (safe_text(bug)) } }
-            td { (word(&run.outcome).1) @if !run.broken.is_empty() { ": " (safe_text(&run.broken.join(", "))) } }
+            td { (verdict) @if !run.broken.is_empty() { ": " (safe_text(&run.broken.join(", "))) } }
             td { (safe_text(&run.faults.join(", "))) }
             td { (safe_text(&run.executor)) }
             td class="n" { (run.seed) }

@@ -1,9 +1,9 @@
 //! The rows of the faults that a diagnosis blames. Those are drawn even if they were over long before the witness began.
 
 use super::super::evidence::OpMeaning;
-use super::{Origin, Scene};
+use super::{Draft, Origin};
 
-impl Scene<'_> {
+impl Draft<'_> {
     /// The faults that have rows, as positions in [`Evidence::faults`].
     pub(super) fn drawn_faults(&self) -> Vec<usize> {
         let of_row = |origin: Origin| match origin {

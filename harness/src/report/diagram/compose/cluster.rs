@@ -2,14 +2,14 @@
 
 use super::super::evidence::RelevantOp;
 use super::super::{Cluster, Lasts, Mark, Row, Sort, Span};
-use super::{Entry, Origin, Scene};
+use super::{Draft, Entry, Origin};
 use crate::host::sort::SortCold;
 use crate::host::text::harmless;
 
 /// The most changes and faults of processes to name as causes.
 const NAMED: usize = 3;
 
-impl Scene<'_> {
+impl Draft<'_> {
     /// Adds a row for each node that becomes a member between the first row and the last.
     pub(super) fn add_joins(&mut self) {
         let times = self.entries.iter().map(|entry| entry.row.time);

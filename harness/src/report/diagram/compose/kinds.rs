@@ -6,9 +6,9 @@ use temblor_workloads::faults::{self, FaultEntry};
 use super::super::evidence::{OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::row_kind::RowKind;
-use super::{Entry, Origin, Scene};
+use super::{Draft, Entry, Origin};
 
-impl Scene<'_> {
+impl Draft<'_> {
     pub(super) fn row_kinds(&self) -> Vec<RowKind> {
         let kind = |entry: &Entry| match entry.origin {
             Origin::Op(at) => self.kind_of_op(&self.evidence.seen[at]),

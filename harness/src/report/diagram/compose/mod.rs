@@ -1,5 +1,9 @@
-//! Turns the evidence into a diagram: events become rows in the order of time, frames become arrows between rows, and faults
-//! become spans over them.
+//! Composes the space-time diagram of a *witness*: the few ops, called *steps*, that prove a violation.
+//!
+//! The inputs are the *evidence* (the relevant ops and faults of the history), the *frames* (network messages) from the
+//! trace, and a *diagnosis* that ranks the faults. Nodes become *lanes*, events become *rows* in the order of time, and
+//! faults become *spans* over rows. A frame that is worth drawing is a *passage*, and becomes an arrow between rows.
+//! This file has the order of the work; the submodules add each kind of row to the [`Draft`].
 
 mod answers;
 mod blamed;
@@ -23,18 +27,18 @@ use crate::store::roster::Roster;
 /// The most rows of a diagram; rows that are not steps are dropped first.
 const ROWS_MAX: usize = 48;
 
-/// The source of a row, used while rows are added and removed.
+/// The source of a row. Unlike a position, it identifies the row while others are added and removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
     /// An op, as a position in [`Evidence::seen`].
     Op(usize),
     /// The beginning of a fault, as a position in [`Evidence::faults`].
     Begin(usize),
-    /// Its end.
+    /// The end of a fault.
     End(usize),
     /// A frame leaves, as a position in the list of passages.
     Leaves(usize),
-    /// It arrives, or is lost.
+    /// A frame arrives, or is lost.
     Arrives(usize),
     /// A node becomes a member.
     Joined,
@@ -47,28 +51,31 @@ struct Entry {
 }
 
 /// The diagram under construction.
-struct Scene<'a> {
+struct Draft<'a> {
     property: &'a str,
     witness: &'a Witness,
     evidence: &'a Evidence,
     frames: &'a Frames,
     roster: &'a Roster,
-    /// The faults that the words above the drawing name, as positions in [`Evidence::faults`]. They and their nodes are drawn.
+    /// The faults that the text above the drawing names, as positions in [`Evidence::faults`]. They are always drawn.
     blamed: &'a [usize],
+    /// The node of each lane, as a position in [`Evidence::nodes`].
     lanes: Vec<usize>,
     entries: Vec<Entry>,
     passages: Vec<Passage>,
-    ways: Vec<Way>,
+    arrows: Vec<DraftArrow>,
 }
 
 /// An arrow, while rows are added and removed.
-struct Way {
+struct DraftArrow {
     /// The rows where it begins and ends.
     rows: (Origin, Origin),
-    /// The lanes.
+    /// The lanes of the sender and the receiver.
     lanes: (usize, usize),
     fate: Fate,
+    /// The content, such as `m17`.
     carries: String,
+    /// What delayed or dropped the frame, if anything.
     why: String,
 }
 
@@ -90,19 +97,22 @@ pub(crate) struct Material<'a> {
     pub property: &'a str,
     pub witness: &'a Witness,
     pub evidence: &'a Evidence,
+    /// The frames that carried the messages of the witness.
     pub frames: &'a Frames,
+    /// The totals of each link, for when no such frames are known.
     pub traffic: Option<&'a Traffic>,
+    /// The roles of the nodes, and when they were members.
     pub roster: &'a Roster,
 }
 
 /// The diagram of a witness that follows its diagnosis, with the sentences and tables around it.
 pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Diagram {
     let Material { witness, evidence, traffic, .. } = material;
-    // A story shows a run in which nothing went wrong.
+    // Only a violation has faults to blame. A story is a witness that illustrates a run in which nothing went wrong.
     let is_violation = witness.shape != "story" && !witness.shape.is_empty();
     let opening = if is_violation { diagnosis.opening(material) } else { None };
-    let followed = if is_violation { diagnosis.followed() } else { &[] };
-    let mut blamed = Vec::from_iter(followed.iter().map(|suspect| suspect.position));
+    let suspects = if is_violation { diagnosis.followed() } else { &[] };
+    let mut blamed = Vec::from_iter(suspects.iter().map(|suspect| suspect.position));
     blamed.sort_unstable();
     let faults = Vec::from_iter(blamed.iter().map(|at| &evidence.faults[*at]));
 
@@ -113,116 +123,157 @@ pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Dia
         diagram.advice = traffic.advice();
     }
 
+    // The obstacles are the sentences on what faults did. Add those on remote calls, disks and clocks in front. If
+    // shrinking has ruled out some faults, only the calls of the blamed ones are named.
     let is_shrunk = opening.as_ref().is_some_and(|opening| opening.has_cleared_faults);
-    let of_calls = calls::sentences(&if is_shrunk { faults.clone() } else { calls::shown(witness, evidence, &blamed) });
-    // The trace does not show what became of a call.
-    diagram.obstacles.retain(|sentence| of_calls.is_empty() || !sentence.ends_with(UNTOUCHED));
-    diagram.obstacles.splice(..0, [of_calls, machines::sentences(&faults)].concat());
+    let call_faults = if is_shrunk { faults.clone() } else { calls::shown(witness, evidence, &blamed) };
+    let call_sentences = calls::sentences(&call_faults);
+    if !call_sentences.is_empty() {
+        // Drop the claim that no message was touched: it comes from the trace, which doesn't show faults of calls.
+        diagram.obstacles.retain(|sentence| !sentence.ends_with(UNTOUCHED));
+    }
+    diagram.obstacles.splice(..0, [call_sentences, machines::sentences(&faults)].concat());
+
     diagram.tables.extend(machines::table(&faults));
     diagram.cluster.opening = opening;
     diagram
 }
 
-fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Scene<'a> {
+/// Chooses the lanes, and puts all rows and arrows in their order.
+fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
     let Material { property, witness, evidence, frames, traffic, roster } = material;
     let concerned = lanes::concerned(witness, evidence);
-    let of_traffic = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
+    let traffic_passages = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
     let shown = calls::shown(witness, evidence, blamed);
-    let of_calls = Vec::from_iter(shown.into_iter().flat_map(|fault| calls::passages(fault, &evidence.nodes)));
+    let call_passages = Vec::from_iter(shown.into_iter().flat_map(|fault| calls::passages(fault, &evidence.nodes)));
+    // Besides the nodes of the witness, the ends of these passages and the victims of blamed faults need lanes.
     let victims = blamed.iter().flat_map(|at| evidence.faults[*at].victims());
-    let hit = Vec::from_iter(of_calls.iter().flat_map(|way| [way.from, way.to]).chain(victims));
-    let lanes = lanes::choose(witness, evidence, frames, (&of_traffic, &hit), roster);
-    let (passages, entries, ways) = (passage::all(evidence, frames, &concerned), Vec::new(), Vec::new());
-    let mut scene = Scene { property, witness, evidence, frames, roster, blamed, lanes, entries, passages, ways };
-    scene.add_ops();
-    scene.add_events();
-    scene.sort();
-    scene.choose_passages();
-    scene.passages.extend(of_traffic);
-    scene.add_faults();
-    scene.passages.extend(of_calls);
-    scene.add_joins();
-    scene.sort();
-    scene.add_passages();
-    scene.sort();
-    scene.merge_kills();
-    scene.shorten();
-    scene
+    let hit = Vec::from_iter(call_passages.iter().flat_map(|call| [call.from, call.to]).chain(victims));
+    let lanes = lanes::choose(witness, evidence, frames, (&traffic_passages, &hit), roster);
+    let passages = passage::all(evidence, frames, &concerned);
+    let mut draft = Draft {
+        property,
+        witness,
+        evidence,
+        frames,
+        roster,
+        blamed,
+        lanes,
+        entries: Vec::new(),
+        passages,
+        arrows: Vec::new(),
+    };
+
+    // The rows of nodes and clients come first, because they decide which frames matter.
+    draft.add_ops();
+    draft.add_events();
+    draft.sort();
+    draft.drop_irrelevant_passages();
+
+    // Those frames in turn decide which link faults get rows. Remote calls have no say in that.
+    draft.passages.extend(traffic_passages);
+    draft.add_faults();
+    draft.passages.extend(call_passages);
+    draft.add_joins();
+    draft.sort();
+
+    // Arrows come last, because a frame only gets rows of its own if other rows fall between its ends.
+    draft.add_arrows();
+    draft.sort();
+
+    draft.merge_kills();
+    draft.shorten();
+    draft
 }
 
-impl Scene<'_> {
-    /// Sorts by time. In virtual time many events have the same time: then the order of the file counts, frames come after what
-    /// nodes did, and the end of a node comes after the frames that it had sent.
+/// The order of rows that have the same time, as many do in virtual time.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum TieBreak {
+    Event,
+    /// Frames come after what nodes did.
+    Frame,
+    /// The end of a node comes after the frames that it had sent.
+    Exit,
+    /// What a node did after restarting at that same time.
+    AfterRestart,
+}
+
+impl Draft<'_> {
+    /// Sorts the rows by time, then by [`TieBreak`], then by their order in the history or among the passages.
     fn sort(&mut self) {
-        let kill = |at: usize| self.evidence.faults[at].f == "kill";
         let exits: Vec<&RelevantOp> =
             self.evidence.seen.iter().filter(|seen| matches!(seen.what, OpMeaning::Exits(_))).collect();
-        let key = |entry: &Entry| match entry.origin {
-            Origin::Op(at) => {
-                let seen = &self.evidence.seen[at];
-                let lives_again =
-                    |exit: &&RelevantOp| (exit.node, exit.time) == (seen.node, seen.time) && exit.index < seen.index;
-                let place = match seen.what {
-                    OpMeaning::Exits(_) => 2,
-                    _ if exits.iter().any(lives_again) => 3,
-                    _ => 0,
-                };
-                (entry.row.time, place, seen.index)
-            }
-            Origin::Begin(at) => (entry.row.time, if kill(at) { 2 } else { 0 }, self.evidence.faults[at].began.0),
-            Origin::End(at) => (entry.row.time, 0, self.evidence.faults[at].ended.map_or(0, |(index, _)| index)),
-            Origin::Leaves(at) | Origin::Arrives(at) => (entry.row.time, 1, at as u64),
-            Origin::Joined => (entry.row.time, 0, u64::MAX),
-        };
         let mut entries = std::mem::take(&mut self.entries);
-        entries.sort_cold_by_key(key);
+        entries.sort_cold_by_key(|entry| (entry.row.time, self.tie_break(entry.origin, &exits)));
         self.entries = entries;
     }
 
-    /// Removes rows while there are too many: first lost frames and the actions of other nodes, but never steps or faults.
+    fn tie_break(&self, origin: Origin, exits: &[&RelevantOp]) -> (TieBreak, u64) {
+        match origin {
+            Origin::Op(at) => {
+                let op = &self.evidence.seen[at];
+                if matches!(op.what, OpMeaning::Exits(_)) {
+                    return (TieBreak::Exit, op.index);
+                }
+                let follows_exit =
+                    exits.iter().any(|exit| exit.node == op.node && exit.time == op.time && exit.index < op.index);
+                (if follows_exit { TieBreak::AfterRestart } else { TieBreak::Event }, op.index)
+            }
+            Origin::Begin(at) => {
+                let fault = &self.evidence.faults[at];
+                (if fault.f == "kill" { TieBreak::Exit } else { TieBreak::Event }, fault.begin_index())
+            }
+            Origin::End(at) => (TieBreak::Event, self.evidence.faults[at].ended.map_or(0, |(index, _)| index)),
+            Origin::Leaves(at) | Origin::Arrives(at) => (TieBreak::Frame, at as u64),
+            Origin::Joined => (TieBreak::Event, u64::MAX),
+        }
+    }
+
+    /// Removes rows while there are too many.
     fn shorten(&mut self) {
-        while self.entries.len() > ROWS_MAX {
-            let lost = |entry: &Entry| matches!(entry.origin, Origin::Arrives(_) | Origin::Leaves(_));
-            let op = |entry: &Entry| matches!(entry.origin, Origin::Op(_)) && entry.row.step.is_none();
-            let Some(at) = self.entries.iter().rposition(lost).or_else(|| self.entries.iter().rposition(op)) else {
-                return;
-            };
+        while self.entries.len() > ROWS_MAX
+            && let Some(at) = self.least_important_row()
+        {
             self.entries.remove(at);
         }
     }
 
+    /// The last row of a frame, or else of an op that is not a step. Steps and faults always stay.
+    fn least_important_row(&self) -> Option<usize> {
+        let frame =
+            self.entries.iter().rposition(|entry| matches!(entry.origin, Origin::Arrives(_) | Origin::Leaves(_)));
+        frame.or_else(|| {
+            self.entries.iter().rposition(|entry| matches!(entry.origin, Origin::Op(_)) && entry.row.step.is_none())
+        })
+    }
+
     fn into_diagram(self) -> Diagram {
-        let (arrows, spans) = (self.drawn_arrows(), self.spans());
-        let cluster = Cluster { row_kinds: self.row_kinds(), ..self.cluster() };
-        let (orders, arrangement, holders) = (self.orders(), self.arrangement(), self.holders());
-        let name = |node: usize| self.evidence.nodes[node].clone();
-        let others = (0..self.evidence.nodes.len()).filter(|node| !self.lanes.contains(node)).map(name).collect();
-        let lanes = self.lanes.iter().copied().map(name).collect();
-        let rows = self.entries.into_iter().map(|entry| entry.row).collect();
-        let (tables, suspicion) = (self.evidence.tables.clone(), self.evidence.suspicion.clone());
+        let nodes = &self.evidence.nodes;
+        let without_lane = (0..nodes.len()).filter(|node| !self.lanes.contains(node));
         Diagram {
-            lanes,
-            others,
-            rows,
-            arrows,
-            spans,
-            orders,
-            arrangement,
-            holders,
-            tables,
-            suspicion,
-            cluster,
+            lanes: self.lanes.iter().map(|node| nodes[*node].clone()).collect(),
+            others: without_lane.map(|node| nodes[node].clone()).collect(),
+            arrows: self.drawn_arrows(),
+            spans: self.spans(),
+            orders: self.orders(),
+            arrangement: self.arrangement(),
+            holders: self.holders(),
+            tables: self.evidence.tables.clone(),
+            suspicion: self.evidence.suspicion.clone(),
+            cluster: Cluster { row_kinds: self.row_kinds(), ..self.cluster() },
+            rows: self.entries.into_iter().map(|entry| entry.row).collect(),
             ..Diagram::default()
         }
     }
 
-    /// From the first step to the last, ns.
+    /// The times of the first and the last step that is not a fault, in ns.
     fn window(&self) -> (u64, u64) {
-        let faults = self.witness.steps.iter().filter(|step| !super::is_fault(step, &self.evidence.steps));
-        let times: Vec<u64> = faults.map(|step| step.time).collect();
+        let steps = self.witness.steps.iter().filter(|step| !super::is_fault(step, &self.evidence.steps));
+        let times: Vec<u64> = steps.map(|step| step.time).collect();
         (times.iter().min().copied().unwrap_or(0), times.iter().max().copied().unwrap_or(0))
     }
 
+    /// The number of the step, from 1, that has this index in the history.
     fn step(&self, index: u64) -> Option<usize> {
         self.witness.steps.iter().position(|step| step.index == index).map(|at| at + 1)
     }
@@ -231,6 +282,7 @@ impl Scene<'_> {
         self.lanes.iter().position(|lane| *lane == node)
     }
 
+    /// The current position of a row.
     fn find(&self, origin: Origin) -> Option<usize> {
         self.entries.iter().position(|entry| entry.origin == origin)
     }

@@ -6,7 +6,7 @@ use super::super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::passage::Passage;
 use super::super::{Mark, Row, Sort, lanes, passage};
-use super::{Entry, Origin, Scene};
+use super::{Draft, Entry, Origin};
 use crate::host::sort::SortCold;
 use crate::host::text::{clipped, harmless};
 
@@ -15,7 +15,7 @@ const WORD_MAX: usize = 12;
 /// The most named events to show.
 const EVENTS_MAX: usize = 5;
 
-impl Scene<'_> {
+impl Draft<'_> {
     /// Adds a row for each op that is a step, has the same messages, or starts or ends a node in the drawing.
     pub(super) fn add_ops(&mut self) {
         let (first, last) = self.window();

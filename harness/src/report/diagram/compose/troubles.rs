@@ -1,4 +1,9 @@
-//! The rows and spans for link faults, and for nodes that were paused or down.
+//! Chooses the faults that the diagram of a violation shows, and adds their *rows* (a beginning and an end) and *spans*
+//! (the rows during which a link fault lasts, or a node is paused or down).
+//!
+//! A long run has far too many faults to draw. One is shown if it is a *step* (part of the *witness*, the proof), if
+//! the diagnosis has *blamed* it, or if it recently affected a node with a *lane* in the drawing. A fault hits one
+//! `node`, one `process` on it, several `nodes`, or `links`. An *action* is an operator's command.
 
 use temblor_checkers::steps::Actor;
 
@@ -7,11 +12,11 @@ use std::collections::BTreeSet;
 use super::super::evidence::OpMeaning;
 use super::super::faults::FaultSpan;
 use super::super::{Lasts, Mark, Row, Sort, Span, passage};
-use super::{Entry, Origin, Scene};
+use super::{Draft, Entry, Origin};
 use crate::host::sort::SortCold;
 use crate::host::text::listed;
 
-/// The drawing also shows a fault that ended at most this long before the first event, in ns, because its effects may last.
+/// The drawing also shows a fault that ended at most this long before the first step, in ns: its effects may last.
 const RECENT_NS: u64 = 500_000_000;
 /// The shortest pause worth showing, in ns.
 const SHORT_NS: u64 = 10_000_000;
@@ -20,45 +25,77 @@ const GUESSED: usize = 2;
 /// The most actions to show.
 const ACTIONS_MAX: usize = 3;
 
-impl Scene<'_> {
-    /// Faults that affected the nodes and links in the drawing.
+impl Draft<'_> {
+    /// Adds the rows of all faults that are worth showing.
     pub(super) fn add_faults(&mut self) {
-        let (first, last) = self.window();
-        let end = self.last_step();
-        let shown = |(at, fault): &(usize, &FaultSpan)| {
-            let recent = fault.ended.is_none_or(|(_, time)| time + RECENT_NS >= first);
-            // An action on any node may change what all of them store.
-            recent && fault.began.0 <= end && (fault.is_action() || self.concerns(fault) && !self.is_idle(*at))
-        };
-        let faults = self.evidence.faults.iter().enumerate();
-        let (mut actions, others): (Vec<_>, Vec<_>) = faults.clone().filter(shown).partition(|(_, f)| f.is_action());
-        actions.sort_cold_by_key(|(_, action)| self.distance_ns(action.began.1));
-        let shown: Vec<usize> = actions.into_iter().take(ACTIONS_MAX).chain(others).map(|(at, _)| at).collect();
-        for (at, fault) in faults {
-            let step = self.step(fault.began.0);
-            // The end of its node stands for a kill.
-            let is_drawn = || fault.f == "kill" && self.drawn_faults().contains(&at);
-            let is_blamed =
-                self.blamed.contains(&at) && fault.began.0 <= end && !is_drawn() && !self.shows_kills_of(fault);
-            if step.is_none() && !shown.contains(&at) && !is_blamed {
+        let relevant = self.relevant_faults();
+        for (at, fault) in self.evidence.faults.iter().enumerate() {
+            let step = self.step(fault.begin_index());
+            if step.is_some() || relevant.contains(&at) || self.is_blamed_and_unseen(at) {
+                self.add_fault_rows(at, step);
+            }
+        }
+    }
+
+    /// The positions of the recent faults that may have affected the drawn nodes.
+    fn relevant_faults(&self) -> Vec<usize> {
+        let (first_ns, _) = self.window();
+        let last_index = self.last_step();
+
+        let mut actions = Vec::new();
+        let mut relevant = Vec::new();
+        for (at, fault) in self.evidence.faults.iter().enumerate() {
+            if fault.begin_index() > last_index || fault.end_ns().is_some_and(|end| end + RECENT_NS < first_ns) {
                 continue;
             }
-            let mut row = Row { time: fault.began.1, step, note: self.begins(fault), ..Row::default() };
-            let label = fault.label().or_else(|| fault.is_action().then(String::new));
-            let mark = fault.node.and_then(|node| self.lane(node)).zip(label);
-            row.marks.extend(mark.map(|(lane, label)| Mark { lane, sort: Sort::Other, label }));
-            self.entries.push(Entry { origin: Origin::Begin(at), row });
-            // A fault that kills a node ends at that moment.
-            let lasts = fault.node.is_none() && fault.nodes.is_empty()
-                || fault.pauses()
-                || fault.degrades()
-                || fault.process.is_some();
-            if let (Some((_, time)), true) = (fault.ended, lasts)
-                && time <= last
-            {
-                let row = Row { time, note: ends(fault), ..Row::default() };
-                self.entries.push(Entry { origin: Origin::End(at), row });
+            if fault.is_action() {
+                actions.push(at);
+            } else if self.concerns(fault) && !self.is_negligible(at) {
+                relevant.push(at);
             }
+        }
+
+        // An action on any node may change what all of them store, so those nearest to a step are shown.
+        actions.sort_cold_by_key(|at| self.distance_ns(self.evidence.faults[*at].begin_ns()));
+        relevant.extend(actions.into_iter().take(ACTIONS_MAX));
+        relevant
+    }
+
+    /// Whether a fault is blamed and began by the last step, and no drawn exit of a node stands for it already.
+    fn is_blamed_and_unseen(&self, at: usize) -> bool {
+        let fault = &self.evidence.faults[at];
+        if !self.blamed.contains(&at) || fault.begin_index() > self.last_step() {
+            return false;
+        }
+
+        let shows_exit = fault.f == "kill" && self.drawn_faults().contains(&at);
+        !shows_exit && !self.shows_kills_of(fault)
+    }
+
+    fn add_fault_rows(&mut self, at: usize, step: Option<usize>) {
+        let fault = &self.evidence.faults[at];
+        let mut row = Row { time: fault.begin_ns(), step, note: self.begin_note(fault), ..Row::default() };
+
+        // Actions get a mark on their node's lane, as do the faults with a label: those of one process, and changes of
+        // members or versions.
+        let label = fault.label();
+        if let Some(lane) = fault.node.and_then(|node| self.lane(node))
+            && (label.is_some() || fault.is_action())
+        {
+            row.marks.push(Mark { lane, sort: Sort::Other, label: label.unwrap_or_default() });
+        }
+        self.entries.push(Entry { origin: Origin::Begin(at), row });
+
+        // Only a lasting fault gets a row for its end. One that kills a node ends at that moment.
+        let has_no_victim = fault.node.is_none() && fault.nodes.is_empty();
+        let lasts = has_no_victim || fault.pauses() || fault.degrades() || fault.process.is_some();
+        let (_, last_ns) = self.window();
+        if lasts
+            && let Some(time) = fault.end_ns()
+            && time <= last_ns
+        {
+            let row = Row { time, note: end_note(fault), ..Row::default() };
+            self.entries.push(Entry { origin: Origin::End(at), row });
         }
     }
 
@@ -66,43 +103,56 @@ impl Scene<'_> {
     fn shows_kills_of(&self, fault: &FaultSpan) -> bool {
         let mut kills = self.evidence.kills.iter().filter(|kill| kill.of == fault.name());
         fault.victims().is_empty()
-            && fault.began.1 >= self.window().0
+            && fault.begin_ns() >= self.window().0
             && kills.any(|kill| self.lanes.contains(&kill.node))
     }
 
-    /// Whether a fault that is not a step had no effect on the drawing. A long run has many of them.
-    fn is_idle(&self, at: usize) -> bool {
+    /// Whether a fault on the drawn nodes can be left out, unless it is a step or blamed.
+    fn is_negligible(&self, at: usize) -> bool {
         let fault = &self.evidence.faults[at];
-        if fault.f == "kill" || fault.is_call() || fault.degrades() && fault.ended.is_some() && fault.evidence.is_none()
-        {
+        // Kills and faults of remote calls show as exits and arrows. A disk or clock fault needs evidence.
+        let had_no_effect = fault.degrades() && fault.ended.is_some() && fault.evidence.is_none();
+        if fault.f == "kill" || fault.is_call() || had_no_effect {
             return true;
         }
+        // A change of members or versions always matters, as does the death of a process.
         if fault.is_change || fault.f == "kill-process" {
             return false;
         }
         if fault.node.is_some() {
-            return fault.ended.is_some_and(|(_, time)| time - fault.began.1 < SHORT_NS);
+            return fault.ended.is_some_and(|(_, time)| time - fault.begin_ns() < SHORT_NS);
         }
+        // Only link faults remain. A story without messages shows changes of the leader in a clean run: keep the fault
+        // that probably caused each.
         if self.witness.shape == "story" && self.witness.messages.is_empty() {
             return !self.witness.steps.iter().any(|step| self.worst_cut_before(step.time) == Some(fault.id));
         }
-        let struck = |id: u64| self.passages.iter().any(|passage| passage.fault == Some(id));
-        // If the frames show no fault, or are unknown, the latest faults before the last step are the best guess.
-        let end = self.last_step();
-        let comes_between = |later: &&FaultSpan| later.node.is_none() && later.began.0 <= end && self.concerns(later);
-        let later = self.evidence.faults[at + 1..].iter().filter(comes_between);
-        !struck(fault.id) && (later.count() >= GUESSED || self.evidence.faults.iter().any(|fault| struck(fault.id)))
+        if self.hit_drawn_frame(fault) {
+            return false;
+        }
+        if self.evidence.faults.iter().any(|other| self.hit_drawn_frame(other)) {
+            return true;
+        }
+
+        // The frames show no fault, or are unknown, so the latest faults before the last step are the best guess.
+        let last_index = self.last_step();
+        let later = self.evidence.faults[at + 1..].iter().filter(|later| later.begin_index() <= last_index);
+        later.filter(|later| later.node.is_none() && self.concerns(later)).count() >= GUESSED
     }
 
-    /// Of the faults that were in force shortly before a time, the one that dropped or held the most frames.
+    fn hit_drawn_frame(&self, fault: &FaultSpan) -> bool {
+        self.passages.iter().any(|passage| passage.fault == Some(fault.id))
+    }
+
+    /// The id of the fault that dropped or held the most messages, among those in force shortly before a time.
     fn worst_cut_before(&self, time: u64) -> Option<u64> {
         let cuts = self
             .evidence
             .faults
             .iter()
             .filter(|fault| self.concerns(fault) && matches!(fault.did(), "dropped" | "held"));
-        let recent =
-            cuts.filter(|fault| fault.began.1 < time && fault.ended.is_none_or(|(_, end)| end + RECENT_NS / 2 >= time));
+        let recent = cuts
+            .filter(|fault| fault.begin_ns() < time && fault.ended.is_none_or(|(_, end)| end + RECENT_NS / 2 >= time));
         recent.max_by_key(|fault| fault.struck).map(|fault| fault.id)
     }
 
@@ -116,24 +166,29 @@ impl Scene<'_> {
             .min()
     }
 
-    /// The line of the last step, counted from 0.
+    /// The index of the last step in the history.
     pub(super) fn last_step(&self) -> u64 {
         self.witness.steps.iter().map(|step| step.index).max().unwrap_or(0)
     }
 
+    /// Whether a fault hits a drawn node, or a link between two of them.
     pub(super) fn concerns(&self, fault: &FaultSpan) -> bool {
         let drawn = |node: &usize| self.lanes.contains(node);
         fault.node.as_ref().is_some_and(drawn) || fault.links.iter().any(|(from, to)| drawn(from) && drawn(to))
     }
 
-    fn begins(&self, fault: &FaultSpan) -> String {
-        if let Some(node) = fault.node.filter(|_| fault.is_action()) {
+    /// The text of the row in which a fault begins: its name, and what it hit.
+    fn begin_note(&self, fault: &FaultSpan) -> String {
+        if fault.is_action()
+            && let Some(node) = fault.node
+        {
             let result = if fault.result.is_empty() { String::new() } else { format!(" ({})", fault.result) };
             return format!("{} ran on {}{result}", fault.name(), self.evidence.nodes[node]);
         }
         if let Some(effect) = fault.effect(&self.evidence.nodes) {
             return format!("{}: {effect}", fault.name());
         }
+
         if let Some(node) = fault.node {
             let number = if fault.f == "kill" { String::new() } else { format!(" #{}", fault.id) };
             return format!("{}{number} {}", fault.f, self.evidence.nodes[node]);
@@ -149,6 +204,7 @@ impl Scene<'_> {
         if fault.links.is_empty() {
             return format!("{}{}", fault.name(), fault.aim());
         }
+
         let what = match (fault.f.as_str(), fault.mode.as_str()) {
             ("partition", "hold") => " holds",
             ("partition", _) => " cuts",
@@ -157,13 +213,14 @@ impl Scene<'_> {
         format!("{}{what} {}{}", fault.name(), fault.place(&self.evidence.nodes, &self.lanes), fault.aim())
     }
 
-    /// A kill and the immediate end of the node share a row.
+    /// Merges the row of each kill into that of its node's exit, if that follows at once.
     pub(super) fn merge_kills(&mut self) {
         for at in (1..self.entries.len()).rev() {
             let (Origin::Begin(fault), Origin::Op(op)) = (self.entries[at - 1].origin, self.entries[at].origin) else {
                 continue;
             };
-            let (fault, seen) = (&self.evidence.faults[fault], &self.evidence.seen[op]);
+            let fault = &self.evidence.faults[fault];
+            let seen = &self.evidence.seen[op];
             if fault.f == "kill" && matches!(seen.what, OpMeaning::Exits(_)) && seen.node == fault.node {
                 let begin = self.entries.remove(at - 1).row;
                 let end = &mut self.entries[at - 1].row;
@@ -172,6 +229,7 @@ impl Scene<'_> {
         }
     }
 
+    /// The spans of pauses and link faults, and then those in which each node was down or not a member.
     pub(super) fn spans(&self) -> Vec<Span> {
         let mut spans = Vec::new();
         for (row, entry) in self.entries.iter().enumerate() {
@@ -185,15 +243,19 @@ impl Scene<'_> {
             };
             spans.push(Span { lasts, from: row, to: self.find(Origin::End(at)) });
         }
-        (0..self.lanes.len()).for_each(|lane| spans.extend([self.downs(lane), self.absences(lane)].concat()));
+        for lane in 0..self.lanes.len() {
+            spans.extend(self.down_spans(lane));
+            spans.extend(self.absences(lane));
+        }
         spans
     }
 
-    /// The spans in which nodes were down.
-    fn downs(&self, lane: usize) -> Vec<Span> {
+    /// The spans in which the node of a lane was down. An exit before the first step opens a span at the top, unless
+    /// the node also restarted before that step.
+    fn down_spans(&self, lane: usize) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
-        let mine = self.evidence.seen.iter().enumerate().filter(|(_, seen)| seen.node == Some(self.lanes[lane]));
-        for (at, seen) in mine {
+        let own_ops = self.evidence.seen.iter().enumerate().filter(|(_, seen)| seen.node == Some(self.lanes[lane]));
+        for (at, seen) in own_ops {
             let row = self.find(Origin::Op(at));
             match seen.what {
                 OpMeaning::Exits(_) if row.is_some() || seen.time < self.window().0 => {
@@ -201,7 +263,9 @@ impl Scene<'_> {
                 }
                 OpMeaning::Starts(_) => match spans.last_mut().filter(|span| span.to.is_none()) {
                     Some(span) if row.is_some() => span.to = row,
-                    Some(_) if seen.time < self.window().0 => drop(spans.pop()),
+                    Some(_) if seen.time < self.window().0 => {
+                        spans.pop();
+                    }
                     _ => {}
                 },
                 _ => {}
@@ -211,13 +275,15 @@ impl Scene<'_> {
     }
 }
 
-fn ends(fault: &FaultSpan) -> String {
+/// The text of the row in which a fault ends. For a link fault, it says how many messages were hit.
+fn end_note(fault: &FaultSpan) -> String {
     if let Some(process) = &fault.process {
         return format!("end of {}: {process} runs again", fault.name());
     }
     if fault.node.is_some() {
         return format!("end of {}", fault.name());
     }
+
     let struck = if fault.struck > 0 {
         format!(", it {} {}", fault.did(), passage::frames(fault.struck))
     } else {

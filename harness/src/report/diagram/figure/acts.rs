@@ -1,4 +1,8 @@
-//! What nodes and clients did in a short run, from its history.
+//! Reads the history of a short run as a list of *acts*: the things that nodes and clients did, such as a delivery, a
+//! crash or a reply. A *figure*, the space-time diagram of a whole run for teaching, draws a row for each act.
+//!
+//! The reading ends at the `drained` op, when the faults have healed and the system has settled. Nodes are positions in
+//! [`Acts::nodes`]. *Charges* belong to the payment workload, in which a shop asks a service to charge a card.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -28,17 +32,20 @@ const VALUE_MAX: usize = 24;
 pub struct Acts {
     /// The nodes, in the order of the history's first line.
     pub nodes: Vec<String>,
-    /// Their roles, and which of them are spares.
+    /// The roles of the nodes, and which of them are spares.
     pub roster: Roster,
     /// The nodes that only send.
     publishers: Vec<usize>,
-    /// In the order of the history.
+    /// The acts, in the order of the history.
     pub all: Vec<Act>,
     /// Operations on registers.
     pub bars: Vec<Bar>,
     pub faults: Faults,
+    /// The terms and votes, for a table below the figure.
     pub elections: Elections,
+    /// The charges, for another table.
     pub payments: Payments,
+    /// The requests by which temblor itself probes the system. Their ops are left out.
     pub probes: Probes,
     /// The registers that were written.
     pub registers: BTreeSet<u32>,
@@ -48,22 +55,21 @@ pub struct Acts {
     positions: BTreeMap<usize, u64>,
     /// The nodes that lead.
     leaders: Vec<usize>,
-    /// The end of the judgement: its line in the history and the time, ns.
+    /// The `drained` op: its line in the history and its time, in ns.
     pub drained: Option<(u64, u64)>,
 }
 
 /// One act.
 #[derive(Debug)]
 pub struct Act {
-    /// Its line in the history, from 0.
+    /// The line in the history, from 0.
     pub index: u64,
     /// ns since the run began.
     pub time: u64,
-    /// Where.
+    /// The node that acted, or that a client talked to.
     pub node: usize,
-    /// Its kind.
     pub what: ActKind,
-    /// What its note adds; usually empty.
+    /// Text to append to the act's note, such as a timestamp; usually empty.
     pub more: String,
 }
 
@@ -72,36 +78,41 @@ pub struct Act {
 pub enum ActKind {
     /// The node broadcasts a message.
     Broadcasts(Message),
-    /// It delivers one.
+    /// The node delivers a message.
     Delivers(Message),
-    /// It leads this term.
+    /// The node leads this term.
     Leads(u64),
-    /// It led, and has heard of this later term.
+    /// The node led, and has learnt of this later term.
     StepsDown(u64),
-    /// It has waited for a leader in vain.
+    /// The node has waited for a leader in vain.
     TimesOut,
-    /// It charges a card.
+    /// The node charges a card.
     Charges,
-    /// It crashes; by itself, if there is a status.
+    /// The node exits with this status, which is empty if it was killed.
     Crashes(String),
-    /// It starts again.
+    /// The node starts again.
     Recovers,
-    /// A client asks it for something, in words.
+    /// A client sends the node a request, in words.
     Asked(String),
-    /// The client gets its reply: in words, after the request and, if the request isn't drawn, alone.
+    /// The client gets its reply. The first text follows a drawn request; the second stands alone.
     Replied(String, String),
-    /// The client gives up.
+    /// The client is refused, or gives up.
     Silent(String),
 }
 
 impl Act {
-    /// Whether it is a broadcast, and not a later one.
+    /// Whether this is a broadcast at `time` or earlier.
     pub fn is_broadcast_by(&self, time: u64) -> bool {
         matches!(self.what, ActKind::Broadcasts(_)) && self.time <= time
     }
 }
 
 impl ActKind {
+    /// A reply that reads the same whether or not its request is drawn.
+    fn plain_reply(note: String) -> Self {
+        Self::Replied(note.clone(), note)
+    }
+
     /// Whether this is a broadcast, and `other` its delivery.
     pub fn is_delivered_by(&self, other: &ActKind) -> bool {
         matches!((self, other), (Self::Broadcasts(own), Self::Delivers(message)) if message == own)
@@ -109,11 +120,10 @@ impl ActKind {
 
     /// Whether a message can have caused this.
     pub fn is_caused(&self) -> bool {
-        let by_itself = matches!(self, Self::Broadcasts(_) | Self::TimesOut | Self::Crashes(_) | Self::Recovers);
-        !by_itself && !matches!(self, Self::Asked(_) | Self::Silent(_))
+        matches!(self, Self::Delivers(_) | Self::Leads(_) | Self::StepsDown(_) | Self::Charges | Self::Replied(..))
     }
 
-    /// Its mark.
+    /// The symbol that marks the act in the drawing.
     pub fn sort(&self) -> Sort {
         match self {
             Self::Broadcasts(_) => Sort::Broadcast,
@@ -135,7 +145,7 @@ impl ActKind {
         }
     }
 
-    /// The whole in words, of the node `name`.
+    /// The act in words, for the node `name`.
     pub fn note(&self, name: &str) -> String {
         match self {
             Self::Broadcasts(message) => format!("{name} broadcasts m{message}"),
@@ -155,29 +165,31 @@ impl ActKind {
 
 /// Reads the acts of a run; `None` if there are too many.
 pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
-    let (mut reader, mut acts) = (Reader::new(input), Acts::default());
+    let mut reader = Reader::new(input);
+    let mut acts = Acts::default();
     while let Some(op) = reader.next()? {
         let op = op.without_index();
         if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
-            acts.note_publishers(&other.value, reader.names());
+            acts.record_publishers(&other.value, reader.names());
         }
         if matches!(&op.event, Event::Other(other) if other.f == "drained") {
             acts.drained = Some((op.index, op.time));
             break;
         }
-        // The names of a description's own requests say nothing about them.
+        // With a custom checker the user defines the requests, so their names mean nothing here, and they are skipped.
         if !matches!(op.process, Process::Client(_)) || reader.header().is_none_or(|header| header.checker.is_none()) {
-            acts.take(&op, reader.names());
+            acts.record(&op, reader.names());
         }
         if acts.all.len() > ACTS_MAX {
             return Ok(None);
         }
     }
-    // Some algorithms don't report what their nodes broadcast.
+    // Some algorithms don't report what their nodes broadcast. The clients' requests stand in for that.
     if !acts.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_))) {
         acts.all.extend(std::mem::take(&mut acts.requested).into_values());
         acts.all.sort_cold_by_key(|act| act.index);
     }
+
     acts.nodes = reader.names().iter().map(|(_, name)| name.to_owned()).collect();
     acts.roster = reader.header().map(Roster::of).unwrap_or_default();
     Ok(Some(acts))
@@ -199,7 +211,7 @@ impl Acts {
         self.all.iter().any(|act| (act.node, &act.what) == (node, what))
     }
 
-    /// Whether a node serves, and is not a spare that never joined.
+    /// Whether a node serves clients, and is not a spare that never joined.
     fn is_replica(&self, node: usize) -> bool {
         let has_joined = || self.faults.all().iter().any(|fault| fault.f == "join" && fault.node == Some(node));
         self.roster.nodes.get(node).is_none_or(|entry| !entry.is_backend && (!entry.is_out() || has_joined()))
@@ -210,8 +222,9 @@ impl Acts {
         self.is_replica(node) && !self.publishers.contains(&node)
     }
 
-    /// Notes the publishers. The first line shows those of logs, and `drained` those with adapters.
-    fn note_publishers(&mut self, value: &Value, names: &Names) {
+    /// Records the nodes that only send: those that the header gives no log pattern for deliveries, and those that the
+    /// `drained` op lists.
+    fn record_publishers(&mut self, value: &Value, names: &Names) {
         let logging_receivers = value["guarantees"]["logs"]["deliver"].as_array();
         let senders = value["senders_only"].as_array();
         for (node, name) in names.iter() {
@@ -224,30 +237,34 @@ impl Acts {
 
     /// Whether a node runs in the end.
     pub fn is_up(&self, node: usize) -> bool {
-        let lives = self.all.iter().rev().filter(|act| act.node == node);
-        !lives.take_while(|act| act.what != ActKind::Recovers).any(|act| matches!(act.what, ActKind::Crashes(_)))
+        let latest_first = self.all.iter().rev().filter(|act| act.node == node);
+        let mut since_restart = latest_first.take_while(|act| act.what != ActKind::Recovers);
+        !since_restart.any(|act| matches!(act.what, ActKind::Crashes(_)))
     }
 
-    fn take(&mut self, op: &Op, names: &Names) {
+    /// Adds the act of an op, if it has one.
+    fn record(&mut self, op: &Op, names: &Names) {
         if self.probes.have(op) || self.is_repeated(op) {
             return;
         }
-        self.faults.take(op, names);
+        self.faults.record(op, names);
+
         let done = match (&op.process, &op.event) {
-            (Process::Node(node), event) => self.by_node(*node, event).map(|what| (node.at(), what)),
+            (Process::Node(node), event) => self.node_act(*node, event).map(|what| (node.at(), what)),
             (Process::Client(client), event) => {
-                self.bar(*client, op, names);
-                self.by_client(op, event, names)
+                self.update_bars(*client, op, names);
+                self.client_act(op, event, names)
             }
             (Process::Nemesis, _) => None,
         };
         let Some((node, what)) = done else { return };
+        // Nodes are read until they agree, so the same reply in a row is drawn only once.
         let latest = self.all.iter().rev().find(|act| act.node == node);
         if matches!(&what, ActKind::Replied(note, alone) if note == alone) && latest.is_some_and(|act| act.what == what)
         {
-            // Nodes are read until they agree, which is one story.
             return;
         }
+        // A broadcast is drawn at the time of its request.
         let asked = if let ActKind::Broadcasts(message) = &what { self.requested.get(message) } else { None };
         let time = asked.map_or(op.time, |act| act.time);
         self.all.push(Act { index: op.index, time, node, what, more: String::new() });
@@ -261,13 +278,14 @@ impl Acts {
             Event::Other(other) if other.f == "charged" => other.value["pos"].as_u64().unwrap_or(u64::MAX),
             _ => return false,
         };
+
         let known = self.positions.entry(node.at()).or_default();
         let is_repeated = position <= *known;
         *known = position.max(*known);
         is_repeated
     }
 
-    fn by_node(&mut self, node: Node, event: &Event) -> Option<ActKind> {
+    fn node_act(&mut self, node: Node, event: &Event) -> Option<ActKind> {
         Some(match event {
             Event::Broadcast(message) => ActKind::Broadcasts(*message),
             Event::Deliver { message, .. } => ActKind::Delivers(*message),
@@ -277,41 +295,46 @@ impl Acts {
                 self.leaders.push(node.at());
                 ActKind::Leads(*term)
             }
-            Event::Other(other) => {
-                self.elections.take(node, other);
-                self.payments.charged(node, other);
-                match other.f.as_str() {
-                    "exit" => {
-                        self.leaders.retain(|leader| *leader != node.at());
-                        let status = other.value["status"].as_str().unwrap_or_default();
-                        ActKind::Crashes(if ProcessStatus::parse(status) == ProcessStatus::KILLED {
-                            String::new()
-                        } else {
-                            status.to_owned()
-                        })
-                    }
-                    "process-exit" => {
-                        self.leaders.retain(|leader| *leader != node.at() || other.value["steps_down"] != true);
-                        return None;
-                    }
-                    "charged" => ActKind::Charges,
-                    "term" if self.leaders.contains(&node.at()) => {
-                        self.leaders.retain(|leader| *leader != node.at());
-                        ActKind::StepsDown(other.value["term"].as_u64()?)
-                    }
-                    _ => return None,
-                }
-            }
+            Event::Other(other) => self.other_node_act(node, other)?,
             _ => return None,
         })
     }
 
-    fn by_client(&mut self, op: &Op, event: &Event, names: &Names) -> Option<(usize, ActKind)> {
-        let replied = |node: &Node, done: &str, alone: String| (node.at(), ActKind::Replied(done.to_owned(), alone));
+    /// The act for a node's op that the history's reader has no type for.
+    fn other_node_act(&mut self, node: Node, op: &Other) -> Option<ActKind> {
+        self.elections.take(node, op);
+        self.payments.charged(node, op);
+
+        match op.f.as_str() {
+            "exit" => {
+                self.remove_leader(node);
+                let status = op.value["status"].as_str().unwrap_or_default();
+                let was_killed = ProcessStatus::parse(status) == ProcessStatus::KILLED;
+                Some(ActKind::Crashes(if was_killed { String::new() } else { status.to_owned() }))
+            }
+            "process-exit" if op.value["steps_down"] == true => {
+                self.remove_leader(node);
+                None
+            }
+            "charged" => Some(ActKind::Charges),
+            "term" if self.leaders.contains(&node.at()) => {
+                self.remove_leader(node);
+                op.value["term"].as_u64().map(ActKind::StepsDown)
+            }
+            _ => None,
+        }
+    }
+
+    fn remove_leader(&mut self, node: Node) {
+        self.leaders.retain(|leader| *leader != node.at());
+    }
+
+    /// The act for a client's op, with the node that the client talked to.
+    fn client_act(&mut self, op: &Op, event: &Event, names: &Names) -> Option<(usize, ActKind)> {
         Some(match (event, op.kind) {
             (Event::Request { node, message }, Kind::Invoke) => {
-                let (what, more) = (ActKind::Broadcasts(*message), String::new());
-                let act = Act { index: op.index, time: op.time, node: node.at(), what, more };
+                let what = ActKind::Broadcasts(*message);
+                let act = Act { index: op.index, time: op.time, node: node.at(), what, more: String::new() };
                 self.requested.insert(*message, act);
                 return None;
             }
@@ -323,7 +346,7 @@ impl Acts {
             (Event::Read { node, .. }, Kind::Invoke) => (node.at(), ActKind::Asked("a client reads".to_owned())),
             (Event::Read { node, value, .. }, Kind::Ok) => {
                 let value = value_of(*value);
-                replied(node, &format!("the read returns {value}"), format!("a client reads {value}"))
+                (node.at(), ActKind::Replied(format!("the read returns {value}"), format!("a client reads {value}")))
             }
             (Event::Write { node, key, value }, Kind::Invoke) => {
                 self.registers.insert(*key);
@@ -331,23 +354,26 @@ impl Acts {
             }
             (Event::Write { node, value, .. }, Kind::Ok) => {
                 let value = value_of(*value);
-                replied(node, &format!("the write of {value} is done"), format!("a client writes {value}"))
+                (
+                    node.at(),
+                    ActKind::Replied(format!("the write of {value} is done"), format!("a client writes {value}")),
+                )
             }
             (Event::Cas { node, from, to, .. }, Kind::Ok) => {
                 let note = format!("a client changes {} to {}", value_of(*from), value_of(*to));
-                replied(node, &note, note.clone())
+                (node.at(), ActKind::plain_reply(note))
             }
             (Event::Other(other), kind) => {
                 self.payments.asked(kind, other);
                 let node = names.find(other.value.get("node")?.as_str()?)?.at();
-                (node, of_object(kind, other)?)
+                (node, object_act(kind, other)?)
             }
             _ => return None,
         })
     }
 
-    /// An operation on a register lasts from its request to its reply.
-    fn bar(&mut self, client: u32, op: &Op, names: &Names) {
+    /// Opens or closes the *bar* that shows an operation on a register, from its request to its reply.
+    fn update_bars(&mut self, client: u32, op: &Op, names: &Names) {
         let (node, what) = match &op.event {
             Event::Read { node, value, .. } if op.kind == Kind::Ok => (node, format!("read {}", value_of(*value))),
             Event::Read { node, .. } => (node, "read".to_owned()),
@@ -355,35 +381,38 @@ impl Acts {
             Event::Cas { node, from, to, .. } => (node, format!("cas {} to {}", value_of(*from), value_of(*to))),
             _ => return,
         };
+
         if op.kind == Kind::Invoke {
-            let (node, lines) = (names.name(*node).to_owned(), vec![op.index]);
+            let node = names.name(*node).to_owned();
+            let lines = vec![op.index];
             self.bars.push(Bar { client, node, what, begin_ns: op.time, end_ns: None, lines, is_wrong: false });
             return;
         }
+        // After an `info` the bar stays open, because the operation may still take effect.
         let open = self.bars.iter_mut().find(|bar| bar.client == client && bar.end_ns.is_none());
         if let (Kind::Ok | Kind::Fail, Some(bar)) = (op.kind, open) {
-            (bar.what, bar.end_ns) = (what, Some(op.time));
+            bar.what = what;
+            bar.end_ns = Some(op.time);
             bar.lines.push(op.index);
         }
     }
 }
 
-/// Requests to the payment service, to sets and to counters.
-fn of_object(kind: Kind, Other { f, value }: &Other) -> Option<ActKind> {
+/// The act for a request to the payment service, a set or a counter.
+fn object_act(kind: Kind, Other { f, value }: &Other) -> Option<ActKind> {
     let text = |key: &str| value.get(key).map(|value| clipped(&value.to_string(), VALUE_MAX)).unwrap_or_default();
-    let at_once = |note: String| ActKind::Replied(note.clone(), note);
-    let charged = |how: &str| {
-        let note = format!("the shop learns that charge {} {how}", text("charge"));
-        ActKind::Replied(note.clone(), note)
-    };
+    let charged = |how: &str| ActKind::plain_reply(format!("the shop learns that charge {} {how}", text("charge")));
+
     Some(match (f.as_str(), kind) {
         ("charge", Kind::Invoke) => ActKind::Asked(format!("the shop calls: charge {}", text("charge"))),
         ("charge", Kind::Ok) => charged("succeeded"),
         ("charge", Kind::Fail) => charged("failed"),
         ("charge", Kind::Info) => ActKind::Silent(format!("the shop gives up: did charge {} succeed?", text("charge"))),
-        ("add", Kind::Ok) if value.get("delta").is_some() => at_once(format!("a client adds {}", text("delta"))),
-        ("add", Kind::Ok) => at_once(format!("a client adds {}", text("element"))),
-        ("read", Kind::Ok) => at_once(format!("a client reads {}", text("value"))),
+        ("add", Kind::Ok) if value.get("delta").is_some() => {
+            ActKind::plain_reply(format!("a client adds {}", text("delta")))
+        }
+        ("add", Kind::Ok) => ActKind::plain_reply(format!("a client adds {}", text("element"))),
+        ("read", Kind::Ok) => ActKind::plain_reply(format!("a client reads {}", text("value"))),
         _ => return None,
     })
 }

@@ -1,15 +1,25 @@
-//! Which messages a figure shows: those that led to something, those that were lost, and those that say what a reader wants to know.
+//! Chooses and captions the messages in a *figure*: the space-time diagram of a whole short run, for teaching.
+//!
+//! Even a short run has too many *frames* (network messages). A figure shows those that caused an *act* (a drawn event,
+//! such as a delivery or a reply), and those losses and arrivals that explain the algorithm.
+//!
+//! A frame's key, such as `vote/3`, names a *step* of its protocol. A known step has a [`Phrase`] with its captions and
+//! its [`Prominence`]. A frame without one carries a broadcast message, its *payload*. Some steps have special rules:
+//!
+//! - registers: `put` sends a value, `stored` acknowledges it, and `have` answers a query for the latest value;
+//! - total order: `stamp` announces a Lamport timestamp, and `submit` and `propose` ask to have a message ordered;
+//! - consensus: `vote` and `appended` are Raft's replies, and `1b` and `2a` are Paxos's promise and proposal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::frames::TracedFrame;
 use super::acts::{Act, ActKind, Acts};
-use super::phrases::{CANDIDACIES, FrameSubject, KeyMeaning, Prominence};
+use super::phrases::{CANDIDACIES, FrameSubject, KeyMeaning, Phrase, Prominence};
 use super::stamps::Stamps;
 
 /// On real processes an act is reported at most this long after the message that caused it arrived, ns.
 const LAG_NS: u64 = 20_000_000;
-/// Replies are sent so soon, ns.
+/// Events within this time of each other count as one reaction, in ns.
 const SOON_NS: u64 = 1_000_000;
 
 /// A message in the drawing.
@@ -17,41 +27,47 @@ const SOON_NS: u64 = 1_000_000;
 pub struct DrawnMessage {
     /// The first copy that is drawn.
     pub frame: TracedFrame,
-    /// What it led to, as a position in [`Acts::all`].
+    /// The act that the frame caused, as a position in [`Acts::all`].
     pub act: Option<usize>,
-    /// The broadcast message that it carries.
+    /// The broadcast message that the frame carries.
     pub carries: Option<u64>,
-    /// What it says.
+    /// The caption. One that begins with a comma continues the note of the act.
     pub note: String,
 }
 
 /// Frames with what they are about.
 pub type DescribedFrame = (TracedFrame, FrameSubject);
-/// A message and its repetitions: key, from, to.
-type Copy = (String, usize, usize);
+/// What a frame shares with its retransmissions: key, sender and receiver.
+type Identity = (String, usize, usize);
 
 /// Adds the moments at which a node asks to lead though nobody has asked it: it has waited for a leader in vain.
 pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
-    let term = |content: &FrameSubject| {
-        content.phrase.filter(|phrase| CANDIDACIES.contains(&phrase.step)).map(|_| content.term)
-    };
     for (frame, content) in frames {
-        let is_asked = |(other, of): &DescribedFrame| {
-            other.to == frame.from && other.arrived.is_some_and(|time| time <= frame.sent) && term(of) >= term(content)
-        };
-        if term(content).is_none() || frames.iter().any(is_asked) {
+        let Some(term) = candidacy_term(content) else { continue };
+        let mut received = frames
+            .iter()
+            .filter(|(other, _)| other.to == frame.from && other.arrived.is_some_and(|time| time <= frame.sent));
+        if received.any(|(_, subject)| candidacy_term(subject) >= Some(term)) {
             continue;
         }
+
+        // A candidate asks several nodes, perhaps repeatedly, which is drawn as one timeout.
         let at = acts.all.partition_point(|act| act.time <= frame.sent);
         let latest = acts.all[..at].iter().rev().find(|act| act.node == frame.from);
         if latest.is_none_or(|act| act.what != ActKind::TimesOut) {
-            let (index, more) = (acts.all[..at].last().map_or(0, |act| act.index), String::new());
+            let index = acts.all[..at].last().map_or(0, |act| act.index);
+            let more = String::new();
             acts.all.insert(at, Act { index, time: frame.sent, node: frame.from, what: ActKind::TimesOut, more });
         }
     }
 }
 
-/// Chooses from this many of a run's first frames, oldest first. `wanted` are steps to show in any case.
+/// The term that the sender of a frame asks to lead, if it does.
+fn candidacy_term(content: &FrameSubject) -> Option<u64> {
+    CANDIDACIES.contains(&content.phrase?.step).then_some(content.term)
+}
+
+/// Chooses among the first `drawn_count` of the frames, which are oldest first. `wanted` are steps to show in any case.
 pub fn choose(
     acts: &Acts,
     frames: &[DescribedFrame],
@@ -62,80 +78,95 @@ pub fn choose(
     let causes = causes(acts, frames);
     let known = first_seen(acts, frames);
     let mut choice = Choice { acts, frames, stamps, wanted, known, arrived: BTreeSet::new(), lost: BTreeSet::new() };
+
     let mut sent: Vec<DrawnMessage> = Vec::new();
     for (at, (frame, content)) in frames[..drawn_count].iter().enumerate() {
         let act = causes.get(&at).copied();
-        if act.is_none() && !choice.takes(frame, content) {
+        if act.is_none() && !choice.is_worth_drawing(frame, content) {
             continue;
         }
-        let copy = copy(frame, content);
+
+        let id = identity(frame, content);
         // The first row of a lost message covers all its copies.
-        if frame.arrived.is_none() && choice.lost.contains(&copy) {
+        if frame.arrived.is_none() && choice.lost.contains(&id) {
             continue;
         }
-        let is_lost = |(other, of): &&DescribedFrame| other.arrived.is_none() && self::copy(other, of) == copy;
-        let losses = frames.iter().filter(is_lost).count();
+        let lost = frames.iter().filter(|(other, _)| other.arrived.is_none());
+        let losses = lost.filter(|(other, subject)| identity(other, subject) == id).count();
         let note = choice.note(frame, content, act, losses);
         if frame.arrived.is_some() {
-            choice.arrived.insert(copy)
+            choice.arrived.insert(id);
         } else {
-            choice.lost.insert(copy)
-        };
+            choice.lost.insert(id);
+        }
         sent.push(DrawnMessage { frame: frame.clone(), act, carries: content.payload(), note });
     }
     sent
 }
 
-/// Lost entries of a log are sent again together with later ones.
-fn copy(frame: &TracedFrame, content: &FrameSubject) -> Copy {
+/// The identity of a frame. All lost log entries on a link share one, since they are sent again with later entries.
+fn identity(frame: &TracedFrame, content: &FrameSubject) -> Identity {
     let step = content.phrase.filter(|phrase| phrase.about == KeyMeaning::Entry && frame.arrived.is_none());
     (step.map_or_else(|| frame.key.clone(), |phrase| phrase.step.to_owned()), frame.from, frame.to)
 }
 
-/// Whether the run was in virtual time, where nothing lies between a message and what it leads to, or what leads to it.
+/// Whether the run was in virtual time, which shows in an act at the very time at which its node sent or got a frame.
 pub fn is_exact(acts: &Acts, frames: &[DescribedFrame]) -> bool {
-    // Timeouts are known from messages alone.
+    // Timeouts prove nothing, because their times were taken from frames.
     acts.all.iter().filter(|act| act.what != ActKind::TimesOut).any(|Act { node, time, .. }| {
-        let at_once = |frame: &TracedFrame| {
-            (frame.to, frame.arrived) == (*node, Some(*time)) || (frame.from, frame.sent) == (*node, *time)
-        };
-        frames.iter().any(|(frame, _)| at_once(frame))
+        frames.iter().any(|(frame, _)| {
+            frame.to == *node && frame.arrived == Some(*time) || frame.from == *node && frame.sent == *time
+        })
     })
 }
 
-/// The frame that led to each act that a message can have caused: frame to act.
+/// Maps the position of each frame that caused an act to the position of that act.
 fn causes(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<usize, usize> {
     let mut causes = BTreeMap::new();
     let lag = if is_exact(acts, frames) { 0 } else { LAG_NS };
     for (at, act) in acts.all.iter().enumerate().filter(|(_, act)| act.what.is_caused()) {
         let earlier = acts.all[..at].iter().rev().find(|earlier| earlier.node == act.node);
-        // Most nodes deliver their own messages in the same step, which takes a moment on real processes.
-        let is_same_step = |earlier: &Act| earlier.time == act.time || earlier.index + 1 == act.index;
-        if earlier.is_some_and(|earlier| is_same_step(earlier) && earlier.what.is_delivered_by(&act.what)) {
+        // Most nodes deliver their own broadcast at once, without a frame. On real processes that takes a moment.
+        if let Some(earlier) = earlier
+            && earlier.what.is_delivered_by(&act.what)
+            && (earlier.time == act.time || earlier.index + 1 == act.index)
+        {
             continue;
         }
-        let before = earlier.map_or(0, |earlier| earlier.time);
-        let near = |frame: &TracedFrame| frame.arrived.is_some_and(|time| time <= act.time && act.time - time <= lag);
-        let here = frames
-            .iter()
-            .enumerate()
-            .filter(|(place, (frame, _))| frame.to == act.node && near(frame) && !causes.contains_key(place));
-        let brings =
-            |content: &FrameSubject| content.message.is_some_and(|message| act.what == ActKind::Delivers(message));
-        let own = here.clone().find(|(_, (_, content))| brings(content) && content.payload().is_some());
-        // It never waits for another copy of itself.
-        let is_copy = |content: &FrameSubject| brings(content) && content.payload().is_some();
-        let latest = here.filter(|(_, (frame, content))| frame.arrived >= Some(before) && !is_copy(content));
-        let latest = latest.max_by_key(|(_, (frame, content))| (frame.arrived, brings(content)));
-        // If others came long after the message itself, it waited for them.
-        let waited = |(_, (own, _)): &(usize, &DescribedFrame)| {
-            latest.is_some_and(|(_, (last, _))| last.arrived > own.arrived.map(|arrived| arrived + SOON_NS))
-        };
-        if let Some((place, _)) = own.filter(|own| !waited(own)).or(latest) {
+
+        // The candidates arrived just before the act, and have not caused another.
+        let candidates = frames.iter().enumerate().filter(|(place, (frame, _))| {
+            let is_recent = frame.arrived.is_some_and(|time| time <= act.time && act.time - time <= lag);
+            frame.to == act.node && is_recent && !causes.contains_key(place)
+        });
+        if let Some(place) = likeliest_cause(act, earlier.map_or(0, |earlier| earlier.time), candidates) {
             causes.insert(place, at);
         }
     }
     causes
+}
+
+/// The position of the candidate that caused an act. `previous_ns` is the time of the node's previous act.
+fn likeliest_cause<'a>(
+    act: &Act,
+    previous_ns: u64,
+    candidates: impl Iterator<Item = (usize, &'a DescribedFrame)> + Clone,
+) -> Option<usize> {
+    let is_delivered = |message: Option<u64>| message.is_some_and(|message| act.what == ActKind::Delivers(message));
+    let carrier = candidates.clone().find(|(_, (_, content))| is_delivered(content.payload()));
+
+    // A delivery never waits for another copy of its own message, so those don't count as the latest frame.
+    let others = candidates
+        .filter(|(_, (frame, content))| frame.arrived >= Some(previous_ns) && !is_delivered(content.payload()));
+    let latest = others.max_by_key(|(_, (frame, content))| (frame.arrived, is_delivered(content.message)));
+
+    // If another frame came long after the message itself, the delivery waited for that one.
+    if let (Some((_, (first, _))), Some((place, (last, _)))) = (carrier, latest)
+        && last.arrived > first.arrived.map(|arrived| arrived + SOON_NS)
+    {
+        return Some(place);
+    }
+    carrier.or(latest).map(|(place, _)| place)
 }
 
 /// When each node first had each message.
@@ -145,6 +176,7 @@ fn first_seen(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<(usize, u64), 
         _ => None,
     });
     let arrived = frames.iter().filter_map(|(frame, content)| Some(((frame.to, content.payload()?), frame.arrived?)));
+
     let mut first = BTreeMap::new();
     for (place, time) in had.chain(arrived) {
         let known = first.entry(place).or_insert(time);
@@ -157,24 +189,32 @@ fn first_seen(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<(usize, u64), 
 struct Choice<'a> {
     acts: &'a Acts,
     frames: &'a [DescribedFrame],
+    /// The logical timestamp that each frame `carried`, and the one that it `met` at its receiver.
     stamps: &'a Stamps,
     wanted: &'a [&'a str],
+    /// When each node first had each message, in ns.
     known: BTreeMap<(usize, u64), u64>,
-    arrived: BTreeSet<Copy>,
-    lost: BTreeSet<Copy>,
+    /// The chosen frames that arrived.
+    arrived: BTreeSet<Identity>,
+    /// The chosen frames that were lost.
+    lost: BTreeSet<Identity>,
 }
 
 impl Choice<'_> {
     /// Whether to draw a frame that led to nothing.
-    fn takes(&self, frame: &TracedFrame, content: &FrameSubject) -> bool {
-        let is_new = !self.arrived.contains(&copy(frame, content));
+    fn is_worth_drawing(&self, frame: &TracedFrame, content: &FrameSubject) -> bool {
+        let is_new = !self.arrived.contains(&identity(frame, content));
         let Some(phrase) = content.phrase else {
-            let Some(message) = content.message.filter(|_| frame.fate != "down") else { return false };
+            // A payload is drawn until its receiver has the message, unless the receiver is down.
+            if frame.fate == "down" {
+                return false;
+            }
+            let Some(message) = content.message else { return false };
             let first = self.known.get(&(frame.to, message)).copied().unwrap_or(u64::MAX);
             let is_wanted = self.wanted.iter().any(|step| frame.key.starts_with(step));
             return is_new && (is_wanted || frame.arrived.unwrap_or(frame.sent) <= first);
         };
-        // The first entry of a term is empty.
+        // A log entry from before any broadcast is the empty one with which a term begins.
         let is_empty =
             phrase.about == KeyMeaning::Entry && self.acts.all.iter().all(|act| !act.is_broadcast_by(frame.sent));
         match phrase.shown {
@@ -186,14 +226,16 @@ impl Choice<'_> {
             Prominence::Once if matches!(phrase.step, "have" | "stored") => {
                 is_new && self.is_awaited(frame, phrase.step)
             }
-            Prominence::Once if phrase.step == "put" && frame.arrived.is_some() => is_new && self.matters(frame),
+            Prominence::Once if phrase.step == "put" && frame.arrived.is_some() => {
+                is_new && self.arrives_in_time(frame)
+            }
             Prominence::Once if phrase.step == "stamp" => is_new && self.is_waiting(frame.to, frame.arrived),
             Prominence::Once => is_new,
             Prominence::Always => true,
         }
     }
 
-    /// Whether a request still waits for answers. A write first asks for the latest timestamp, which is not worth a row.
+    /// Whether a client's request still waits for this answer. A write's query for the latest timestamp is left out.
     fn is_awaited(&self, frame: &TracedFrame, step: &str) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
         let is_open = matches!(self.latest(frame.to, time), Some(ActKind::Asked(_)));
@@ -202,28 +244,27 @@ impl Choice<'_> {
 
     /// Whether an entry of a log, or a later one, has reached a quorum, though not with this frame.
     fn has_quorum(&self, frame: &TracedFrame, entry: &FrameSubject) -> bool {
-        let reached = self.frames.iter().filter(|(other, of)| {
+        let reached = self.frames.iter().filter(|(other, subject)| {
             let is_soon = other.arrived.is_some() && other.sent <= frame.sent + SOON_NS;
-            is_soon && other.from == frame.from && of.is_proposal() && (of.term, of.last) >= (entry.term, entry.last)
+            let covers_entry = subject.is_proposal() && (subject.term, subject.last) >= (entry.term, entry.last);
+            is_soon && other.from == frame.from && covers_entry
         });
         let nodes: BTreeSet<usize> = reached.map(|(other, _)| other.to).collect();
+        // The sender itself completes the majority.
         nodes.len() >= self.acts.nodes.len() / 2
     }
 
     /// Whether a value arrives while its request is open, if requests wait for a quorum.
-    fn matters(&self, frame: &TracedFrame) -> bool {
+    fn arrives_in_time(&self, frame: &TracedFrame) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
         !self.stamps.of_quorum || matches!(self.latest(frame.from, time), Some(ActKind::Asked(_)))
     }
 
     /// Whether a node has a message by then that it has not delivered.
     fn is_waiting(&self, node: usize, time: Option<u64>) -> bool {
-        let is_delivered = |message: u64| {
-            let mut here = self.acts.all.iter().filter(|act| act.node == node && Some(act.time) <= time);
-            here.any(|act| act.what == ActKind::Delivers(message))
-        };
-        let had = self.known.iter().filter(|((at, _), first)| *at == node && Some(**first) <= time);
-        had.into_iter().any(|((_, message), _)| !is_delivered(*message))
+        let mut received = self.known.iter().filter(|((at, _), first)| *at == node && Some(**first) <= time);
+        let acts = self.acts.all.iter().filter(|act| act.node == node && Some(act.time) <= time);
+        received.any(|((_, message), _)| acts.clone().all(|act| act.what != ActKind::Delivers(*message)))
     }
 
     fn is_reading(&self, node: usize, time: u64) -> bool {
@@ -236,70 +277,94 @@ impl Choice<'_> {
         before.map(|act| &act.what)
     }
 
-    /// Whether the sender has just done something that is drawn.
+    /// Whether a frame acknowledges log entries right after an act of its sender.
     fn is_reply(&self, frame: &TracedFrame) -> bool {
         let just = |time: u64| time <= frame.sent && frame.sent - time < SOON_NS;
         frame.key.starts_with("appended") && self.acts.all.iter().any(|act| act.node == frame.from && just(act.time))
     }
 
+    /// The caption of a frame that caused `act`, if any, and whose copies were lost `losses` times.
     fn note(&self, frame: &TracedFrame, content: &FrameSubject, act: Option<usize>, losses: usize) -> String {
-        let late = if matches!(frame.fate.as_str(), "delayed" | "held") { ", late" } else { "" };
         let times = if losses > 1 { format!(", {losses} times") } else { String::new() };
-        let (copy, message) = (copy(frame, content), content.message.unwrap_or_default());
-        let again = self.arrived.contains(&copy);
-        let node = |node: usize| self.acts.nodes[node].as_str();
-        let Some(phrase) = content.phrase else {
-            let name = if self.acts.is_about_messages() { format!("m{message}") } else { "an update".to_owned() };
-            return match (frame.arrived, act) {
-                (None, _) => format!("{name} is lost{times}"),
-                (Some(_), Some(act)) if self.acts.all[act].what != ActKind::Delivers(message) => String::new(),
-                (Some(_), Some(_)) if again => ", again".to_owned(),
-                (Some(_), Some(_)) if self.lost.contains(&copy) => format!(", sent again{late}"),
-                (Some(_), Some(_)) => late.to_owned(),
-                (arrived, None) if self.known.get(&(frame.to, message)).copied() < arrived => {
-                    format!("{} has {name} already", node(frame.to))
-                }
-                (Some(_), None) => format!("{name} arrives{late}{}", self.waits(frame, message)),
-            };
-        };
-        let stamp = self.stamps.carried.get(&frame.key);
-        let filled = |text: &str| {
-            let text = text.replace("{from}", node(frame.from)).replace("{to}", node(frame.to));
-            text.replace("{m}", &message.to_string()).replace("{t}", &content.term.to_string())
-        };
-        match frame.arrived {
-            None => format!("{}{times}", filled(phrase.lost)),
-            Some(_)
-                if matches!(phrase.shown, Prominence::Silently | Prominence::IfLost)
-                    && !self.wanted.contains(&phrase.step) =>
-            {
-                String::new()
-            }
-            Some(_) if again && phrase.step == "propose" => String::new(),
-            Some(_) if phrase.step == "vote" && self.refuses(frame, content.term) => "\"No, I have voted.\"".to_owned(),
-            Some(_) if phrase.step == "1b" && self.has_accepted(frame.from) => {
-                "\"I promise. I have accepted this value.\"".to_owned()
-            }
-            Some(_) if phrase.step == "put" && self.is_reading(frame.from, frame.sent) => {
-                format!("{} writes the value back to {}", node(frame.from), node(frame.to))
-            }
-            Some(_) if phrase.step == "stamp" && stamp.is_some() => {
-                format!("timestamp {} of {}", stamp.map_or(0, |(time, _)| *time), node(frame.from))
-            }
-            Some(_) if phrase.step == "put" && stamp.is_some() => {
-                format!("{}{}", filled(phrase.arrives), self.wins(frame))
-            }
-            Some(_) if phrase.step == "submit" && act.is_none() => {
-                format!("{}{late}{}", filled(phrase.arrives), self.waits(frame, message))
-            }
-            Some(_) if again && phrase.shown == Prominence::Always => format!("{} again", filled(phrase.arrives)),
-            Some(_) => format!("{}{late}", filled(phrase.arrives)),
+        match (frame.arrived, content.phrase) {
+            (None, None) => format!("{} is lost{times}", self.payload_name(content)),
+            (None, Some(phrase)) => format!("{}{times}", self.fill_in(phrase.lost, frame, content)),
+            (Some(_), None) => self.payload_note(frame, content, act),
+            (Some(_), Some(phrase)) => self.protocol_note(frame, content, phrase, act),
         }
     }
 
-    /// Whether a value replaces the one that its receiver has, by their timestamps.
-    fn wins(&self, frame: &TracedFrame) -> String {
-        let (new, old) = (self.stamps.carried[&frame.key], self.stamps.met[&(frame.key.clone(), frame.to)]);
+    fn payload_name(&self, content: &FrameSubject) -> String {
+        let message = content.message.unwrap_or_default();
+        if self.acts.is_about_messages() { format!("m{message}") } else { "an update".to_owned() }
+    }
+
+    /// The caption of a payload that arrived.
+    fn payload_note(&self, frame: &TracedFrame, content: &FrameSubject, act: Option<usize>) -> String {
+        let id = identity(frame, content);
+        let message = content.message.unwrap_or_default();
+        let name = self.payload_name(content);
+        let late = late_suffix(frame);
+
+        match act {
+            Some(act) if self.acts.all[act].what != ActKind::Delivers(message) => String::new(),
+            Some(_) if self.arrived.contains(&id) => ", again".to_owned(),
+            Some(_) if self.lost.contains(&id) => format!(", sent again{late}"),
+            Some(_) => late.to_owned(),
+            None if self.known.get(&(frame.to, message)).copied() < frame.arrived => {
+                format!("{} has {name} already", self.acts.nodes[frame.to])
+            }
+            None => format!("{name} arrives{late}{}", self.hold_back_suffix(frame, message)),
+        }
+    }
+
+    /// The caption of a step of a protocol that arrived.
+    fn protocol_note(
+        &self,
+        frame: &TracedFrame,
+        content: &FrameSubject,
+        phrase: &Phrase,
+        act: Option<usize>,
+    ) -> String {
+        if matches!(phrase.shown, Prominence::Silently | Prominence::IfLost) && !self.wanted.contains(&phrase.step) {
+            return String::new();
+        }
+
+        let nodes = &self.acts.nodes;
+        let again = self.arrived.contains(&identity(frame, content));
+        let usual = self.fill_in(phrase.arrives, frame, content);
+        let late = late_suffix(frame);
+
+        match (phrase.step, self.stamps.carried.get(&frame.key)) {
+            ("propose", _) if again => String::new(),
+            ("vote", _) if self.refuses(frame, content.term) => "\"No, I have voted.\"".to_owned(),
+            ("1b", _) if self.has_accepted(frame.from) => "\"I promise. I have accepted this value.\"".to_owned(),
+            ("put", _) if self.is_reading(frame.from, frame.sent) => {
+                format!("{} writes the value back to {}", nodes[frame.from], nodes[frame.to])
+            }
+            ("put", Some(_)) => usual + &self.overwrite_suffix(frame),
+            ("stamp", Some((time, _))) => format!("timestamp {time} of {}", nodes[frame.from]),
+            ("submit", _) if act.is_none() => {
+                usual + late + self.hold_back_suffix(frame, content.message.unwrap_or_default())
+            }
+            _ if again && phrase.shown == Prominence::Always => format!("{usual} again"),
+            _ => usual + late,
+        }
+    }
+
+    /// Replaces the placeholders in a caption.
+    fn fill_in(&self, template: &str, frame: &TracedFrame, content: &FrameSubject) -> String {
+        template
+            .replace("{from}", &self.acts.nodes[frame.from])
+            .replace("{to}", &self.acts.nodes[frame.to])
+            .replace("{m}", &content.message.unwrap_or_default().to_string())
+            .replace("{t}", &content.term.to_string())
+    }
+
+    /// Says whether a value replaces the one that its receiver has, by their timestamps; empty if it has none.
+    fn overwrite_suffix(&self, frame: &TracedFrame) -> String {
+        let new = self.stamps.carried[&frame.key];
+        let old = self.stamps.met[&(frame.key.clone(), frame.to)];
         let text = |stamp| self.acts.stamp(stamp);
         match old {
             (0, _) => String::new(),
@@ -309,7 +374,7 @@ impl Choice<'_> {
     }
 
     /// What becomes of a message that a node doesn't deliver at once.
-    fn waits(&self, frame: &TracedFrame, message: u64) -> &'static str {
+    fn hold_back_suffix(&self, frame: &TracedFrame, message: u64) -> &'static str {
         let delivery =
             self.acts.all.iter().find(|act| (act.node, &act.what) == (frame.to, &ActKind::Delivers(message)));
         match delivery.map(|act| Some(act.time) <= frame.arrived) {
@@ -329,4 +394,8 @@ impl Choice<'_> {
     fn refuses(&self, frame: &TracedFrame, term: u64) -> bool {
         self.acts.elections.vote(frame.from, term).is_some_and(|candidate| candidate != self.acts.nodes[frame.to])
     }
+}
+
+fn late_suffix(frame: &TracedFrame) -> &'static str {
+    if matches!(frame.fate.as_str(), "delayed" | "held") { ", late" } else { "" }
 }

@@ -1,4 +1,8 @@
-//! From what happened to rows, arrows and spans.
+//! Lays out a *figure*: the space-time diagram of a whole short run, with a *lane* for each node.
+//!
+//! Each *act* (something that a node or client did) gets a *row*, as do the beginnings and ends of faults. Each chosen
+//! message becomes an arrow, which ends at the act that it caused, or else in a row of its own. Its *frame* has its
+//! times and nodes from the trace. A *span* covers the rows during which a fault lasts or a node is down.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +15,7 @@ use super::messages::DrawnMessage;
 use crate::host::sort::SortCold;
 use crate::host::text::listed;
 
-/// An answer leaves so soon, ns.
+/// A message that leaves within this time after a broadcast was sent by that broadcast, in ns.
 const SOON_NS: u64 = 1_000_000;
 
 /// The source of a row.
@@ -19,33 +23,45 @@ const SOON_NS: u64 = 1_000_000;
 enum Origin {
     /// An act, as a position in [`Acts::all`].
     Act(usize),
-    /// A message that arrives without being followed by an act, or is lost, as a position in the choice.
+    /// A message that is lost or causes no act, as a position among the chosen messages.
     Sent(usize),
+    /// The beginning of the fault at this position.
     Begin(usize),
+    /// The end of the fault at this position.
     End(usize),
     /// What is missing in the end.
     Close,
 }
 
-/// A row in its place.
+/// The order of rows that have the same time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum TieBreak {
+    Event,
+    Loss,
+    Crash,
+    Close,
+}
+
+/// A row, with what is needed to sort it and to attach arrows.
 struct Entry {
     origin: Origin,
-    /// The time, and the order of what happened at the same time.
-    place: (u64, u8, u64),
-    /// The nodes with something to see.
+    /// Orders the rows of equal time. The number is usually a line of the history.
+    order: (TieBreak, u64),
+    /// The nodes at which something happens in this row.
     nodes: Vec<usize>,
     row: Row,
 }
 
-/// The rows of a run, with its messages and faults.
+/// The diagram of a run with the chosen messages. `lost` is the proof of a violated property, if there is one.
 pub fn diagram(acts: &Acts, sent: &[DrawnMessage], lost: Option<&Witness>) -> Diagram {
     let mut entries = Vec::new();
     add_acts(acts, sent, &mut entries);
     add_messages(sent, &mut entries);
     add_faults(acts, &mut entries);
-    entries.extend(close(acts, lost));
-    entries.sort_cold_by_key(|entry| entry.place);
-    let arrows = sent.iter().enumerate().filter_map(|(at, _)| arrow(acts, sent, at, &entries)).collect();
+    entries.extend(closing_row(acts, lost));
+    entries.sort_cold_by_key(|entry| (entry.row.time, entry.order));
+
+    let arrows = (0..sent.len()).filter_map(|at| arrow(acts, sent, at, &entries)).collect();
     let spans = spans(acts, &entries);
     let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.role(at, name)).collect();
     let rows = entries.into_iter().map(|entry| entry.row).collect();
@@ -55,20 +71,26 @@ pub fn diagram(acts: &Acts, sent: &[DrawnMessage], lost: Option<&Witness>) -> Di
 
 fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
     let mut latest = vec![0; acts.nodes.len()];
-    let mut rank = (0, 0);
+    let mut previous_time = 0;
+    let mut tie_break = TieBreak::Event;
     for (at, act) in acts.all.iter().enumerate() {
         let cause = sent.iter().find(|sent| sent.act == Some(at));
         let Some(note) = note(acts, at, cause, sent) else { continue };
-        // A node reports what it did a little later than the message arrived.
+        // A node reports an act a little after its cause arrived. Use the arrival, but keep the node's acts in order.
         let begun = cause.and_then(|cause| cause.frame.arrived).unwrap_or(act.time);
         let time = begun.max(latest[act.node]);
         latest[act.node] = time;
         // Simultaneous events after a crash stay behind it.
-        let own = if matches!(act.what, ActKind::Crashes(_)) { 2 } else { 0 };
-        rank = if time == rank.0 { (time, own.max(rank.1)) } else { (time, own) };
+        if matches!(act.what, ActKind::Crashes(_)) {
+            tie_break = TieBreak::Crash;
+        } else if time != previous_time {
+            tie_break = TieBreak::Event;
+        }
+        previous_time = time;
+
         let mark = Mark { lane: act.node, sort: act.what.sort(), label: act.what.label() };
         let row = Row { time, marks: vec![mark], note, ..Row::default() };
-        entries.push(Entry { origin: Origin::Act(at), place: (time, rank.1, act.index), nodes: vec![act.node], row });
+        entries.push(Entry { origin: Origin::Act(at), order: (tie_break, act.index), nodes: vec![act.node], row });
     }
 }
 
@@ -83,11 +105,17 @@ fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessa
         }
         what => what.note(&acts.nodes[act.node]) + more,
     };
-    let quorum = cause.filter(|_| matches!(act.what, ActKind::Replied(..))).map(|cause| quorum(acts, cause, sent));
-    if let Some(quorum) = quorum.filter(|quorum| !quorum.is_empty()) {
-        return Some(format!("{quorum} are a quorum: {own}"));
+    let Some(cause) = cause else { return Some(own) };
+
+    if matches!(act.what, ActKind::Replied(..)) {
+        let quorum = quorum(acts, cause, sent);
+        if !quorum.is_empty() {
+            return Some(format!("{quorum} are a quorum: {own}"));
+        }
     }
-    Some(match cause.map(|cause| cause.note.as_str()).unwrap_or_default() {
+
+    // The caption of the cause is a clause to append, a quotation, or a statement of its own.
+    Some(match cause.note.as_str() {
         "" => own,
         more if more.starts_with(',') => format!("{own}{more}"),
         before if before.ends_with('"') => format!("{before} {own}"),
@@ -97,10 +125,12 @@ fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessa
 
 /// The nodes whose answers a reply needed, if it needed some; `n1 and n2`.
 fn quorum(acts: &Acts, cause: &DrawnMessage, sent: &[DrawnMessage]) -> String {
+    // Only the answers of a register's replicas, to a query or to a write, form a quorum.
     let step = cause.frame.key.split('/').next();
     if !matches!(step, Some("have" | "stored")) {
         return String::new();
     }
+
     let answered = sent.iter().filter(|sent| {
         (&sent.frame.key, sent.frame.to) == (&cause.frame.key, cause.frame.to)
             && sent.frame.arrived.is_some_and(|time| Some(time) <= cause.frame.arrived)
@@ -112,9 +142,7 @@ fn quorum(acts: &Acts, cause: &DrawnMessage, sent: &[DrawnMessage]) -> String {
 
 /// The request that a reply belongs to.
 fn asked_for(acts: &Acts, reply: usize) -> Option<usize> {
-    let here =
-        |at: &usize| acts.all[*at].node == acts.all[reply].node && matches!(acts.all[*at].what, ActKind::Asked(_));
-    (0..reply).rev().find(here)
+    acts.all[..reply].iter().rposition(|act| act.node == acts.all[reply].node && matches!(act.what, ActKind::Asked(_)))
 }
 
 /// Whether nothing is drawn between a request and its reply.
@@ -122,6 +150,7 @@ fn replied_at_once(acts: &Acts, asked: usize, sent: &[DrawnMessage]) -> bool {
     let Act { node, time: from, .. } = acts.all[asked];
     let later = acts.all[asked + 1..].iter().find(|act| act.node == node && matches!(act.what, ActKind::Replied(..)));
     let Some(to) = later.map(|act| act.time) else { return false };
+
     from == to
         || !sent.iter().any(|sent| {
             let time = if sent.frame.to == node { sent.frame.arrived } else { Some(sent.frame.sent) };
@@ -129,43 +158,53 @@ fn replied_at_once(acts: &Acts, asked: usize, sent: &[DrawnMessage]) -> bool {
         })
 }
 
+/// Adds a row for each message that caused no act.
 fn add_messages(sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
     for (at, DrawnMessage { frame, note, .. }) in sent.iter().enumerate().filter(|(_, sent)| sent.act.is_none()) {
-        let (place, nodes) = match frame.arrived {
-            Some(time) => ((time, 0, 0), vec![frame.to]),
-            None => ((frame.sent, 1, at as u64), Vec::new()),
+        let (order, nodes) = match frame.arrived {
+            Some(_) => ((TieBreak::Event, 0), vec![frame.to]),
+            None => ((TieBreak::Loss, at as u64), Vec::new()),
         };
-        let row = Row { time: place.0, note: note.clone(), ..Row::default() };
-        entries.push(Entry { origin: Origin::Sent(at), place, nodes, row });
+        let row = Row { time: frame.arrived.unwrap_or(frame.sent), note: note.clone(), ..Row::default() };
+        entries.push(Entry { origin: Origin::Sent(at), order, nodes, row });
     }
 }
 
+/// Adds the beginnings and ends of faults, up to the last row so far.
 fn add_faults(acts: &Acts, entries: &mut Vec<Entry>) {
-    let last = entries.iter().map(|entry| entry.place.0).max().unwrap_or(0);
-    let shown = acts
-        .faults
-        .all()
-        .iter()
-        .enumerate()
-        .filter(|(_, fault)| fault.node.is_none() || fault.pauses() || fault.label().is_some());
-    for (at, fault) in shown.filter(|(_, fault)| fault.f != "bites" && fault.began.1 <= last) {
-        let (begins, ends) = words(fault, &acts.nodes);
-        let mut add = |origin, (index, time): (u64, u64), note: String| {
-            let row = Row { time, note, ..Row::default() };
-            entries.push(Entry { origin, place: (time, 0, index), nodes: Vec::new(), row });
-        };
-        add(Origin::Begin(at), fault.began, begins);
-        if let Some(ended) = fault.ended.filter(|(_, time)| *time <= last && !fault.is_change) {
-            add(Origin::End(at), ended, ends.to_owned());
+    let last = entries.iter().map(|entry| entry.row.time).max().unwrap_or(0);
+    for (at, fault) in acts.faults.all().iter().enumerate() {
+        if !needs_rows(fault) || fault.begin_ns() > last {
+            continue;
+        }
+
+        let (begin_note, end_note) = fault_notes(fault, &acts.nodes);
+        entries.push(fault_entry(Origin::Begin(at), fault.began, begin_note));
+        // A change of members or versions is permanent, so it has no end to show.
+        if !fault.is_change
+            && let Some(ended) = fault.ended.filter(|(_, time)| *time <= last)
+        {
+            entries.push(fault_entry(Origin::End(at), ended, end_note.to_owned()));
         }
     }
 }
 
-/// What a fault does, and its end.
-fn words(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
+/// Whether a fault gets rows: link faults, pauses, and those with a label, which hit one process or change members or
+/// versions. A kill shows as a crash, and `bites`, a list of rules for single frames, shows in the arrows.
+fn needs_rows(fault: &FaultSpan) -> bool {
+    fault.f != "bites" && (fault.node.is_none() || fault.pauses() || fault.label().is_some())
+}
+
+fn fault_entry(origin: Origin, (index, time): (u64, u64), note: String) -> Entry {
+    Entry { origin, order: (TieBreak::Event, index), nodes: Vec::new(), row: Row { time, note, ..Row::default() } }
+}
+
+/// The notes for the beginning and the end of a fault.
+fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
     if let Some(effect) = fault.effect(nodes) {
         return (effect, "it runs again");
     }
+
     let place = fault.place(nodes, &[]) + &fault.aim();
     match (fault.f.as_str(), fault.mode.as_str()) {
         ("partition", "hold") => (format!("messages are held back: {place}"), "and arrive now"),
@@ -181,52 +220,70 @@ fn words(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
 }
 
 /// The last row: which nodes lack a message that they should have delivered.
-fn close(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
+fn closing_row(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
+    // Nothing is missing until the run has drained: the faults have healed, and the system has settled.
     let (index, time) = acts.drained?;
     let has = |node: usize, message: u64| acts.is_at(node, &ActKind::Delivers(message));
     let up: Vec<usize> = (0..acts.nodes.len()).filter(|node| acts.is_up(*node) && acts.is_receiver(*node)).collect();
+    // Prefer the message of a violation that is about this moment, and then any that some node delivered.
     let witnessed = lost.filter(|witness| witness.steps.iter().any(|step| step.index == index));
     let witnessed = witnessed.and_then(|witness| witness.messages.first().copied());
     let delivered = acts.all.iter().filter_map(|act| match act.what {
         ActKind::Delivers(message) => Some(message),
         _ => None,
     });
-    let is_missing = |message: &u64| up.iter().any(|node| !has(*node, *message));
-    let message = witnessed.into_iter().chain(delivered).find(is_missing)?;
+    let message = witnessed.into_iter().chain(delivered).find(|message| up.iter().any(|node| !has(*node, *message)))?;
+
     let sort = |node: usize| if has(node, message) { Sort::Has } else { Sort::Lacks };
     let marks = up.iter().map(|node| Mark { lane: *node, sort: sort(*node), label: String::new() }).collect();
     let missing = up.iter().filter(|node| !has(**node, message)).map(|node| acts.nodes[*node].as_str());
     let note = format!("in the end, m{message} is missing at {}", listed(missing));
     let row = Row { time, marks, note, wrong: true, step: None };
-    Some(Entry { origin: Origin::Close, place: (time, 3, index), nodes: up, row })
+    Some(Entry { origin: Origin::Close, order: (TieBreak::Close, index), nodes: up, row })
 }
 
-/// The arrow of a message. It stays in the row where the message arrives, unless that is late, or its sender has broadcast it and done
-/// something else meanwhile.
+/// The arrow of the message at position `at`; `None` if the act that it caused has no row.
 fn arrow(acts: &Acts, all: &[DrawnMessage], at: usize, entries: &[Entry]) -> Option<Arrow> {
     let DrawnMessage { frame, act, carries, .. } = &all[at];
     let origin = act.map_or(Origin::Sent(at), Origin::Act);
     let end = entries.iter().position(|entry| entry.origin == origin)?;
-    let broadcasts = |entry: &Entry| {
-        let Origin::Act(at) = entry.origin else { return false };
-        carries.is_some_and(|message| acts.all[at].what == ActKind::Broadcasts(message)) && entry.nodes == [frame.from]
-    };
-    let at_sender = |entry: &Entry| entry.nodes.contains(&frame.from);
-    let cause = entries[..end].iter().rposition(|entry| at_sender(entry) && entry.place.0 <= frame.sent);
-    let begin = entries[..end].iter().rposition(broadcasts).filter(|begin| {
-        // Copies that were sent again later begin later.
-        entries[begin + 1..end].iter().filter(|entry| at_sender(entry)).all(|entry| entry.place.0 >= frame.sent)
-    });
-    let busy = |entry: &Entry| at_sender(entry) && entry.place.0 > frame.sent;
-    let late = matches!(frame.fate.as_str(), "delayed" | "held");
-    let is_prompt = |begin: &usize| frame.sent.saturating_sub(entries[*begin].place.0) <= SOON_NS;
-    let left = if late { begin.or(cause) } else { begin.filter(is_prompt) };
-    let from = left.filter(|begin| late || entries[*begin..end].iter().any(busy)).unwrap_or(end);
+    let from = departure_row(acts, &all[at], &entries[..end]).unwrap_or(end);
+
     let fate = if frame.arrived.is_some() { Fate::Arrived } else { Fate::Lost };
     let carries = carries.map_or(String::new(), |message| format!("m{message}"));
     Some(Arrow { from: (frame.from, from), to: (frame.to, end), fate, carries, why: String::new() })
 }
 
+/// The row among the `earlier` ones in which an arrow begins; `None` if it stays in the row where it arrives.
+fn departure_row(acts: &Acts, message: &DrawnMessage, earlier: &[Entry]) -> Option<usize> {
+    let frame = &message.frame;
+    let at_sender = |entry: &Entry| entry.nodes.contains(&frame.from);
+
+    // The broadcast is no candidate if the sender did something else before this copy left: then it was sent again.
+    let broadcast = earlier.iter().rposition(|entry| is_broadcast_of(acts, entry, message));
+    let broadcast =
+        broadcast.filter(|row| !earlier[row + 1..].iter().any(|entry| at_sender(entry) && entry.row.time < frame.sent));
+
+    // A late message begins at the broadcast, or else at the sender's last row before it left.
+    if matches!(frame.fate.as_str(), "delayed" | "held") {
+        return broadcast
+            .or_else(|| earlier.iter().rposition(|entry| at_sender(entry) && entry.row.time <= frame.sent));
+    }
+
+    // Any other begins at the broadcast only if it left right then, and the sender acted while it travelled.
+    let row = broadcast?;
+    let left_at_once = frame.sent.saturating_sub(earlier[row].row.time) <= SOON_NS;
+    let sender_acted = earlier[row..].iter().any(|entry| at_sender(entry) && entry.row.time > frame.sent);
+    (left_at_once && sender_acted).then_some(row)
+}
+
+/// Whether a row shows the sender of a message broadcasting its content.
+fn is_broadcast_of(acts: &Acts, entry: &Entry, message: &DrawnMessage) -> bool {
+    let (Origin::Act(at), Some(content)) = (entry.origin, message.carries) else { return false };
+    acts.all[at].what == ActKind::Broadcasts(content) && entry.nodes == [message.frame.from]
+}
+
+/// The spans of link faults, pauses and crashed nodes.
 fn spans(acts: &Acts, entries: &[Entry]) -> Vec<Span> {
     let find = |origin: Origin| entries.iter().position(|entry| entry.origin == origin);
     let mut spans = Vec::new();
@@ -239,8 +296,8 @@ fn spans(acts: &Acts, entries: &[Entry]) -> Vec<Span> {
             }
             Origin::Act(at) if matches!(acts.all[at].what, ActKind::Crashes(_)) => {
                 let node = acts.all[at].node;
-                let again = |later: &usize| acts.all[*later].node == node && acts.all[*later].what == ActKind::Recovers;
-                let to = (at..acts.all.len()).find(again).and_then(|later| find(Origin::Act(later)));
+                let restart = acts.all[at..].iter().position(|act| act.node == node && act.what == ActKind::Recovers);
+                let to = restart.and_then(|offset| find(Origin::Act(at + offset)));
                 spans.push(Span { lasts: Lasts::Down(node), from: row, to });
             }
             _ => {}

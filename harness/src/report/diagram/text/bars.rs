@@ -1,4 +1,7 @@
-//! Operations as bars, for a terminal.
+//! Draws clients' operations for a terminal, each as a *bar* from its request to its reply, to show which overlap.
+//!
+//! The axis is not to scale: [`place`] numbers the *moments* at which a bar begins or ends, and each moment gets a
+//! *slot* of the same width.
 
 use temblor_checkers::verdict::Bar;
 
@@ -10,8 +13,10 @@ use crate::report::diagram::bars::{Placed, place};
 
 /// The width of an operation's name, in columns.
 const WHAT_MAX: usize = 24;
-/// The greatest width of a column of the picture.
+/// The greatest width of a slot, in columns.
 const SLOT_MAX: usize = 5;
+/// The columns of a line that are reserved for the two times, the spacing and a margin.
+const RESERVED: usize = 31;
 
 /// One line per operation, with the times of its request and its reply; empty if there are none.
 pub fn bars(bars: &[Bar], style: Style) -> String {
@@ -24,46 +29,58 @@ pub(crate) fn bars_with(bars: &[Bar], times: Times, style: Style) -> String {
     if placed.is_empty() {
         return String::new();
     }
-    let words = |placed: &Placed<'_>| {
-        let Bar { client, node, what, .. } = placed.bar;
-        let who = style.charset.text(&harmless(&format!("client {client} at {node}")));
-        (clipped(&who, WHAT_MAX), clipped(&style.charset.text(&harmless(what)), WHAT_MAX))
-    };
-    let widest = |part: fn(&(String, String)) -> &String| {
-        placed.iter().map(|placed| columns(part(&words(placed)))).max().unwrap_or(0)
-    };
-    let (who, what) = (widest(|words| &words.0), widest(|words| &words.1));
-    let room = WIDTH.saturating_sub(who + what + 31).max(moments);
+    // The labels get the width that they need, and the slots share the rest.
+    let clients =
+        label_column(placed.iter().map(|Placed { bar, .. }| format!("client {} at {}", bar.client, bar.node)), style);
+    let operations = label_column(placed.iter().map(|placed| placed.bar.what.clone()), style);
+    let room = WIDTH.saturating_sub(clients.width + operations.width + RESERVED).max(moments);
     let slot = (room / (moments + 1)).clamp(1, SLOT_MAX);
+
     let mut text = format!("{:>12} {:>9}\n", "request", "reply");
-    for placed in &placed {
-        let (named, done) = words(placed);
-        let (gap, rest) = (" ".repeat(who - columns(&named)), " ".repeat(what - columns(&done)));
+    for (at, placed) in placed.iter().enumerate() {
         let picture = picture(placed, slot, moments, style.charset);
         let paint = if placed.bar.is_wrong { Paint::Wrong } else { Paint::Plain };
         let time = |at_ns: u64| times.show(at_ns).trim_end_matches(" ms").to_owned();
-        let (begin, end) = (time(placed.bar.begin_ns), placed.bar.end_ns.map_or("none".to_owned(), time));
-        let line = format!("{begin:>12} {end:>9}  {named}{gap}  {done}{rest}  ");
+        let begin = time(placed.bar.begin_ns);
+        let end = placed.bar.end_ns.map_or("none".to_owned(), time);
+        let line = format!("{begin:>12} {end:>9}  {}  {}  ", clients.cells[at], operations.cells[at]);
         text.push_str(&format!("{line}{}\n", style.paint(picture.trim_end(), paint)));
     }
     text
 }
 
-/// `├───┤`, or `├───…` for an operation without a reply.
+/// Labels that are padded to the same width.
+struct LabelColumn {
+    cells: Vec<String>,
+    width: usize,
+}
+
+/// Escapes labels for the terminal, cuts long ones, and pads the rest.
+fn label_column(labels: impl Iterator<Item = String>, style: Style) -> LabelColumn {
+    let labels = Vec::from_iter(labels.map(|label| clipped(&style.charset.text(&harmless(&label)), WHAT_MAX)));
+    let width = labels.iter().map(|label| columns(label)).max().unwrap_or(0);
+    let cells = labels.iter().map(|label| format!("{label}{}", " ".repeat(width - columns(label)))).collect();
+    LabelColumn { cells, width }
+}
+
+/// One bar: `├───┤`, or a dashed line to the right edge for an operation without a reply.
 fn picture(placed: &Placed<'_>, slot: usize, moments: usize, charset: Charset) -> String {
-    let (line, open) = (charset.line(LEFT | RIGHT, false), charset.line(LEFT | RIGHT, true));
+    let solid = charset.line(LEFT | RIGHT, false);
+    let dashed = charset.line(LEFT | RIGHT, true);
     let [begin, end] = if charset == Charset::Unicode { ['├', '┤'] } else { ['|', '|'] };
     let to = placed.to.unwrap_or(moments);
     let length = (to.saturating_sub(placed.from) * slot).saturating_sub(1);
+
     let mut picture = " ".repeat(placed.from * slot);
     picture.push(begin);
     match placed.to {
         Some(_) => {
-            picture.extend(std::iter::repeat_n(line, length));
+            picture.extend(std::iter::repeat_n(solid, length));
             picture.push(end);
         }
-        None => picture.extend(std::iter::repeat_n(open, length + 1)),
+        None => picture.extend(std::iter::repeat_n(dashed, length + 1)),
     }
+
     if placed.bar.is_wrong {
         picture.push_str(if charset == Charset::Unicode { " ✗" } else { " <- wrong" });
     }

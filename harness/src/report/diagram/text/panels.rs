@@ -1,34 +1,45 @@
-//! The panels below a diagram: the orders side by side, which nodes have a message, which nodes are not drawn, and the legend.
+//! Formats the panels below a violation's diagram in the terminal: the nodes' orders side by side, which nodes have a
+//! message, which nodes are not drawn, and the legend.
+//!
+//! An order is an excerpt of what a node broadcast or delivered. Its items are *named* if their message is part of the
+//! *witness*, the proof of the violation. Text from a history is escaped ([`harmless`]), wrapped ([`folded`]) and
+//! converted to the terminal's character set.
 
 use std::collections::BTreeSet;
 
 use super::super::{Arrangement, Diagram, Fate, Holders, Item, Lasts, NodeOrder, OrderOf, Sort};
-use super::glyphs::Glyph;
+use super::glyphs::{Glyph, LEFT, RIGHT};
 use super::{Paint, Style, WIDTH};
 use crate::host::text::{clipped, columns, counted, folded, harmless, listed};
 use crate::report::diagram::message_ids::MessageIds;
+use crate::report::diagram::positions::{ComparedPosition, compare_positions};
 
-/// The orders in which nodes broadcast and delivered. Deliveries of several nodes are a table by position, which shows where
-/// they differ; otherwise each order is a line. Empty if there are none.
+/// The orders in which nodes broadcast and delivered. Deliveries that should agree are a table by position, which shows
+/// where they differ; otherwise each order is a line. Empty if there are none.
 pub fn orders(diagram: &Diagram, style: Style) -> String {
     let deliveries: Vec<&NodeOrder> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
-    let (mut text, mut lines) = (String::new(), diagram.orders.iter().collect::<Vec<_>>());
+    let mut text = String::new();
+    let mut lines = Vec::from_iter(&diagram.orders);
     if diagram.arrangement == Arrangement::Positions && deliveries.len() > 1 {
         lines.retain(|order| order.of == OrderOf::Broadcasts);
         text.push_str(&table(&deliveries, &diagram.cluster.ids, style));
     }
+
     let names: Vec<String> = lines.iter().map(|order| title(order)).collect();
     let width = names.iter().map(|name| columns(name)).max().unwrap_or(0);
     for (order, name) in lines.iter().zip(&names) {
-        let pad = " ".repeat(width - columns(name));
         let items = row_of(&order.items, &diagram.cluster.ids);
         for (at, line) in folded(&items, WIDTH - width - 6).iter().enumerate() {
-            let name = if at == 0 { format!("{name}{pad}") } else { " ".repeat(width) };
+            let name = padded(if at == 0 { name } else { "" }, width);
             text.push_str(style.charset.text(&format!("    {name}  {line}")).trim_end());
             text.push('\n');
         }
     }
     text
+}
+
+fn padded(text: &str, width: usize) -> String {
+    format!("{text}{}", " ".repeat(width - columns(text)))
 }
 
 fn title(order: &NodeOrder) -> String {
@@ -56,47 +67,32 @@ fn row_of(items: &[Item], ids: &MessageIds) -> String {
 
 /// The deliveries of several nodes, by position.
 fn table(orders: &[&NodeOrder], ids: &MessageIds, style: Style) -> String {
-    let positions: BTreeSet<u64> =
-        orders.iter().flat_map(|order| order.items.iter().map(|item| item.position)).collect();
-    let at = |order: &NodeOrder, position: u64| order.items.iter().find(|item| item.position == position).copied();
-    // Later parts of an order may have nothing beside them; then only the messages of the witness are shown.
-    let tells = |position: &u64| {
-        let mut items = orders.iter().map(|order| at(order, *position));
-        items.clone().all(|item| item.is_some()) || items.any(|item| item.is_some_and(|item| item.named))
-    };
-    let width = (WIDTH - 16) / orders.len().max(1) - 2;
-    let cell = |text: &str| {
-        let text = clipped(text, width.min(14));
-        format!("{text}{}", " ".repeat(width.min(14) - columns(&text) + 2))
-    };
+    let width = ((WIDTH - 16) / orders.len().max(1) - 2).min(14);
+    let cell = |text: &str| padded(&clipped(text, width), width + 2);
     let names: String = orders.iter().map(|order| cell(&harmless(&order.node))).collect();
     let mut text = style.charset.text(&format!("    delivered as  {names}")).trim_end().to_owned() + "\n";
-    let mut differs = false;
     let mut last = 0;
-    for position in positions.iter().copied().filter(tells) {
+    for ComparedPosition { position, items, is_first_difference } in compare_positions(orders) {
         if position > last + 1 {
             text.push_str(style.charset.text(&format!("{:>16}\n", "...")).as_str());
         }
         last = position;
-        let items: Vec<Option<Item>> = orders.iter().map(|order| at(order, position)).collect();
-        let shown = |item: &Option<Item>| match item {
-            Some(item) if item.named => format!("[{}]", ids.name(item.message)),
-            Some(item) => format!(" {}", ids.name(item.message)),
-            None => " …".to_owned(),
-        };
-        let cells: String = items.iter().map(|item| cell(&shown(item))).collect();
-        let mut messages = items.iter().flatten().map(|item| item.message);
-        let first = messages.next();
-        let parts = !differs && messages.any(|message| Some(message) != first);
-        differs |= parts;
-        let line = format!("{:>16}  {}", format!("{position}."), cells.trim_end());
-        let line = style.charset.text(&line);
-        match parts {
-            true => text.push_str(&format!("{line}  {}\n", style.paint("differs", Paint::Wrong))),
-            false => text.push_str(&format!("{line}\n")),
+        let cells: String = items.iter().map(|item| cell(&item_text(*item, ids))).collect();
+        text.push_str(&style.charset.text(&format!("{:>16}  {}", format!("{position}."), cells.trim_end())));
+        if is_first_difference {
+            text.push_str(&format!("  {}", style.paint("differs", Paint::Wrong)));
         }
+        text.push('\n');
     }
     text
+}
+
+fn item_text(item: Option<Item>, ids: &MessageIds) -> String {
+    match item {
+        Some(item) if item.named => format!("[{}]", ids.name(item.message)),
+        Some(item) => format!(" {}", ids.name(item.message)),
+        None => " …".to_owned(),
+    }
 }
 
 /// Which nodes have each message, and which don't. Empty if the violation is not about that.
@@ -113,34 +109,33 @@ fn holders_of(holders: &Holders, ids: &MessageIds, style: Style) -> String {
         ("crashed without it".to_owned(), &holders.down, Paint::Fault),
     ];
     rows.retain(|(_, names, _)| !names.is_empty());
+
     let sent = format!("{message} was sent");
-    let titles =
-        rows.iter().map(|(title, ..)| columns(title)).chain((!holders.tried.is_empty()).then(|| columns(&sent)));
-    let width = titles.max().unwrap_or(0);
+    let mut width = rows.iter().map(|(title, ..)| columns(title)).max().unwrap_or(0);
+    if !holders.tried.is_empty() {
+        width = width.max(columns(&sent));
+    }
+
     let mut text = String::new();
     for (title, names, paint) in &rows {
-        let pad = " ".repeat(width - columns(title));
         let names =
             format!("{}  ({})", listed(names.iter().map(String::as_str)), counted(names.len(), "node", "nodes"));
         for (at, line) in folded(&harmless(&names), WIDTH - width - 6).iter().enumerate() {
-            let title = if at == 0 { format!("{title}{pad}") } else { " ".repeat(width) };
+            let title = padded(if at == 0 { title } else { "" }, width);
             text.push_str(&format!("    {title}  {}\n", style.paint(&style.charset.text(line), *paint)));
         }
     }
+    // For nodes that lack the message, say who sent it there.
     for tried in &holders.tried {
         for (at, line) in folded(&harmless(tried), WIDTH - width - 6).iter().enumerate() {
-            let title = if at == 0 { sent.as_str() } else { "" };
-            text.push_str(&format!(
-                "    {title}{}  {}\n",
-                " ".repeat(width - columns(title)),
-                style.charset.text(line)
-            ));
+            let title = padded(if at == 0 { &sent } else { "" }, width);
+            text.push_str(&format!("    {title}  {}\n", style.charset.text(line)));
         }
     }
     text
 }
 
-/// The nodes without a lane. Empty if all have one.
+/// The nodes that the diagram leaves out. Empty if it shows all.
 pub fn others(diagram: &Diagram, style: Style) -> String {
     if diagram.others.is_empty() {
         return String::new();
@@ -153,25 +148,38 @@ pub fn others(diagram: &Diagram, style: Style) -> String {
 
 /// The legend: the meaning of the marks in this diagram.
 pub fn legend(diagram: &Diagram, style: Style) -> String {
+    let lines = fill_lines(legend_entries(diagram, style));
+    lines.iter().map(|line| format!("    {}\n", style.paint(line, Paint::Faint))).collect()
+}
+
+/// A symbol and its meaning for each kind of mark, arrow and node state that the diagram uses.
+fn legend_entries(diagram: &Diagram, style: Style) -> Vec<String> {
     let glyph = |glyph: Glyph| style.charset.glyph(glyph).to_string();
     let sorts: BTreeSet<Sort> = diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
     let mut entries: Vec<String> =
         sorts.iter().map(|sort| format!("{} {}", glyph(Glyph::Mark(*sort)), meaning(*sort))).collect();
-    let fates: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
-    let shaft = |dashed: bool| style.charset.line(3, dashed).to_string();
-    for fate in fates {
-        entries.push(match fate {
+
+    let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
+    let shaft = |dashed: bool| style.charset.line(LEFT | RIGHT, dashed).to_string();
+    for outcome in outcomes {
+        entries.push(match outcome {
             Fate::Arrived => format!("{}{} message", shaft(false), glyph(Glyph::HeadRight)),
             Fate::Lost => format!("{}{} message lost", shaft(false), glyph(Glyph::Lost)),
             Fate::Inferred => format!("{}{} from its broadcast", shaft(true), glyph(Glyph::HeadRight)),
         });
     }
+
     if diagram.spans.iter().any(|span| matches!(span.lasts, Lasts::Paused(_))) {
         entries.push(format!("{} paused", glyph(Glyph::Paused)));
     }
     if diagram.spans.iter().any(|span| matches!(span.lasts, Lasts::Out(_))) {
         entries.push(format!("{} not a member", glyph(Glyph::Out)));
     }
+    entries
+}
+
+/// Puts as many entries on each line as fit.
+fn fill_lines(entries: Vec<String>) -> Vec<String> {
     let mut lines = vec![String::new()];
     for entry in entries {
         let last = lines.last_mut().expect("there is a line");
@@ -183,7 +191,7 @@ pub fn legend(diagram: &Diagram, style: Style) -> String {
             lines.push(entry);
         }
     }
-    lines.iter().map(|line| format!("    {}\n", style.paint(line, Paint::Faint))).collect()
+    lines
 }
 
 fn meaning(sort: Sort) -> &'static str {

@@ -1,73 +1,83 @@
-//! Draws a diagram on a sheet: first the lanes, then arrows, marks and words.
+//! Draws a space-time diagram on a grid of characters, with time running down.
+//!
+//! Each *row* is an event, and takes as many lines as its note needs. From left to right, a line has the number of the
+//! *step* (if the event is part of the violation's proof), the time, a vertical *lane* for each node, a bracket or
+//! *band* for each link fault in force, and the note. *Marks* are the symbols on lanes, and arrows are messages.
 
 use super::super::{Arrow, Diagram, Fate, Lasts, Row, Sort, Span};
 use super::canvas::Canvas;
 use super::glyphs::{DOWN, Glyph, LEFT, RIGHT, UP};
 use super::{Paint, WIDTH};
-use crate::host::sort::SortCold;
 use crate::host::text::{clipped, columns, folded};
 use crate::report::diagram::Times;
 
 /// The column of the first lane, after the numbers and the times.
 const LANES_X: usize = 16;
+/// The column before which the right-aligned times end.
+const TIMES_END_X: usize = 14;
 /// The smallest and greatest width of a lane, in columns.
 const PITCH: (usize, usize) = (7, 12);
 /// The smallest width of the notes, if the lanes leave enough room.
 const NOTE_MIN: usize = 31;
-/// How much of that the notes give up, so that names are not cut.
+/// How much of [`NOTE_MIN`] the notes give up, so that names are not cut.
 const NOTE_GIVES: usize = 9;
 /// The most link faults with their own column.
 const BANDS_MAX: usize = 4;
 
 /// The positions of all parts.
 struct Layout {
+    /// The distance between two lanes, in columns.
     pitch: usize,
+    /// The number of lanes.
     lanes: usize,
     /// Each link fault with its column.
     bands: Vec<(usize, Span)>,
     note_x: usize,
-    /// The line of each row, and the number of its lines.
-    lines: Vec<(usize, usize)>,
+    /// The first line of each row.
+    row_y: Vec<usize>,
     /// The lines for gaps in time, with their length in ns.
     gaps: Vec<(usize, u64)>,
     height: usize,
 }
 
-/// Draws a diagram on a sheet.
+/// Draws a diagram. Later parts cover earlier ones.
 pub fn plot(diagram: &Diagram, canvas: &mut Canvas) {
-    let layout = Layout::of(diagram);
-    head(diagram, &layout, canvas);
-    lanes(diagram, &layout, canvas);
-    bands(&layout, canvas);
-    diagram.arrows.iter().enumerate().for_each(|(at, _)| arrow(diagram, at, &layout, canvas));
+    let layout = Layout::new(diagram);
+    draw_heading(diagram, &layout, canvas);
+    draw_lanes(diagram, &layout, canvas);
+    draw_bands(&layout, canvas);
+    for at in 0..diagram.arrows.len() {
+        draw_arrow(diagram, at, &layout, canvas);
+    }
     for (at, row) in diagram.rows.iter().enumerate() {
-        let y = layout.lines[at].0;
-        marks(row, y, &layout, canvas);
-        words(row, diagram.cluster.times, y, &layout, canvas);
+        let y = layout.row_y[at];
+        draw_marks(row, y, &layout, canvas);
+        draw_texts(row, diagram.cluster.times, y, &layout, canvas);
     }
 }
 
 impl Layout {
-    fn of(diagram: &Diagram) -> Self {
+    fn new(diagram: &Diagram) -> Self {
         let lanes = diagram.lanes.len();
         let bands = columns_of_bands(&diagram.spans);
         let band_columns = bands.iter().map(|(column, _)| column + 1).max().unwrap_or(0);
+        // The lanes share the width that the bands and the notes leave.
         let spare = WIDTH - LANES_X - 2 * band_columns - NOTE_MIN;
         let pitch = (spare / lanes.max(1)).clamp(PITCH.0, PITCH.1);
-        // The names of nodes with roles are longer.
-        let names = diagram.lanes.iter().take(diagram.cluster.roles.len()).map(|name| columns(name) + 1);
-        let fits = |pitch: &usize| *pitch <= PITCH.1 && pitch * lanes <= spare + NOTE_GIVES;
-        let pitch = names.filter(fits).fold(pitch, usize::max);
+        // Nodes with roles have longer names, such as `broker1`. Widen the lanes for the longest that can fit.
+        let needed = diagram.lanes.iter().take(diagram.cluster.roles.len()).map(|name| columns(name) + 1);
+        let possible = needed.filter(|pitch| *pitch <= PITCH.1 && pitch * lanes <= spare + NOTE_GIVES);
+        let pitch = possible.fold(pitch, usize::max);
         let note_x = LANES_X + pitch * lanes + 2 * band_columns;
-        let mut layout = Layout { pitch, lanes, bands, note_x, lines: Vec::new(), gaps: Vec::new(), height: 2 };
+        // The rows begin below the heading and one line of bare lanes.
+        let mut layout = Layout { pitch, lanes, bands, note_x, row_y: Vec::new(), gaps: Vec::new(), height: 2 };
         for (at, row) in diagram.rows.iter().enumerate() {
             if let Some(passed) = diagram.gap_before(at) {
                 layout.gaps.push((layout.height, passed));
                 layout.height += 1;
             }
-            let lines = folded(&row.note, WIDTH - note_x).len().max(1);
-            layout.lines.push((layout.height, lines));
-            layout.height += lines;
+            layout.row_y.push(layout.height);
+            layout.height += folded(&row.note, WIDTH - note_x).len().max(1);
         }
         layout
     }
@@ -81,21 +91,24 @@ impl Layout {
     }
 }
 
-/// Faults at the same time get different columns, if there are enough.
+/// Gives each link fault the first column that is free during its rows. Without one, it gets no band.
 fn columns_of_bands(spans: &[Span]) -> Vec<(usize, Span)> {
     let mut bands: Vec<(usize, Span)> = Vec::new();
     for span in spans.iter().filter(|span| span.lasts == Lasts::Links) {
-        let meets =
-            |other: &Span| other.to.is_none_or(|to| to >= span.from) && span.to.is_none_or(|to| to >= other.from);
-        let taken = |column: usize| bands.iter().any(|(at, other)| *at == column && meets(other));
-        if let Some(column) = (0..BANDS_MAX).find(|column| !taken(*column)) {
+        let free = (0..BANDS_MAX).find(|column| !bands.iter().any(|(at, other)| at == column && overlap(span, other)));
+        if let Some(column) = free {
             bands.push((column, span.clone()));
         }
     }
     bands
 }
 
-fn head(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
+/// Whether two spans share a row. One without an end lasts to the bottom.
+fn overlap(one: &Span, other: &Span) -> bool {
+    other.to.is_none_or(|to| to >= one.from) && one.to.is_none_or(|to| to >= other.from)
+}
+
+fn draw_heading(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
     if diagram.rows.iter().any(|row| row.step.is_some()) {
         canvas.text((2, 0), "#", Paint::Faint);
     }
@@ -105,9 +118,10 @@ fn head(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
     }
 }
 
-/// The name of each role above its first lane.
+/// Draws the name of each role (kind of node) above its first lane.
 pub fn roles(diagram: &Diagram, canvas: &mut Canvas) {
-    let (layout, roles) = (Layout::of(diagram), &diagram.cluster.roles);
+    let layout = Layout::new(diagram);
+    let roles = &diagram.cluster.roles;
     for lane in 0..roles.len() {
         let Some(role) = diagram.cluster.role_from(lane) else { continue };
         let lanes = roles[lane..].iter().take_while(|other| *other == role).count();
@@ -125,7 +139,7 @@ fn fitted(name: &str, width: usize) -> String {
     }
 }
 
-fn lanes(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
+fn draw_lanes(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
     for y in 1..layout.height {
         for lane in 0..layout.lanes {
             let at = (layout.x(lane), y);
@@ -138,30 +152,30 @@ fn lanes(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
             }
         }
     }
+
     for (y, passed) in &layout.gaps {
         let length = format!("+{} ms", passed / 1_000_000);
-        canvas.text((14_usize.saturating_sub(columns(&length)), *y), &length, Paint::Faint);
+        canvas.text((TIMES_END_X.saturating_sub(columns(&length)), *y), &length, Paint::Faint);
     }
 }
 
-/// The state of a lane at a line.
+/// The state of a lane's node at a line. Being out of the cluster hides being down, which hides being paused.
 fn state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Option<Lasts> {
-    let here = |span: &&Span| {
-        let begin = layout.lines[span.from].0;
-        let end = span.to.map_or(layout.height, |row| layout.lines[row].0);
-        let mine = matches!(span.lasts, Lasts::Down(l) | Lasts::Paused(l) | Lasts::Out(l) if l == lane);
-        mine && begin <= y && y < end
-    };
-    let mut states: Vec<Lasts> = diagram.spans.iter().filter(here).map(|span| span.lasts).collect();
-    states.sort_cold_by_key(|lasts| (!matches!(lasts, Lasts::Out(_)), !matches!(lasts, Lasts::Down(_))));
-    states.first().copied()
+    let active = diagram.spans.iter().filter(|span| {
+        let begin = layout.row_y[span.from];
+        let end = span.to.map_or(layout.height, |row| layout.row_y[row]);
+        begin <= y && y < end
+    });
+    [Lasts::Out(lane), Lasts::Down(lane), Lasts::Paused(lane)]
+        .into_iter()
+        .find(|state| active.clone().any(|span| span.lasts == *state))
 }
 
-fn bands(layout: &Layout, canvas: &mut Canvas) {
+fn draw_bands(layout: &Layout, canvas: &mut Canvas) {
     for (column, span) in &layout.bands {
         let x = layout.x(layout.lanes) + 2 * column;
-        let begin = layout.lines[span.from].0;
-        let end = span.to.map_or(layout.height - 1, |row| layout.lines[row].0);
+        let begin = layout.row_y[span.from];
+        let end = span.to.map_or(layout.height - 1, |row| layout.row_y[row]);
         for y in begin..=end {
             let up = if y > begin { UP } else { 0 };
             let down = if y < end || span.to.is_none() { DOWN } else { 0 };
@@ -171,36 +185,50 @@ fn bands(layout: &Layout, canvas: &mut Canvas) {
     }
 }
 
-/// Draws an arrow: horizontal if it fits into one row. Otherwise it goes to a column beside the target's lane, and then down.
-fn arrow(diagram: &Diagram, at: usize, layout: &Layout, canvas: &mut Canvas) {
-    let Arrow { from, to, fate, .. } = diagram.arrows[at].clone();
-    let (x_from, x_to) = (layout.x(from.0), layout.x(to.0));
-    let (y_from, y_to) = (layout.lines[from.1].0, layout.lines[to.1].0);
+/// Draws an arrow: horizontal if it fits into one row. Otherwise it goes to a column beside its target, and then down.
+fn draw_arrow(diagram: &Diagram, at: usize, layout: &Layout, canvas: &mut Canvas) {
+    let Arrow { from: (from_lane, from_row), to: (to_lane, to_row), fate: outcome, .. } = diagram.arrows[at];
+    let x_from = layout.x(from_lane);
+    let x_to = layout.x(to_lane);
+    let y_from = layout.row_y[from_row];
+    let y_to = layout.row_y[to_row];
+
     let rightward = x_from < x_to;
-    let step = |x: usize, by: usize| if rightward { x - by } else { x + by };
     let (ahead, back) = if rightward { (RIGHT, LEFT) } else { (LEFT, RIGHT) };
-    let paint = if fate == Fate::Lost { Paint::Fault } else { Paint::Plain };
-    let dashed = fate == Fate::Inferred;
-    let mut put = |x: usize, y: usize, directions: u8| match dashed {
-        true => canvas.dashes((x, y), directions, paint),
-        false => canvas.line((x, y), directions, paint),
-    };
-    let turn = if y_from == y_to { x_to } else { step(x_to, 2 + channel(diagram, at)) };
-    put(x_from, y_from, ahead);
-    between(x_from, turn).for_each(|x| put(x, y_from, LEFT | RIGHT));
-    if y_from != y_to {
-        put(turn, y_from, back | DOWN);
-        (y_from + 1..y_to).for_each(|y| put(turn, y, UP | DOWN));
-        put(turn, y_to, UP | ahead);
-        between(turn, x_to).for_each(|x| put(x, y_to, LEFT | RIGHT));
+    let before_target = |distance: usize| if rightward { x_to - distance } else { x_to + distance };
+
+    let turn = if y_from == y_to { x_to } else { before_target(2 + channel(diagram, at)) };
+    draw_shaft((x_from, y_from), ahead, outcome, canvas);
+    for x in between(x_from, turn) {
+        draw_shaft((x, y_from), LEFT | RIGHT, outcome, canvas);
     }
-    match (fate, rightward) {
-        (Fate::Lost, _) => {
-            canvas.glyph((step(x_to, 2), y_to), Glyph::Lost, Paint::Fault);
-            canvas.text((step(x_to, 1), y_to), " ", Paint::Plain);
+    if y_from != y_to {
+        draw_shaft((turn, y_from), back | DOWN, outcome, canvas);
+        for y in y_from + 1..y_to {
+            draw_shaft((turn, y), UP | DOWN, outcome, canvas);
         }
-        (_, true) => canvas.glyph((step(x_to, 1), y_to), Glyph::HeadRight, Paint::Plain),
-        (_, false) => canvas.glyph((step(x_to, 1), y_to), Glyph::HeadLeft, Paint::Plain),
+        draw_shaft((turn, y_to), UP | ahead, outcome, canvas);
+        for x in between(turn, x_to) {
+            draw_shaft((x, y_to), LEFT | RIGHT, outcome, canvas);
+        }
+    }
+
+    // A lost message stops short of its target's lane.
+    if outcome == Fate::Lost {
+        canvas.glyph((before_target(2), y_to), Glyph::Lost, Paint::Fault);
+        canvas.text((before_target(1), y_to), " ", Paint::Plain);
+    } else {
+        let head = if rightward { Glyph::HeadRight } else { Glyph::HeadLeft };
+        canvas.glyph((before_target(1), y_to), head, Paint::Plain);
+    }
+}
+
+/// Draws one cell of an arrow, which connects to its neighbours in these directions.
+fn draw_shaft(at: (usize, usize), directions: u8, outcome: Fate, canvas: &mut Canvas) {
+    match outcome {
+        Fate::Arrived => canvas.line(at, directions, Paint::Plain),
+        Fate::Lost => canvas.line(at, directions, Paint::Fault),
+        Fate::Inferred => canvas.dashes(at, directions, Paint::Plain),
     }
 }
 
@@ -209,25 +237,29 @@ fn between(a: usize, b: usize) -> std::ops::Range<usize> {
     a.min(b) + 1..a.max(b)
 }
 
-/// The column beside a lane in which an arrow goes down, away from other arrows at the same time.
+/// Which of the three columns beside its target an arrow goes down in, to avoid earlier arrows.
 fn channel(diagram: &Diagram, at: usize) -> usize {
-    let this = &diagram.arrows[at];
-    let alike = |other: &&Arrow| {
-        let side = (other.from.0 < other.to.0) == (this.from.0 < this.to.0);
-        let meets = other.from.1 <= this.to.1 && this.from.1 <= other.to.1;
-        other.to.0 == this.to.0 && side && meets && other.from.1 != other.to.1
-    };
-    diagram.arrows[..at].iter().filter(alike).count() % 3
+    diagram.arrows[..at].iter().filter(|other| is_in_the_way(other, &diagram.arrows[at])).count() % 3
 }
 
-fn marks(row: &Row, y: usize, layout: &Layout, canvas: &mut Canvas) {
+/// Whether `other` goes down on the same side of the same lane as `arrow`, during some of the same rows.
+fn is_in_the_way(other: &Arrow, arrow: &Arrow) -> bool {
+    let Arrow { from: (sender, first_row), to: (receiver, last_row), .. } = *arrow;
+    let Arrow { from: (other_sender, other_first), to: (other_receiver, other_last), .. } = *other;
+
+    let is_same_side = other_receiver == receiver && (other_sender < receiver) == (sender < receiver);
+    is_same_side && other_first != other_last && other_first <= last_row && first_row <= other_last
+}
+
+fn draw_marks(row: &Row, y: usize, layout: &Layout, canvas: &mut Canvas) {
     for mark in &row.marks {
+        // In the row of a missing message, the nodes that have it are not at fault.
         let wrong = row.wrong && !matches!(mark.sort, Sort::Has);
         let paint = if wrong { Paint::Wrong } else { Paint::Strong };
         let x = layout.x(mark.lane);
         canvas.glyph((x, y), Glyph::Mark(mark.sort), paint);
         let room = if mark.lane + 1 < layout.lanes { x + layout.pitch } else { layout.x(layout.lanes) };
-        label(&mark.label, Place { x, y, room, paint }, canvas);
+        draw_label(&mark.label, Place { x, y, room, paint }, canvas);
     }
 }
 
@@ -240,30 +272,37 @@ struct Place {
 }
 
 /// Writes a label after its mark, or before it, if no line is in the way. Otherwise the note has it.
-fn label(label: &str, Place { x, y, room, paint }: Place, canvas: &mut Canvas) {
+fn draw_label(label: &str, Place { x, y, room, paint }: Place, canvas: &mut Canvas) {
     let width = columns(label);
+    if width == 0 {
+        return;
+    }
+
     let places = [
         (x + 1, format!(" {label} ")),
         (x + 1, format!(" {label}")),
         (x.saturating_sub(width + 2), format!(" {label} ")),
     ];
-    let fits = |(at, text): &&(usize, String)| {
-        let within = at + 1 > LANES_X.min(x) && at + columns(text.trim_end()) < room;
-        within && canvas.is_free((*at, y), columns(text))
-    };
-    if let (true, Some((at, text))) = (width > 0, places.iter().find(fits)) {
-        canvas.text((*at, y), text, paint);
+    for (at, text) in places {
+        let is_within_lanes = at + 1 > LANES_X.min(x) && at + columns(text.trim_end()) < room;
+        if is_within_lanes && canvas.is_free((at, y), columns(&text)) {
+            canvas.text((at, y), &text, paint);
+            return;
+        }
     }
 }
 
-fn words(row: &Row, times: Times, y: usize, layout: &Layout, canvas: &mut Canvas) {
+/// Draws the step number, the time and the note of a row.
+fn draw_texts(row: &Row, times: Times, y: usize, layout: &Layout, canvas: &mut Canvas) {
     if let Some(step) = row.step {
         let number = format!("{step:>3}");
         canvas.text((0, y), &number, Paint::Strong);
     }
+
     let time = times.show(row.time);
     let time = time.trim_end_matches(" ms");
-    canvas.text((14_usize.saturating_sub(columns(time)), y), time, Paint::Plain);
+    canvas.text((TIMES_END_X.saturating_sub(columns(time)), y), time, Paint::Plain);
+
     let paint = if row.wrong { Paint::Wrong } else { Paint::Plain };
     for (line, note) in folded(&row.note, WIDTH - layout.note_x).iter().enumerate() {
         canvas.text((layout.note_x, y + line), note, paint);

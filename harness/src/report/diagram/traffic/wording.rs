@@ -1,0 +1,175 @@
+//! Describes the traffic during a violation, in sentences and in a table of the links.
+//!
+//! [`Traffic`] has counted the *frames* (network messages) on each link by their *outcome*, such as being dropped
+//! by a partition. For a real system it has counted the bytes of *flows* of packets instead. A *carrier* is a frame with
+//! a value from the violation's proof, and a *culprit* if it was late, lost or hit by a fault. The *target* is the node
+//! of the proof's last *step*, which usually lacks such a value.
+
+use std::collections::BTreeSet;
+
+use super::{IN_FLIGHT, LinkTraffic, NAMED, Naming, Traffic, UNTOUCHED};
+use crate::host::sort::SortCold;
+use crate::host::text::{and_listed, capitalised, counted};
+use crate::report::diagram::evidence::Evidence;
+use crate::report::diagram::frames::TracedFrame;
+use crate::report::diagram::{Table, TableRow, body};
+
+/// The most links in the table.
+const LISTED: usize = 8;
+
+impl Traffic {
+    /// What came between the nodes, in sentences without full stops.
+    pub fn causes(&self, evidence: &Evidence) -> Vec<String> {
+        if self.has_culprit() {
+            let carriers = self.carriers().into_iter();
+            return carriers
+                .filter_map(|(value, frame)| self.carrier_sentence(*value, frame, evidence))
+                .take(NAMED)
+                .collect();
+        }
+
+        let mut sentences: Vec<String> = self
+            .first_hits()
+            .into_iter()
+            .map(|(outcome, first)| self.fault_sentence(outcome, first, evidence))
+            .collect();
+        // Say so if the run's link faults hit nothing. Flows can't show that, because a connection that has been cut
+        // for a while sends hardly any packets.
+        let is_untouched =
+            self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
+        if is_untouched && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
+            sentences.push(UNTOUCHED.to_owned());
+        }
+        if let Some(first) = sentences.first_mut() {
+            *first = format!("{}, {first}", self.when());
+        }
+        sentences.iter().map(|sentence| capitalised(sentence)).collect()
+    }
+
+    /// What happened to a frame that contains `value`; `None` if nothing did.
+    fn carrier_sentence(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
+        let outcome = self.outcome(frame, evidence);
+        if outcome.is_empty() {
+            return None;
+        }
+
+        let from = &evidence.nodes[frame.from];
+        let to = &evidence.nodes[frame.to];
+        let name = if frame.body.is_empty() { frame.key.clone() } else { body::kind(&frame.body) };
+        let what = format!("a message ({name}) containing {value} on its way from {from} to {to}");
+        let sentence = match outcome.split_once(" by ") {
+            Some((did, fault)) => format!("{fault} {did} {what}"),
+            None if outcome == IN_FLIGHT => {
+                format!("at step {}, {}", self.latest, what.replace(" on its way", " was still on its way"))
+            }
+            None => format!("{what} was {outcome}"),
+        };
+
+        let again = match self.losses.get(&(value, frame.from, frame.to)) {
+            Some(lost @ 2..) if frame.arrived.is_none() => format!("; this link lost {lost} such messages in all"),
+            _ => String::new(),
+        };
+        Some(capitalised(&(sentence + &again)))
+    }
+
+    /// What the fault that hit `first` did: `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`.
+    fn fault_sentence(&self, outcome: &str, first: &TracedFrame, evidence: &Evidence) -> String {
+        let mut senders = BTreeSet::new();
+        let mut receivers = BTreeSet::new();
+        let mut hit = 0_u64;
+        let mut all = 0_u64;
+        for (&(from, to), link) in &self.links {
+            // Sum up the links to the target if `first` went there, and otherwise those from its sender.
+            let is_alike = if Some(first.to) == self.target { to == first.to } else { from == first.from };
+            if !is_alike {
+                continue;
+            }
+            let Some((amount, _)) = link.disturbed.get(outcome) else { continue };
+            senders.insert(from);
+            receivers.insert(to);
+            hit = hit.saturating_add(*amount);
+            let disturbed = link.disturbed.values().map(|(amount, _)| *amount).fold(0, u64::saturating_add);
+            all = all.saturating_add(disturbed).saturating_add(link.undisturbed);
+        }
+
+        let amount = match self.naming {
+            Naming::Flows => "packets".to_owned(),
+            _ if hit == all => "every message".to_owned(),
+            _ => format!("{hit} of {}", counted(all, "message", "messages")),
+        };
+        let names = |nodes: BTreeSet<usize>| and_listed(nodes.into_iter().map(|node| evidence.nodes[node].as_str()));
+        let (did, fault) = outcome.split_once(" by ").unwrap_or(("hit", "a fault"));
+        format!("{fault} {did} {amount} from {} to {}", names(senders), names(receivers))
+    }
+
+    fn when(&self) -> String {
+        let (first, last) = self.steps;
+        match self.naming {
+            Naming::Flows => format!("around steps {first} to {last}"),
+            _ => format!("during steps {first} to {last}"),
+        }
+    }
+
+    /// The links that matter most, with a row for each outcome. `None` if single frames show the cause, or if the
+    /// frames have keys and no likely fault hit one.
+    pub fn table(&self, nodes: &[String]) -> Option<Table> {
+        if self.has_culprit() || self.naming == Naming::Keys && self.first_hits().is_empty() {
+            return None;
+        }
+
+        let mut links: Vec<_> = self.links.iter().collect();
+        links.sort_cold_by_key(|(ends, link)| (self.link_rank(**ends), link.disturbed.is_empty()));
+        let is_of_flows = self.naming == Naming::Flows;
+
+        let mut rows = Vec::new();
+        for ((from, to), link) in links.iter().take(LISTED) {
+            let mut front = vec![format!("{} → {}", nodes[*from], nodes[*to])];
+            if is_of_flows {
+                front.push(Vec::from_iter(link.ports.iter().take(2).map(u16::to_string)).join(", "));
+            }
+            front.push(link.undisturbed.to_string());
+
+            // Only the first row of a link has the cells in front.
+            for outcome in self.outcome_cells(link) {
+                rows.push(TableRow { cells: [front.as_slice(), &[outcome]].concat(), ..TableRow::default() });
+                front.fill(String::new());
+            }
+        }
+
+        let part = if links.len() > LISTED { format!(" ({LISTED} of {} links)", links.len()) } else { String::new() };
+        let title = format!("{} {}{part}", if is_of_flows { "Bytes sent" } else { "Messages sent" }, self.when());
+        let head = ["link", "ports", "passed", "others"].into_iter().filter(|title| is_of_flows || *title != "ports");
+        Some(Table { title, head: head.map(str::to_owned).collect(), rows })
+    }
+
+    /// The main outcomes on a link with their amounts, and the sum of the rest; one empty cell if there are none.
+    fn outcome_cells(&self, link: &LinkTraffic) -> Vec<String> {
+        if link.disturbed.is_empty() {
+            return vec![String::new()];
+        }
+
+        // Outcomes that kept a frame from arriving in time come first.
+        let mut outcomes = Vec::from_iter(&link.disturbed);
+        outcomes.sort_cold_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
+
+        let mut cells =
+            Vec::from_iter(outcomes.iter().take(NAMED).map(|(outcome, (amount, _))| format!("{amount} {outcome}")));
+        if let Some(amount) = outcomes.iter().skip(NAMED).map(|(_, (amount, _))| *amount).reduce(u64::saturating_add) {
+            cells.push(format!("{amount} more"));
+        }
+        cells
+    }
+
+    /// A hint to give frames keys, if temblor had to search their bodies.
+    pub fn advice(&self) -> Option<String> {
+        if self.naming != Naming::Bodies {
+            return None;
+        }
+
+        let value = self.values.first()?;
+        Some(format!(
+            "These nodes don't name their messages, so temblor searched the beginning of each body. To see exactly the messages \
+             that carry {value}, put a name such as \"key\":\"send/{value}\" before \"body\" in their envelopes."
+        ))
+    }
+}
