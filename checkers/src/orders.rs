@@ -1,12 +1,16 @@
 //! Compares the delivery orders of all nodes, for the checkers of total order.
 //!
-//! As long as all nodes deliver the same sequence, we keep only that sequence: the first node to reach a position fixes it.
-//! Once a node differs, we compare pairs of nodes. Two messages are inverted if both nodes deliver them, but in opposite
-//! orders. The last of their four deliveries shows this. A delivery costs O(1) before the first difference and O(N) after it.
+//! As long as all nodes deliver the same sequence, we keep only that sequence: the first node to reach a position fixes
+//! it. Once a node differs, we compare pairs of nodes. Two messages are inverted if both nodes deliver them, but in
+//! opposite orders. The last of their four deliveries shows this. A delivery costs O(1) before the first difference and
+//! O(N) after it.
 //!
-//! Until a pair is inverted we also keep the sequences themselves, because three nodes can contradict each other though no two of
-//! them do. We ignore repeated deliveries, messages that were never broadcast, and, in mode `stop`, all deliveries after a node's
-//! first life.
+//! Until a pair is inverted we also keep the sequences themselves, because three nodes can contradict each other though
+//! no two of them do. We ignore repeated deliveries, messages that were never broadcast, and, if a crash erases a
+//! node's memory, all deliveries after a node's first incarnation.
+//!
+//! A *position* is an index in one node's deliveries. The [`Ledger`] holds the other facts of the history; its `size`
+//! is the number of nodes, if the history announces it.
 
 pub mod merge;
 
@@ -24,11 +28,12 @@ pub struct Orders {
     /// The sequence of all nodes that have not diverged.
     sequence: Vec<Id>,
     /// Whether the sequence ends where the first node diverged, because the rest no longer matters.
-    cut: bool,
+    is_truncated: bool,
     nodes: Vec<Deliveries>,
     state: State,
-    /// Deliveries after another sender's message, at a node that was not the first to deliver both, with a fault in
-    /// force. For a real system, all deliveries that were compared with another node's order.
+    /// How many deliveries tested the order: those after another sender's message, at a node that was not the first to
+    /// deliver both, with a fault in force. For a real system, all deliveries that were compared with another node's
+    /// order.
     exercised: u64,
     /// Whether positions of messages were dropped that a new node would have to be compared with.
     pub has_forgotten: bool,
@@ -37,14 +42,15 @@ pub struct Orders {
 /// The deliveries of one node.
 #[derive(Clone, Default)]
 struct Deliveries {
-    /// How many messages.
+    /// How many messages the node has delivered.
     length: u32,
-    /// The sender of the last one.
+    /// The sender of the node's last message.
     last: Option<Node>,
     diverged: Option<Divergence>,
     /// The position from which its positions mean nothing, because it joined without a past, or its log lacks lines.
     partial_from: Option<u32>,
-    /// Its messages from `kept_from` on, while sequences are kept.
+    /// The node's messages from position `kept_from` on, until a pair is inverted. Earlier ones are in the common
+    /// sequence.
     kept: Vec<Id>,
     kept_from: u32,
 }
@@ -106,28 +112,33 @@ struct Pairs {
     /// By nodes q and p: the highest position in p's order of a message that both have delivered, and that message.
     common: Vec<Vec<Option<(u32, Id)>>>,
     inversions: Vec<Inversion>,
+    /// By two nodes: whether `inversions` already has an entry for the pair.
     inverted: Vec<Vec<bool>>,
 }
 
 impl Orders {
-    /// Takes a delivery. The ledger has already recorded it.
+    /// Compares a delivery with the other nodes' orders. The ledger has already recorded it.
     #[inline]
     pub fn deliver(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let node = delivery.node;
+        // Skip repeated deliveries, and nodes that have lost their memory or installed a snapshot of unknown
+        // deliveries.
         if delivery.again || ledger.nodes.get(node).gone {
             return;
         }
         if node.at() >= self.nodes.len() {
             self.nodes.resize_with(node.at() + 1, Deliveries::default);
         }
+
         let position = self.nodes[node.at()].length;
-        if delivery.is_partial || delivery.follows_cut {
+        if has_unknown_position(delivery) {
             self.nodes[node.at()].partial_from.get_or_insert(position);
         }
+
         let follows = self.follow(ledger, delivery, position);
         match &mut self.state {
             State::Agreeing if follows => {}
-            State::Agreeing => self.begin(ledger, delivery),
+            State::Agreeing => self.start_comparing(ledger, delivery),
             State::Comparing(_) => self.compare(ledger, delivery),
             State::Inverted(_) => {}
         }
@@ -136,12 +147,12 @@ impl Orders {
 
     /// How many deliveries could have broken the order. None can if only one node delivers.
     pub fn exercised(&self) -> u64 {
-        if self.nodes.iter().filter(|course| course.length > 0).count() < 2 { 0 } else { self.exercised }
+        if self.nodes.iter().filter(|deliveries| deliveries.length > 0).count() < 2 { 0 } else { self.exercised }
     }
 
     /// Whether the positions of some node mean nothing.
     pub fn are_partial(&self) -> bool {
-        self.nodes.iter().any(|course| course.partial_from.is_some())
+        self.nodes.iter().any(|deliveries| deliveries.partial_from.is_some())
     }
 
     /// A node joins that the header gave no reason to expect.
@@ -149,25 +160,29 @@ impl Orders {
         self.has_forgotten = !matches!(self.state, State::Agreeing);
     }
 
-    /// The first position where two nodes differ, with the deliveries there: first that of the lowest node, then all different
-    /// ones.
+    /// The first position where two nodes differ, with the deliveries there: first that of the lowest node, then all
+    /// different ones.
     pub fn fork(&self) -> Option<(u32, Vec<ForkSide>)> {
-        let first = self.nodes.iter().filter_map(|course| Some(course.diverged?.position)).min()?;
-        let mut there: Vec<ForkSide> = Vec::new();
-        for (at, course) in self.nodes.iter().enumerate() {
-            let node = Node(at as u16);
-            match course.diverged {
-                Some(fork) if fork.position == first => there.push((node, fork.id, Some(fork.at))),
-                _ if course.partial_from.unwrap_or(course.length) > first => {
-                    there.push((node, self.sequence[first as usize], None))
-                }
-                _ => {}
+        let position = self.first_divergence()?;
+
+        let mut sides: Vec<ForkSide> = Vec::new();
+        for (index, deliveries) in self.nodes.iter().enumerate() {
+            let known_length = deliveries.partial_from.unwrap_or(deliveries.length);
+            let (id, at) = match deliveries.diverged {
+                Some(fork) if fork.position == position => (fork.id, Some(fork.at)),
+                _ if known_length > position => (self.sequence[position as usize], None),
+                _ => continue,
+            };
+            if sides.first().is_none_or(|(_, lowest_id, _)| *lowest_id != id) {
+                sides.push((Node(index as u16), id, at));
             }
         }
-        let reference = there.first().map(|(_, id, _)| *id);
-        let mut listed = there.iter().take(1).copied().collect::<Vec<_>>();
-        listed.extend(there.into_iter().filter(|(_, id, _)| Some(*id) != reference));
-        Some((first, listed))
+        Some((position, sides))
+    }
+
+    /// The first position at which any node left the common sequence.
+    fn first_divergence(&self) -> Option<u32> {
+        self.nodes.iter().filter_map(|deliveries| Some(deliveries.diverged?.position)).min()
     }
 
     /// One inversion for each pair of nodes that has one.
@@ -179,16 +194,16 @@ impl Orders {
         }
     }
 
-    /// A circle of messages that shows that no single order fits all nodes, though every two nodes agree. All positions of
-    /// messages are below `messages`.
+    /// A cycle of messages that shows that no single order fits all nodes, though every two nodes agree. All message
+    /// ids are below `messages`.
     pub fn circle(&self, messages: usize) -> Option<Vec<Edge>> {
         if !matches!(&self.state, State::Comparing(pairs) if pairs.inversions.is_empty()) {
             return None;
         }
-        let sequences = self.nodes.iter().enumerate().map(|(at, course)| Sequence {
+        let sequences = self.nodes.iter().enumerate().map(|(at, deliveries)| Sequence {
             node: Node(at as u16),
-            common: &self.sequence[..course.kept_from as usize],
-            own: &course.kept,
+            common: &self.sequence[..deliveries.kept_from as usize],
+            own: &deliveries.kept,
         });
         circle(&sequences.collect::<Vec<_>>(), messages)
     }
@@ -198,75 +213,96 @@ impl Orders {
     fn follow(&mut self, ledger: &Ledger, delivery: &Delivery, position: u32) -> bool {
         let sender = ledger.messages.get(delivery.id).sender;
         let has_others = self.nodes.len() > 1;
-        let course = &mut self.nodes[delivery.node.at()];
-        let previous = course.last.replace(sender);
-        let is_check = match ledger.guarantees {
+        let deliveries = &mut self.nodes[delivery.node.at()];
+        let previous = deliveries.last.replace(sender);
+
+        let is_real_system = ledger.guarantees.is_some();
+        let tests_order = if is_real_system {
             // A real system may reorder any two messages, and its logs may not name their senders.
-            Some(_) => previous.is_some() && has_others,
-            None => previous.is_some_and(|previous| previous != sender) && delivery.contested,
+            previous.is_some() && has_others
+        } else {
+            // A delivery is `contested` if a fault gave its message a chance to overtake another.
+            previous.is_some_and(|previous| previous != sender) && delivery.contested
         };
-        if course.diverged.is_some() || delivery.is_partial || delivery.follows_cut {
-            self.exercised += u64::from(is_check);
-            return false;
-        }
-        match self.sequence.get(position as usize) {
-            None if self.cut => {
-                self.exercised += u64::from(is_check);
-                return false;
+
+        let follows = if deliveries.diverged.is_some() || has_unknown_position(delivery) {
+            false
+        } else {
+            match self.sequence.get(position as usize) {
+                None if self.is_truncated => false,
+                None => {
+                    // There is nothing to compare with yet, so this delivery tests nothing.
+                    self.sequence.push(delivery.id);
+                    return true;
+                }
+                Some(expected) if *expected == delivery.id => true,
+                Some(_) => {
+                    deliveries.diverged = Some(Divergence { position, id: delivery.id, at: delivery.at });
+                    false
+                }
             }
-            None => {
-                self.sequence.push(delivery.id);
-                return true;
-            }
-            Some(there) if *there == delivery.id => {}
-            Some(_) => course.diverged = Some(Divergence { position, id: delivery.id, at: delivery.at }),
+        };
+        if tests_order {
+            self.exercised += 1;
         }
-        self.exercised += u64::from(is_check);
-        course.diverged.is_none()
+        follows
     }
 
     /// The first node has diverged: compares pairs from here on.
     #[cold]
-    fn begin(&mut self, ledger: &Ledger, delivery: &Delivery) {
+    fn start_comparing(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let count = self.nodes.len();
         let mut pairs = Pairs::default();
         pairs.widen(count);
-        // A node without any event has delivered nothing yet.
-        let all = ledger.size.is_some_and(|size| size <= count);
-        let shortest = self.nodes.iter().map(|course| course.length).min().filter(|_| all).unwrap_or(0);
+
+        // Enter the messages that some node has yet to deliver. A node that we have not seen has delivered nothing.
+        let has_seen_all_nodes = ledger.size.is_some_and(|size| size <= count);
+        let shortest = if has_seen_all_nodes {
+            self.nodes.iter().map(|deliveries| deliveries.length).min().unwrap_or(0)
+        } else {
+            0
+        };
         for (position, id) in self.sequence.iter().enumerate().skip(shortest as usize) {
             let position = position as u32 + 1;
-            for (at, _) in self.nodes.iter().enumerate().filter(|(_, course)| course.length >= position) {
+            for (at, _) in self.nodes.iter().enumerate().filter(|(_, deliveries)| deliveries.length >= position) {
                 pairs.enter(ledger, Node(at as u16), *id, position);
             }
         }
+
+        // All nodes agreed so far, so the last message that two have in common ends the shorter one's deliveries.
         for (q, of_q) in self.nodes.iter().enumerate() {
             for (p, of_p) in self.nodes.iter().enumerate().filter(|(p, _)| *p != q) {
                 let common = of_q.length.min(of_p.length);
                 pairs.common[q][p] = common.checked_sub(1).map(|last| (common, self.sequence[last as usize]));
             }
         }
-        self.nodes.iter_mut().for_each(|course| course.kept_from = course.length);
+
+        for deliveries in &mut self.nodes {
+            deliveries.kept_from = deliveries.length;
+        }
         self.state = State::Comparing(Box::new(pairs));
         self.compare(ledger, delivery);
     }
 
+    /// Compares a delivery with each other node, and drops the state that new inversions make useless.
     fn compare(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let State::Comparing(pairs) = &mut self.state else { return };
-        let course = &mut self.nodes[delivery.node.at()];
-        let position = course.length + 1;
+        let deliveries = &mut self.nodes[delivery.node.at()];
+        let position = deliveries.length + 1;
         if pairs.inversions.is_empty() {
-            course.kept.push(delivery.id);
+            deliveries.kept.push(delivery.id);
         }
+
         pairs.widen(self.nodes.len());
         let before = pairs.inversions.len();
         pairs.deliver(ledger, delivery, position);
         if before == 0 && !pairs.inversions.is_empty() {
-            self.cut();
+            self.drop_sequences();
         }
+
         let State::Comparing(pairs) = &mut self.state else { return };
-        let all = ledger.size.is_some_and(|size| pairs.inversions.len() == size * (size - 1) / 2);
-        if all {
+        let are_all_pairs_inverted = ledger.size.is_some_and(|size| pairs.inversions.len() == size * (size - 1) / 2);
+        if are_all_pairs_inverted {
             self.state = State::Inverted(std::mem::take(&mut pairs.inversions));
         }
     }
@@ -275,28 +311,36 @@ impl Orders {
 impl Orders {
     /// A pair is inverted, so there is no single order. Only the first position where nodes differ still matters.
     #[cold]
-    fn cut(&mut self) {
-        self.nodes.iter_mut().for_each(|course| course.kept = Vec::new());
-        let first = self.nodes.iter().filter_map(|course| Some(course.diverged?.position)).min();
-        // The pair may include a node that joined in the middle, while all others agree.
-        let Some(first) = first else { return };
+    fn drop_sequences(&mut self) {
+        for deliveries in &mut self.nodes {
+            deliveries.kept = Vec::new();
+        }
+
+        // There may be no divergence: the pair may include a node that joined in the middle, while all others agree.
+        let Some(first) = self.first_divergence() else { return };
         self.sequence.truncate(first as usize + 1);
         self.sequence.shrink_to_fit();
-        self.cut = true;
+        self.is_truncated = true;
     }
 }
 
 impl Pairs {
+    /// Makes room for `count` nodes.
     fn widen(&mut self, count: usize) {
         if self.common.len() < count {
             self.common.resize_with(count, Vec::new);
             self.inverted.resize_with(count, Vec::new);
-            self.common.iter_mut().for_each(|row| row.resize(count, None));
-            self.inverted.iter_mut().for_each(|row| row.resize(count, false));
+            for row in &mut self.common {
+                row.resize(count, None);
+            }
+            for row in &mut self.inverted {
+                row.resize(count, false);
+            }
             self.positions.widen(count);
         }
     }
 
+    /// Records a delivery from before the first divergence, without comparing it.
     fn enter(&mut self, ledger: &Ledger, node: Node, id: Id, position: u32) {
         self.positions.add(ledger, id, node);
         if let Some(row) = self.positions.get_mut(id) {
@@ -305,13 +349,16 @@ impl Pairs {
         self.positions.note(id);
     }
 
+    /// Records a delivery at node q, and compares it with each node p that has already delivered the message.
     fn deliver(&mut self, ledger: &Ledger, delivery: &Delivery, position: u32) {
-        let (q, id) = (delivery.node, delivery.id);
+        let q = delivery.node;
+        let id = delivery.id;
         self.positions.add(ledger, id, q);
+
         let row: &[u32] = self.positions.get(id).unwrap_or(&[]);
-        for (p, there) in row.iter().copied().enumerate().filter(|(_, there)| *there > 0) {
+        for (p, position_at_p) in row.iter().copied().enumerate().filter(|(_, position_at_p)| *position_at_p > 0) {
             // A message that q delivered before this one, and p after it.
-            if let Some((_, other)) = self.common[q.at()][p].filter(|(reach, _)| *reach > there)
+            if let Some((_, other)) = self.common[q.at()][p].filter(|(reach, _)| *reach > position_at_p)
                 && !self.inverted[q.at()][p]
             {
                 self.inverted[q.at()][p] = true;
@@ -319,12 +366,19 @@ impl Pairs {
                 self.inversions.push(Inversion::new((Node(p as u16), q), (id, other), delivery.at));
             }
             // As long as the two nodes agree, the last message that both delivered has the highest position.
-            self.common[q.at()][p] = Some((there, id));
+            self.common[q.at()][p] = Some((position_at_p, id));
             self.common[p][q.at()] = Some((position, id));
         }
+
         if let Some(row) = self.positions.get_mut(id) {
             row[q.at()] = position;
         }
         self.positions.delivered(ledger, id);
     }
+}
+
+/// Whether earlier deliveries of the node may be unrecorded: it joined late, or its log lacks lines, as after a kill.
+#[inline]
+fn has_unknown_position(delivery: &Delivery) -> bool {
+    delivery.is_partial || delivery.follows_cut
 }

@@ -1,14 +1,19 @@
 //! Agreement and uniform agreement.
 //!
-//! *Agreement*: if a correct node delivers a message, every correct node does. *Uniform agreement*: if any node, faulty or not,
-//! delivers it, every correct node does. Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, modules 3.2 and 3.3,
-//! RB4 and URB4. If `ok` means `delivered`, an acknowledged message counts as delivered by some node. Publishers owe nothing.
+//! *Agreement*: if a correct node delivers a message, every correct node does. *Uniform agreement*: if any node, faulty
+//! or not, delivers it, every correct node does. Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011,
+//! modules 3.2 and 3.3, RB4 and URB4. If the system's `ok` promises delivery ("acknowledged for ever"), an acknowledged
+//! message counts as delivered by some node. Nodes that only send owe no deliveries.
 //!
-//! Both are judged at the `drained` line, 64 messages at a time, with one bit per node and message. A violation is a message
+//! Both are judged at the end, once the healed system has had time to settle. A violation is a message
 //! that some correct node never delivered. Some violations are marked as consequences of others:
 //! - only nodes that exited by themselves lack the message;
 //! - the message violates agreement, and therefore uniform agreement too;
 //! - strict FIFO order is promised, and the node lacks an earlier message of the same sender.
+//!
+//! The *ledger* holds the facts of the history, with one bit per node and message for "ever delivered". We work on
+//! *words* of 64 messages: bit b of word w is the message with id 64 * w + b. If deliveries are read from log files,
+//! lines may be missing. A node then *lacks* a message only if that is proven; [`Absences`] counts the other cases.
 
 use std::collections::BTreeMap;
 
@@ -24,28 +29,36 @@ use crate::tally::{Rank, Tally};
 /// Which deliveries oblige the correct nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Obliges {
-    /// Those at correct nodes.
+    /// Deliveries at correct nodes: plain agreement.
     Correct,
-    /// All.
+    /// Deliveries at any node: uniform agreement.
     Any,
 }
 
 /// Judges agreement, uniform or not: all at the end.
 struct Agreement {
     obliges: Obliges,
-    /// By node, sender and first rank of a life of the sender: the earliest missing message, as the number of messages
-    /// before it and its own number.
-    lacking: BTreeMap<(Node, Node, u32), (u32, Message)>,
+    /// The earliest message that each node lacks from each incarnation of a sender. The key is the node, the sender,
+    /// and where that incarnation's messages begin in the sender's order.
+    first_missing: BTreeMap<(Node, Node, u32), FirstMissing>,
+}
+
+/// A missing message, ordered by its place among its sender's messages.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct FirstMissing {
+    /// How many messages of the sender precede this one.
+    predecessors: u32,
+    number: Message,
 }
 
 /// A checker of agreement.
 pub fn agreement() -> Box<dyn Property> {
-    Box::new(Agreement { obliges: Obliges::Correct, lacking: BTreeMap::new() })
+    Box::new(Agreement { obliges: Obliges::Correct, first_missing: BTreeMap::new() })
 }
 
 /// A checker of uniform agreement.
 pub fn uniform_agreement() -> Box<dyn Property> {
-    Box::new(Agreement { obliges: Obliges::Any, lacking: BTreeMap::new() })
+    Box::new(Agreement { obliges: Obliges::Any, first_missing: BTreeMap::new() })
 }
 
 /// A message that some correct node lacks.
@@ -60,7 +73,7 @@ struct Missing {
 #[derive(Clone, Copy)]
 enum Cause {
     /// The node exited by itself.
-    Fell,
+    Exited,
     /// FIFO order holds it back behind this message.
     HeldBack(Message),
     /// The node has skipped this earlier message too.
@@ -70,145 +83,178 @@ enum Cause {
 }
 
 /// The correct receivers, and all other nodes.
-struct Sides {
+struct Nodes {
     correct: Vec<Node>,
-    faulty: Vec<Node>,
+    others: Vec<Node>,
 }
 
 impl Property for Agreement {
     fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let sides = Sides::of(end);
+        let nodes = Nodes::new(end);
         let words = end.ledger.messages.len().div_ceil(64);
-        let (mut tally, mut exercised, mut unmet) = (Tally::new(), 0, Vec::new());
         let mut absences = Absences::default();
+        let mut exercised = 0;
+
+        // Find the messages that all correct nodes owe and some lack.
+        let mut missing_by_word = Vec::new();
         for word in 0..words {
-            let obliged = self.obliged(word, &sides, end);
-            exercised += u64::from((obliged & self.at_risk(word, &sides, end) & !in_flight(word, end)).count_ones());
-            let unmet_here =
-                sides.correct.iter().fold(0, |unmet, node| unmet | lacked(*node, word, obliged, &mut absences, end));
-            if unmet_here != 0 {
-                unmet.push((word, unmet_here));
+            let owed = self.owed(word, &nodes, end);
+            // A message tests the property only if a fault could have lost it, and it had time to arrive.
+            let tested = owed & self.at_risk(word, &nodes, end) & !in_flight(word, end);
+            exercised += u64::from(tested.count_ones());
+
+            let mut missing = 0;
+            for node in &nodes.correct {
+                missing |= provably_missing(*node, word, owed, &mut absences, end);
+            }
+            if missing != 0 {
+                missing_by_word.push((word, missing));
             }
         }
-        let unmet = || unmet.iter().flat_map(|(word, bits)| ones(*bits).map(move |bit| Id((64 * word + bit) as u32)));
-        unmet().for_each(|id| self.note_lacking(id, &sides, end));
-        unmet().for_each(|id| self.add(&mut tally, id, &sides, end));
-        let tally = tally.map(|missing| missing.into_proof(&sides, end));
+
+        // Two passes, because a sender's earliest missing message explains the others, whatever their ids.
+        for id in message_ids(&missing_by_word) {
+            self.record_first_missing(id, &nodes, end);
+        }
+        let mut tally = Tally::new();
+        for id in message_ids(&missing_by_word) {
+            self.report(&mut tally, id, &nodes, end);
+        }
+
+        let tally = tally.map(|missing| missing.into_proof(&nodes, end));
         end.finding_of_deliveries(tally, exercised, &absences)
     }
 }
 
-impl Sides {
-    fn of(end: &Ending<'_>) -> Sides {
+impl Nodes {
+    fn new(end: &Ending<'_>) -> Nodes {
         let correct = end.correct_receivers();
         let all = end.ledger.nodes.iter().map(|(node, _)| node);
-        let faulty = all.filter(|node| correct.binary_search(node).is_err()).collect();
-        Sides { correct, faulty }
+        let others = all.filter(|node| correct.binary_search(node).is_err()).collect();
+        Nodes { correct, others }
     }
 }
 
 impl Agreement {
-    /// Which of the 64 messages from 64 * `word` on every correct node must deliver.
-    fn obliged(&self, word: usize, sides: &Sides, end: &Ending<'_>) -> u64 {
-        let by_correct = delivered_by(&sides.correct, word, end);
+    /// The messages of a word that every correct node must deliver.
+    fn owed(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
+        let by_correct = delivered_by(&nodes.correct, word, end);
         match self.obliges {
             Obliges::Correct => by_correct,
             Obliges::Any if end.acknowledged_for_ever() => {
-                by_correct | delivered_by(&sides.faulty, word, end) | acknowledged(word, end)
+                by_correct | delivered_by(&nodes.others, word, end) | acknowledged(word, end)
             }
-            Obliges::Any => by_correct | delivered_by(&sides.faulty, word, end),
+            Obliges::Any => by_correct | delivered_by(&nodes.others, word, end),
         }
     }
 
-    /// Which of them a fault could have lost: for agreement, those that met a fault; for uniform agreement, those that
-    /// a faulty node delivered.
-    fn at_risk(&self, word: usize, sides: &Sides, end: &Ending<'_>) -> u64 {
+    /// The messages of a word that a fault could have lost: for agreement, those that met a fault; for uniform
+    /// agreement, those that a faulty node delivered.
+    fn at_risk(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
         match self.obliges {
-            Obliges::Correct if sides.correct.len() < 2 => 0,
+            Obliges::Correct if nodes.correct.len() < 2 => 0,
             Obliges::Correct => end.ledger.disturbed.word(word),
-            Obliges::Any => delivered_by(&sides.faulty, word, end),
+            Obliges::Any => delivered_by(&nodes.others, word, end),
         }
     }
 
     /// If strict FIFO order is promised: records the nodes for which this is the earliest missing message of its
     /// sender.
-    fn note_lacking(&mut self, id: Id, sides: &Sides, end: &Ending<'_>) {
+    fn record_first_missing(&mut self, id: Id, nodes: &Nodes, end: &Ending<'_>) {
         if !end.promises.contains_key("fifo-order") || end.fifo_gaps == FifoGaps::Allowed {
             return;
         }
         let Some(place) = end.ledger.place(id) else { return };
-        let this = (place.after, end.ledger.messages.get(id).number);
-        for node in lacking(id, sides, end) {
-            let first = self.lacking.entry((node, place.sender, place.first)).or_insert(this);
+
+        let this = FirstMissing { predecessors: place.after, number: end.ledger.messages.get(id).number };
+        for node in nodes_lacking(id, nodes, end) {
+            let first = self.first_missing.entry((node, place.sender, place.first)).or_insert(this);
             *first = this.min(*first);
         }
     }
 
-    fn add(&self, tally: &mut Tally<Missing>, id: Id, sides: &Sides, end: &Ending<'_>) {
-        let mut causes = lacking(id, sides, end).map(|node| (node, self.cause(id, node, end)));
+    /// Adds the violation for a message that some correct node lacks.
+    fn report(&self, tally: &mut Tally<Missing>, id: Id, nodes: &Nodes, end: &Ending<'_>) {
+        // Prefer to blame a node at which no earlier violation explains the loss.
+        let mut causes = nodes_lacking(id, nodes, end).map(|node| (node, self.cause(id, node, end)));
         let first = causes.next().expect("an unmet message is lacking somewhere");
-        let (node, cause) = match first.1.is_some() {
-            true => causes.find(|(_, cause)| cause.is_none()).unwrap_or(first),
-            false => first,
+        let (node, cause) = match first {
+            (_, None) => first,
+            (_, Some(_)) => causes.find(|(_, cause)| cause.is_none()).unwrap_or(first),
         };
-        let cause = cause.or_else(|| self.implied(id, sides, end));
+
+        let cause = cause.or_else(|| self.implied(id, nodes, end));
         let rank = if cause.is_some() { Rank::Consequence } else { Rank::First };
         let sender = end.ledger.messages.get(id).sender;
         tally.add(Some(sender), rank, id.at() as u64, || Missing { id, node, cause });
     }
 
+    /// The earlier violation that explains why `node` lacks a message, if any.
     fn cause(&self, id: Id, node: Node, end: &Ending<'_>) -> Option<Cause> {
-        if end.ledger.nodes.get(node).falls > 0 {
-            return Some(Cause::Fell);
+        let unprovoked_exits = end.ledger.nodes.get(node).falls;
+        if unprovoked_exits > 0 {
+            return Some(Cause::Exited);
         }
-        if self.lacking.is_empty() {
+
+        // Under strict FIFO order, an earlier missing message of the same sender explains this one.
+        if self.first_missing.is_empty() {
             return None;
         }
         let place = end.ledger.place(id)?;
-        let (after, first) = self.lacking.get(&(node, place.sender, place.first))?;
+        let first = self.first_missing.get(&(node, place.sender, place.first))?;
+        if first.predecessors >= place.after {
+            return None;
+        }
 
         // A node that has delivered the sender's last message holds nothing back.
         let stream = end.ledger.stream(place.sender);
-        let goes_on = stream.len().checked_sub(1).is_some_and(|last| end.ledger.nodes.get(node).ever(stream.at(last)));
-        (*after < place.after).then_some(if goes_on { Cause::Skipped(*first) } else { Cause::HeldBack(*first) })
+        let has_last = stream.len().checked_sub(1).is_some_and(|last| end.ledger.nodes.get(node).ever(stream.at(last)));
+        Some(if has_last { Cause::Skipped(first.number) } else { Cause::HeldBack(first.number) })
     }
 
     /// The cause, if this message already violates agreement, and therefore uniform agreement too.
-    fn implied(&self, id: Id, sides: &Sides, end: &Ending<'_>) -> Option<Cause> {
-        let agreed = |node: &Node| end.ledger.nodes.get(*node).ever(id);
-        let implied = self.obliges == Obliges::Any && sides.correct.iter().any(agreed);
+    fn implied(&self, id: Id, nodes: &Nodes, end: &Ending<'_>) -> Option<Cause> {
+        let implied =
+            self.obliges == Obliges::Any && nodes.correct.iter().any(|node| end.ledger.nodes.get(*node).ever(id));
         implied.then_some(Cause::Agreement)
     }
 }
 
 /// The correct nodes that lack a message.
-fn lacking<'a>(id: Id, sides: &'a Sides, end: &'a Ending<'_>) -> impl Iterator<Item = Node> + 'a {
-    sides
+fn nodes_lacking<'a>(id: Id, nodes: &'a Nodes, end: &'a Ending<'_>) -> impl Iterator<Item = Node> + 'a {
+    let word = id.at() / 64;
+    let bit = 1 << (id.at() % 64);
+    nodes
         .correct
         .iter()
         .copied()
-        .filter(move |node| lacked(*node, id.at() / 64, 1 << (id.at() % 64), &mut Absences::default(), end) != 0)
+        .filter(move |node| provably_missing(*node, word, bit, &mut Absences::default(), end) != 0)
 }
 
-/// Which of these messages from 64 * `word` on a node owes, and has not delivered.
-fn lacked(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &Ending<'_>) -> u64 {
+/// Those of a word's `messages` that a node lacks. Unproven cases are counted in `absences`.
+fn provably_missing(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &Ending<'_>) -> u64 {
     let state = end.ledger.nodes.get(node);
-    end.ledger.proven_absent(node, word, messages & !(state.word(word) | state.spared(word)), absences)
+    let delivered = state.word(word);
+    let sent_before_joining = state.spared(word);
+    end.ledger.proven_absent(node, word, messages & !(delivered | sent_before_joining), absences)
 }
 
-/// The messages from 64 * `word` on that no node owes yet.
+/// The messages of a word that may still have been on their way when the run ended.
 fn in_flight(word: usize, end: &Ending<'_>) -> u64 {
-    if end.ledger.logs.due.is_none() {
+    let all_had_time_to_arrive = end.ledger.logs.due.is_none();
+    if all_had_time_to_arrive {
         return 0;
     }
     let bits = (0..64).filter(|bit| end.ledger.may_be_in_flight(Id((64 * word + bit) as u32)));
     bits.fold(0, |all, bit| all | 1 << bit)
 }
 
+/// The messages of a word that any of these nodes delivered.
 fn delivered_by(nodes: &[Node], word: usize, end: &Ending<'_>) -> u64 {
     nodes.iter().fold(0, |any, node| any | end.ledger.nodes.get(*node).word(word))
 }
 
+/// The messages of a word for which a client got `ok`.
 fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
     let messages = &end.ledger.messages;
     let ids = 64 * word..messages.len().min(64 * word + 64);
@@ -217,45 +263,33 @@ fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
 }
 
 impl Missing {
-    fn into_proof(self, sides: &Sides, end: &Ending<'_>) -> Proof {
+    /// Explains the violation with a sentence and the lines of the history (*points*) that show it.
+    fn into_proof(self, nodes: &Nodes, end: &Ending<'_>) -> Proof {
         let entry = end.ledger.messages.get(self.id);
         let message = end.message(self.id);
-        let delivered = |node: &&Node| end.ledger.nodes.get(**node).ever(self.id);
-        let deliverer = sides.correct.iter().chain(&sides.faulty).find(delivered).copied();
-        let others = lacking(self.id, sides, end).filter(|node| *node != self.node);
+        let deliverer =
+            nodes.correct.iter().chain(&nodes.others).copied().find(|node| end.ledger.nodes.get(*node).ever(self.id));
+
+        // The blamed node is named first.
+        let others = nodes_lacking(self.id, nodes, end).filter(|node| *node != self.node);
         let lacking: Vec<Node> = [self.node].into_iter().chain(others).collect();
         let names = listed(lacking.iter().map(|node| end.distinct_name(*node)).collect());
         let except = end.except_in_conflict(&lacking, self.id);
-        let (who, second) = match deliverer {
-            Some(node) => {
-                let fate = match end.ledger.faulty(node) {
-                    true if end.ledger.members.has_left(node) => ", before it left,",
-                    true if !end.ledger.members.has(node) => ", while it was joining,",
-                    true => ", which crashed,",
-                    false => "",
-                };
-                let who = format!("{}{fate} delivered {message}", end.name(node));
-                let sought = OpRef::DeliveryAt(entry.number, node);
-                (who, Point::find(sought, "every correct node must deliver it too"))
-            }
-            None => {
-                let sought = OpRef::Acknowledgement(entry.number);
-                let point = Point::find(sought, "an acknowledged message must never be lost");
-                (format!("{message} was acknowledged as delivered"), point)
-            }
-        };
+        let (obligation, obligation_point) = describe_obligation(self.id, deliverer, end);
+
         let name = end.name(self.node);
         let consequence_of = self.cause.map(|cause| match cause {
-            Cause::Fell => format!("{name} exited by itself"),
+            Cause::Exited => format!("{name} exited by itself"),
             Cause::HeldBack(first) => format!("{name} lacks m{first}, so FIFO order holds back all later messages"),
             Cause::Skipped(first) => format!("{name} already lacks m{first} of the same sender"),
             Cause::Agreement => format!("{message} already violates agreement"),
         });
+
         Proof {
-            sentence: format!("{who}, but {names} never did{except}"),
+            sentence: format!("{obligation}, but {names} never did{except}"),
             points: vec![
                 Point::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
-                second,
+                obligation_point,
                 end.last_point(format!("{names} never delivered {message}")).about(end.listed_nodes(lacking.clone())),
             ],
             nodes: lacking.into_iter().chain([entry.sender]).chain(deliverer).collect(),
@@ -264,4 +298,31 @@ impl Missing {
             consequence_of,
         }
     }
+}
+
+/// Why all correct nodes owe a message, as a clause and a point: a node delivered it, or else it was acknowledged.
+fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (String, Point) {
+    let number = end.ledger.messages.get(id).number;
+    let message = end.message(id);
+    let Some(node) = deliverer else {
+        let point = Point::find(OpRef::Acknowledgement(number), "an acknowledged message must never be lost");
+        return (format!("{message} was acknowledged as delivered"), point);
+    };
+
+    let aside = if !end.ledger.faulty(node) {
+        ""
+    } else if end.ledger.members.has_left(node) {
+        ", before it left,"
+    } else if !end.ledger.members.has(node) {
+        ", while it was joining,"
+    } else {
+        ", which crashed,"
+    };
+    let point = Point::find(OpRef::DeliveryAt(number, node), "every correct node must deliver it too");
+    (format!("{}{aside} delivered {message}", end.name(node)), point)
+}
+
+/// The messages in a list of words, each given by its index and its bits.
+fn message_ids(words: &[(usize, u64)]) -> impl Iterator<Item = Id> {
+    words.iter().flat_map(|(word, bits)| ones(*bits).map(move |bit| Id((64 * word + bit) as u32)))
 }

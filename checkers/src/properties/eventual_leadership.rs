@@ -1,11 +1,16 @@
 //! Eventual leadership: in the end, some running node leads.
 //!
-//! This is the accuracy of an eventual leader elector, seen from the leader's side: Cachin, Guerraoui and Rodrigues 2011, 2.6.5.
-//! No system can promise a leader at every moment, so we judge this at the `drained` line: all faults are healed, and there is a
-//! leader or the bound of the model has passed. A node leads if its current life has claimed a term and has neither
-//! stepped down nor entered a later one.
+//! This is the accuracy of an eventual leader elector, seen from the leader's side: Cachin, Guerraoui and Rodrigues
+//! 2011, 2.6.5. No system can promise a leader at every moment, so we judge this at the `drained` line: all faults are
+//! healed, and there is a leader or the bound of the model has passed. A node leads if its current life (incarnation)
+//! has claimed a term and has neither stepped down nor entered a later one.
 //!
-//! Most systems have no leader, so this is judged only if it is promised.
+//! Most systems have no leader, so this is judged only if the system promises it, or if imported log files show who
+//! leads in the end.
+//!
+//! A *role* is a kind of node, such as broker or controller. A claim is reported as `Leads` (a term, in a system with
+//! one group), which the [`Ledger`] of the history's facts tracks, or as `Claims` (one of several groups, or no term),
+//! which this checker tracks. A run ends by sending SIGTERM to the programs; stepping down after that is no violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +23,13 @@ use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, list
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// Its name.
+/// The name of the property.
 const NAME: &str = "eventual-leadership";
 
 /// Judges eventual leadership.
 #[derive(Default)]
 struct EventualLeadership {
-    /// The last claim to leadership.
+    /// The last `Leads` claim, for the witness.
     claim: Option<TermReport>,
     /// The highest term that any node entered.
     term: Option<TermReport>,
@@ -32,12 +37,12 @@ struct EventualLeadership {
     claimants: BTreeSet<(Node, Option<String>)>,
     /// Whether a node stepped down after the final SIGTERM, which may have been its reason.
     has_resigned: bool,
-    /// The nodes that led when they got it.
+    /// The nodes that led when they got the final SIGTERM.
     led_until_stop: BTreeSet<Node>,
     /// By node: the line of its latest claim.
-    claimed: BTreeMap<Node, u64>,
+    claim_lines: BTreeMap<Node, u64>,
     /// The roles whose nodes have claimed to lead.
-    electing: BTreeSet<usize>,
+    electing_roles: BTreeSet<usize>,
 }
 
 /// A node's report of a term.
@@ -55,26 +60,34 @@ pub fn eventual_leadership() -> Box<dyn Property> {
 
 impl Property for EventualLeadership {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        let (node, at) = (report.node, report.at);
+        let NodeReport { node, at, .. } = *report;
         if let ReportContent::Leads(_) | ReportContent::Claims { .. } = report.what {
-            self.electing.insert(ledger.members.role(node));
-            self.claimed.insert(node, at.index);
+            self.electing_roles.insert(ledger.members.role(node));
+            self.claim_lines.insert(node, at.index);
         }
-        if let (Some(stopped), ReportContent::StepsDown(_) | ReportContent::Follows(..)) =
-            (ledger.logs.stopped, &report.what)
+
+        // This must come first, while a node that steps down is still among the claimants.
+        if let Some(sigterm_line) = ledger.logs.stopped
+            && matches!(report.what, ReportContent::StepsDown(_) | ReportContent::Follows(..))
             && self.leads(ledger, node)
         {
             self.has_resigned = true;
-            self.led_until_stop.extend(self.claimed.get(&node).filter(|line| **line < stopped).map(|_| node));
+            if self.claim_lines.get(&node).is_some_and(|line| *line < sigterm_line) {
+                self.led_until_stop.insert(node);
+            }
         }
+
         match report.what {
             ReportContent::Leads(term) => self.claim = Some(TermReport { term, node, at }),
             ReportContent::Term(term) if self.term.is_none_or(|highest| highest.term < term) => {
                 self.term = Some(TermReport { term, node, at });
             }
-            ReportContent::Claims { .. } => drop(self.claimants.insert((node, report.group.clone()))),
-            ReportContent::StepsDown(_) | ReportContent::Follows(..) if !matches!(report.what, ReportContent::Follows(_, leader) if leader == node) =>
-            {
+            ReportContent::Claims { .. } => {
+                self.claimants.insert((node, report.group.clone()));
+            }
+            // A node that names itself as its leader keeps its claim.
+            ReportContent::Follows(_, leader) if leader == node => {}
+            ReportContent::StepsDown(_) | ReportContent::Follows(..) => {
                 self.claimants.remove(&(node, report.group.clone()));
             }
             ReportContent::Exited(..) => self.claimants.retain(|(claimant, _)| *claimant != node),
@@ -88,67 +101,92 @@ impl Property for EventualLeadership {
             let unknown = Some("this system does not promise to elect leaders".to_owned());
             return Finding::of_safety(tally, 0).or_unknown(unknown);
         }
-        let members = &end.ledger.members;
-        // Each role that elects needs a leader of its own. If none has shown that it does, any leader will do.
-        let correct = |role: Option<usize>| {
-            let counts = |node: &Node| !end.ledger.faulty(*node) && role.is_none_or(|role| members.role(*node) == role);
-            Vec::from_iter(end.processes.iter().copied().filter(counts))
-        };
 
-        for role in self.electing.iter().copied().map(Some).chain(self.electing.is_empty().then_some(None)) {
-            let correct = correct(role);
-            if !correct.is_empty()
-                && !correct.iter().any(|node| self.leads(end.ledger, *node) || self.led_until_stop.contains(node))
-            {
-                tally.add(None, Rank::First, end.last.index, || leaderless(&self, &correct, end));
-            }
+        // Each role that elects needs a leader of its own. If none has shown that it does, any leader will do.
+        let correct = Vec::from_iter(end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)));
+        if self.electing_roles.is_empty() {
+            self.require_leader(&correct, &mut tally, end);
         }
-        let mut finding = end.finding_of_liveness(tally, correct(None).len() as u64);
-        let is_unflushed =
-            correct(None).iter().any(|node| end.ledger.logs.get(*node).is_some_and(|log| log.is_unflushed));
-        let doubt = self
-            .has_resigned
-            .then_some("the last leader may have stepped down because it was stopped")
-            .or(is_unflushed.then_some(UNFLUSHED));
-        let (hidden, shown): (Vec<Node>, Vec<Node>) =
-            correct(None).into_iter().partition(|node| end.ledger.logs.gaps.hides_role(*node));
-        if !hidden.is_empty() && !shown.iter().any(|node| self.leads(end.ledger, *node)) {
-            finding = finding.or_unknown(Some(HIDDEN.to_owned())).or_doubt(Some(HIDDEN));
+        for role in &self.electing_roles {
+            let candidates =
+                Vec::from_iter(correct.iter().copied().filter(|node| end.ledger.members.role(*node) == *role));
+            self.require_leader(&candidates, &mut tally, end);
         }
-        finding.or_doubt(doubt)
+
+        let finding = end.finding_of_liveness(tally, correct.len() as u64);
+        self.add_doubts(finding, &correct, end.ledger)
     }
 }
 
 impl EventualLeadership {
+    /// Whether a node currently leads, by either form of claim.
     fn leads(&self, ledger: &Ledger, node: Node) -> bool {
-        ledger.nodes.get(node).down.is_none() && ledger.replicas.get(node).leads.is_some()
-            || self.claimants.iter().any(|(claimant, _)| *claimant == node)
+        let leads_term = ledger.nodes.get(node).down.is_none() && ledger.replicas.get(node).leads.is_some();
+        leads_term || self.claimants.iter().any(|(claimant, _)| *claimant == node)
+    }
+
+    /// Adds a violation if there are candidates and none of them led in the end.
+    fn require_leader(&self, candidates: &[Node], tally: &mut Tally<Proof>, end: &Ending<'_>) {
+        let has_leader =
+            candidates.iter().any(|node| self.leads(end.ledger, *node) || self.led_until_stop.contains(node));
+        if !candidates.is_empty() && !has_leader {
+            tally.add(None, Rank::First, end.last.index, || leaderless_proof(self, candidates, end));
+        }
+    }
+
+    /// Makes a violation inconclusive if the logs may not show the last leader.
+    fn add_doubts(&self, mut finding: Finding, correct: &[Node], ledger: &Ledger) -> Finding {
+        // Missing lines may hide that a node began or ceased to lead. Unless another node leads, even an OK is unknown.
+        let (hidden, shown): (Vec<Node>, Vec<Node>) =
+            correct.iter().partition(|node| ledger.logs.gaps.hides_role(**node));
+        if !hidden.is_empty() && !shown.iter().any(|node| self.leads(ledger, *node)) {
+            finding = finding.or_unknown(Some(HIDDEN.to_owned())).or_doubt(Some(HIDDEN));
+        }
+
+        if self.has_resigned {
+            return finding.or_doubt(Some("the last leader may have stepped down because it was stopped"));
+        }
+        let is_unflushed = correct.iter().any(|node| ledger.logs.get(*node).is_some_and(|log| log.is_unflushed));
+        finding.or_doubt(is_unflushed.then_some(UNFLUSHED))
     }
 }
 
-fn leaderless(seen: &EventualLeadership, correct: &[Node], end: &Ending<'_>) -> Proof {
+/// Explains that none of the `correct` nodes leads, with a sentence and the lines of the history that show it.
+fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending<'_>) -> Proof {
     let names = listed(correct.iter().map(|node| end.name(*node).to_owned()).collect());
     let are = if correct.len() == 1 { "is" } else { "are" };
-    let step = |report: TermReport, verb: &str, fact: &str| {
-        Point::known(report.at, end.name(report.node), format!("{verb} term {}", report.term), fact)
-            .about([Subject::Term(report.term)])
-    };
-    let led = seen.claim.map(|claim| step(claim, "leads", "the last leader, but it no longer leads"));
-    let later = seen.term.filter(|term| seen.claim.is_none_or(|claim| claim.term < term.term));
-    let stood = later.map(|term| step(term, "is in", "the last election, which nobody won"));
+
+    // Show the last leader, and the last election if it came later.
+    let last_leader = checker.claim.map(|claim| claim.point("leads", "the last leader, but it no longer leads", end));
+    let later = checker.term.filter(|term| checker.claim.is_none_or(|claim| claim.term < term.term));
+    let last_election = later.map(|term| term.point("is in", "the last election, which nobody won", end));
+
     let role = end.ledger.members.roles.get(end.ledger.members.role(correct[0])).and_then(|role| role.name.as_ref());
-    let sentence = match (role.filter(|_| !seen.electing.is_empty()), &led) {
-        (Some(role), _) => format!("no {role} node leads any more, though {names} {are} up"),
-        (None, None) if seen.claimed.is_empty() => format!("no node ever led, though {names} {are} up"),
-        (None, _) => format!("no node leads any more, though {names} {are} up"),
+    let sentence = match role {
+        Some(role) if !checker.electing_roles.is_empty() => {
+            format!("no {role} node leads any more, though {names} {are} up")
+        }
+        _ if last_leader.is_none() && checker.claim_lines.is_empty() => {
+            format!("no node ever led, though {names} {are} up")
+        }
+        _ => format!("no node leads any more, though {names} {are} up"),
     };
+
     let last = end.last_point("no node that is up leads".to_owned()).about(end.listed_nodes(correct.iter().copied()));
     Proof {
         sentence,
-        points: led.into_iter().chain(stood).chain([last]).collect(),
+        points: last_leader.into_iter().chain(last_election).chain([last]).collect(),
         nodes: correct.to_vec(),
         messages: Vec::new(),
         shape: "leaderless",
         consequence_of: None,
+    }
+}
+
+impl TermReport {
+    /// The line of this report, as a step of a proof.
+    fn point(self, verb: &str, fact: &str, end: &Ending<'_>) -> Point {
+        Point::known(self.at, end.name(self.node), format!("{verb} term {}", self.term), fact)
+            .about([Subject::Term(self.term)])
     }
 }

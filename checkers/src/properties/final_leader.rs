@@ -1,8 +1,13 @@
-//! One leader in the end: after the heal and the time to settle, at most one running node of each group believes that it leads.
+//! One leader in the end: after the heal and the time to settle, at most one running node of each group believes that
+//! it leads.
 //!
-//! This is the eventual agreement of a leader elector: Cachin, Guerraoui and Rodrigues 2011, 2.6.5. It needs no terms. A claim
-//! ends when its node steps down, follows another, enters a later term or exits. Many nodes report none of that, so this is
-//! judged only if it is promised.
+//! This is the eventual agreement of a leader elector: Cachin, Guerraoui and Rodrigues 2011, 2.6.5. It needs no terms.
+//! A claim ends when its node steps down, follows another, enters a later term or exits. Many nodes report none of
+//! that, so this is judged only if it is promised.
+//!
+//! A *claim* is a node's report that it leads, often a line of its log file. A run ends by sending SIGTERM to the
+//! programs. A line read after that is *late*: it may be an old line that was only flushed then, or a reaction to the
+//! signal, so it proves nothing. The [`Ledger`] holds the other facts of the history.
 
 use std::collections::BTreeMap;
 
@@ -16,33 +21,40 @@ use crate::tally::{Rank, Tally};
 use crate::text::shortened;
 
 const NAME: &str = "one-leader-in-the-end";
+/// Why a result is unknown if a program may not have flushed its log.
 pub(super) const UNFLUSHED: &str = "a log may lack its last lines (if it can't, set `settled = true`)";
+/// Why a result is unknown if lines are missing from the middle of a log.
 pub(super) const HIDDEN: &str = "the missing lines of a log may show that its node began or ceased to lead";
 
 #[derive(Default)]
 struct OneLeaderInTheEnd {
     /// The claims that had not ended before the final SIGTERM, by group and node.
     claims: BTreeMap<Option<String>, BTreeMap<Node, Claim>>,
+    /// How many distinct claims there were. Each after the first tests the property.
     elections: u64,
-    /// Whether any claim was read before that signal. Otherwise the logs are written in the end, and only their last state counts.
-    is_live: bool,
+    /// Whether any claim was read before SIGTERM. If not, the logs are only written at exit, so no line counts as late.
+    has_timely_claim: bool,
 }
 
 #[derive(Clone, Copy)]
 struct Claim {
     term: Option<u64>,
     at: Moment,
+    /// The incarnation of the node that made the claim.
     life: u32,
-    /// Whether it began, and whether it ended, in a line that was read after the signal.
+    /// Whether the claim was made in a late line.
     began_late: bool,
+    /// Whether the claim ended in a late line.
     ended_late: bool,
 }
 
+/// A checker of one leader in the end.
 pub fn one_leader_in_the_end() -> Box<dyn Property> {
     Box::<OneLeaderInTheEnd>::default()
 }
 
-/// Whether settled log files show who leads in the end. That is worth reporting even if it is not promised.
+/// Whether imported log files, which the user says are from a settled system, show who leads in the end. That is worth
+/// reporting even if it is not promised.
 pub(super) fn shows_final_leaders(ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     logs.summary.of_files && logs.summary.settled && ledger.reported.leaders
@@ -50,22 +62,23 @@ pub(super) fn shows_final_leaders(ledger: &Ledger) -> bool {
 
 impl Property for OneLeaderInTheEnd {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        let last_ended = match report.what {
-            ReportContent::Leads(term) => return self.claimed(ledger, report, Some(term)),
-            ReportContent::Claims { term } => return self.claimed(ledger, report, term),
-            ReportContent::StepsDown(term) => term.unwrap_or(u64::MAX),
-            ReportContent::Follows(term, leader) if leader != ledger.members.first(report.node) => term,
-            ReportContent::Term(term @ 1..) | ReportContent::Voted(term @ 1.., _) => term - 1,
-            ReportContent::ProcessExited { steps_down: true, .. } => {
-                return self.claims.values_mut().for_each(|claims| _ = claims.remove(&report.node));
+        match report.what {
+            ReportContent::Leads(term) => self.record_claim(ledger, report, Some(term)),
+            ReportContent::Claims { term } => self.record_claim(ledger, report, term),
+            ReportContent::StepsDown(term) => self.end_claim(ledger, report, term.unwrap_or(u64::MAX)),
+            // A node that follows itself keeps its claim. Leaders are identified by the first node that had their name.
+            ReportContent::Follows(term, leader) if leader != ledger.members.first(report.node) => {
+                self.end_claim(ledger, report, term)
             }
-            _ => return,
-        };
-        let Some(claims) = self.claims.get_mut(&report.group) else { return };
-        let Some(claim) = claims.get_mut(&report.node).filter(|claim| claim.term <= Some(last_ended)) else { return };
-        claim.ended_late = true;
-        if ledger.logs.stopped.is_none() || !self.is_live {
-            claims.remove(&report.node);
+            ReportContent::Term(term @ 1..) | ReportContent::Voted(term @ 1.., _) => {
+                self.end_claim(ledger, report, term - 1)
+            }
+            ReportContent::ProcessExited { steps_down: true, .. } => {
+                for claims in self.claims.values_mut() {
+                    claims.remove(&report.node);
+                }
+            }
+            _ => {}
         }
     }
 
@@ -73,22 +86,29 @@ impl Property for OneLeaderInTheEnd {
         if !end.promises.contains_key(NAME) && !shows_final_leaders(end.ledger) {
             return Finding::of_safety(Tally::new(), 0);
         }
-        let (ledger, mut tally, mut unknown) = (end.ledger, Tally::new(), None);
+
+        let ledger = end.ledger;
+        let mut tally = Tally::new();
+        let mut unknown = None;
         for (group, claims) in self.claims {
-            let is_running = |(node, claim): &(Node, Claim)| {
-                let (state, cut) = (ledger.nodes.get(*node), ledger.logs.get(*node).and_then(|log| log.last_cut));
-                state.down.is_none() && state.lives == claim.life && !ledger.faulty(*node) && cut < Some(claim.at.index)
-            };
-            let all = Vec::from_iter(claims.into_iter().filter(is_running));
+            let all = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
+                ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node) && claim.is_current(*node, ledger)
+            }));
             let proven = Vec::from_iter(all.iter().copied().filter(|(node, claim)| doubt(*node, claim, end).is_none()));
-            let count = |is_meant: fn(&Claim) -> bool| all.iter().filter(|(_, claim)| is_meant(claim)).count();
+            let leaders_at_sigterm = all.iter().filter(|(_, claim)| !claim.began_late).count();
+            let leaders_at_exit = all.iter().filter(|(_, claim)| !claim.ended_late).count();
+
+            // Two certain leaders are a violation. Two at once, of which one is in doubt, make the result unknown.
             if proven.len() > 1 {
-                tally.add(None, Rank::First, end.last.index, || several(group.as_deref(), &proven, end));
-            } else if count(|claim| !claim.began_late) > 1 || count(|claim| !claim.ended_late) > 1 {
+                tally.add(None, Rank::First, end.last.index, || split_brain_proof(group.as_deref(), &proven, end));
+            } else if leaders_at_sigterm > 1 || leaders_at_exit > 1 {
                 let why = all.iter().find_map(|(node, claim)| doubt(*node, claim, end));
-                unknown = why.map(|why| format!("{}, but {why}", several(group.as_deref(), &all, end).sentence));
+                unknown =
+                    why.map(|why| format!("{}, but {why}", split_brain_proof(group.as_deref(), &all, end).sentence));
             }
         }
+
+        // Missing lines may hide a further leader.
         let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
         let unknown = unknown.or(is_hidden.then(|| HIDDEN.to_owned()));
         end.finding_of_liveness(tally, self.elections.saturating_sub(1)).or_unknown(unknown)
@@ -96,30 +116,69 @@ impl Property for OneLeaderInTheEnd {
 }
 
 impl OneLeaderInTheEnd {
-    fn claimed(&mut self, ledger: &Ledger, report: &NodeReport, term: Option<u64>) {
-        self.is_live |= ledger.logs.stopped.is_none();
-        let (life, claims) =
-            (ledger.nodes.get(report.node).lives, self.claims.entry(report.group.clone()).or_default());
-        let cut = ledger.logs.get(report.node).and_then(|log| log.last_cut);
-        match claims
-            .get_mut(&report.node)
-            .filter(|claim| claim.life == life && !claim.ended_late && cut < Some(claim.at.index))
+    /// Records that the reporting node leads.
+    fn record_claim(&mut self, ledger: &Ledger, report: &NodeReport, term: Option<u64>) {
+        let is_after_sigterm = ledger.logs.stopped.is_some();
+        self.has_timely_claim |= !is_after_sigterm;
+
+        // Repeating a claim that still stands only updates its term.
+        let claims = self.claims.entry(report.group.clone()).or_default();
+        if let Some(claim) = claims.get_mut(&report.node)
+            && !claim.ended_late
+            && claim.is_current(report.node, ledger)
         {
-            Some(repeated) => repeated.term = term,
-            None => {
-                let began_late = self.is_live && ledger.logs.stopped.is_some();
-                claims.insert(report.node, Claim { term, at: report.at, life, began_late, ended_late: false });
-                self.elections += 1;
-            }
+            claim.term = term;
+            return;
         }
+
+        let life = ledger.nodes.get(report.node).lives;
+        let began_late = self.has_timely_claim && is_after_sigterm;
+        claims.insert(report.node, Claim { term, at: report.at, life, began_late, ended_late: false });
+        self.elections += 1;
+    }
+
+    /// Ends the reporting node's claim, unless it is to a term after `last_term`. A late end only marks the claim.
+    fn end_claim(&mut self, ledger: &Ledger, report: &NodeReport, last_term: u64) {
+        let Some(claims) = self.claims.get_mut(&report.group) else { return };
+        let Some(claim) = claims.get_mut(&report.node) else { return };
+        if claim.term.is_some_and(|term| term > last_term) {
+            return;
+        }
+
+        let is_after_sigterm = ledger.logs.stopped.is_some();
+        if self.has_timely_claim && is_after_sigterm {
+            claim.ended_late = true;
+        } else {
+            claims.remove(&report.node);
+        }
+    }
+}
+
+impl Claim {
+    /// Whether the node has not restarted since this claim, and no kill has cut off its log.
+    fn is_current(&self, node: Node, ledger: &Ledger) -> bool {
+        let last_kill = ledger.logs.get(node).and_then(|log| log.last_cut);
+        ledger.nodes.get(node).lives == self.life && last_kill.is_none_or(|line| line < self.at.index)
+    }
+
+    /// The line of this claim, as a step of a proof.
+    fn point(&self, node: Node, end: &Ending<'_>) -> Point {
+        let what = self.term.map_or("leads".to_owned(), |term| format!("leads term {term}"));
+        Point::known(self.at, end.name(node), what, "it never steps down").about(self.term.map(Subject::Term))
     }
 }
 
 /// Why a claim that still stands proves nothing.
 fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     let logs = &end.ledger.logs;
-    let has_time = logs.stopped.is_none_or(|line| claim.at.index < line);
-    let since_ns = end.ledger.service.last_heal().map_or(0, |at| at.time).max(if has_time { claim.at.time } else { 0 });
+
+    // The time to agree runs from the last heal or from the claim, whichever is later. The time of a line read after
+    // SIGTERM is not used.
+    let is_timely = logs.stopped.is_none_or(|line| claim.at.index < line);
+    let since_ns =
+        end.ledger.service.last_heal().map_or(0, |at| at.time).max(if is_timely { claim.at.time } else { 0 });
+
+    // `declares_at` says whether the user gave a pattern that finds such events in the node's log.
     if logs.declares_at("leader", node) && !logs.declares_at("steps-down", node) && !logs.declares_at("follows", node) {
         Some("the log has no `steps-down` pattern")
     } else if logs.get(node).is_some_and(|log| log.is_unflushed) {
@@ -134,16 +193,15 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     }
 }
 
-fn several(group: Option<&str>, claims: &[(Node, Claim)], end: &Ending<'_>) -> Proof {
+/// Explains that several nodes lead one group. Shows at most three of their claims.
+fn split_brain_proof(group: Option<&str>, claims: &[(Node, Claim)], end: &Ending<'_>) -> Proof {
     let names = listed(claims.iter().map(|(node, _)| end.name(*node).to_owned()).collect());
     let group = group.map_or(String::new(), |group| format!(" group {}", shortened(group)));
-    let point = |(node, claim): &(Node, Claim)| {
-        let what = claim.term.map_or("leads".to_owned(), |term| format!("leads term {term}"));
-        Point::known(claim.at, end.name(*node), what, "it never steps down").about(claim.term.map(Subject::Term))
-    };
+    let points = claims.iter().take(3).map(|(node, claim)| claim.point(*node, end));
+
     Proof {
         sentence: format!("{names} still lead{group} in the end"),
-        points: claims.iter().take(3).map(point).chain([end.last_point("only one may lead now".to_owned())]).collect(),
+        points: points.chain([end.last_point("only one may lead now".to_owned())]).collect(),
         nodes: claims.iter().map(|(node, _)| *node).collect(),
         messages: Vec::new(),
         shape: "split-brain",

@@ -1,9 +1,12 @@
 //! At most one leader per term (election safety).
 //!
-//! No two nodes lead the same term, nor do two lives of one node. If a node follows a different leader in that term, that
-//! counts as a second leader too. Ongaro and Ousterhout 2014, figure 3; the lectures, "Can we guarantee there is only one
-//! leader?". Leaders of different terms may exist at the same time: a former leader that wakes from a pause still claims its
-//! old term. In a system with several groups, each group has terms of its own.
+//! No two nodes lead the same term, nor do two lives (incarnations) of one node. If a node follows a different leader
+//! in that term, that counts as a second leader too. Ongaro and Ousterhout 2014, figure 3; the lectures, "Can we
+//! guarantee there is only one leader?". Leaders of different terms may exist at the same time: a former leader that
+//! wakes from a pause still claims its old term. In a system with several groups, each group has terms of its own.
+//!
+//! A *claim* is a node's report that it leads. Claims are compared as the history is read. Followers are checked at the
+//! end, when all claims are known. The [`Ledger`] holds the other facts of the history, such as restarts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,16 +25,24 @@ struct OneLeaderPerTerm {
     /// The first claim to each term.
     claims: BTreeMap<Term, Claim>,
     /// Further claims to each term, one per life.
-    others: BTreeMap<Term, Vec<Claim>>,
+    rival_claims: BTreeMap<Term, Vec<Claim>>,
     /// By term and leader: the first node that reported following it.
     followed: BTreeMap<(Term, Node), (Node, Moment)>,
     /// How many reports named the leader of a term.
-    indications: u64,
+    leader_reports: u64,
     /// Whether a node claimed to lead without naming the term.
     lacks_terms: bool,
-    tally: Tally<(Term, Claim, Claim)>,
+    tally: Tally<Conflict>,
 }
 
+/// Two claims to one term.
+struct Conflict {
+    term: Term,
+    first: Claim,
+    second: Claim,
+}
+
+/// A term of one replication group, or of the whole system.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Term {
     group: Option<String>,
@@ -41,10 +52,14 @@ struct Term {
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "term {}", self.number)?;
-        self.group.iter().try_for_each(|group| write!(f, " of group {}", shortened(group)))
+        if let Some(group) = &self.group {
+            write!(f, " of group {}", shortened(group))?;
+        }
+        Ok(())
     }
 }
 
+/// A report by one life of a node that it leads.
 #[derive(Clone, Copy)]
 struct Claim {
     node: Node,
@@ -54,81 +69,107 @@ struct Claim {
 
 /// A checker of one leader per term.
 pub fn one_leader_per_term() -> Box<dyn Property> {
-    let (claims, others, followed) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-    Box::new(OneLeaderPerTerm { claims, others, followed, indications: 0, lacks_terms: false, tally: Tally::new() })
+    Box::new(OneLeaderPerTerm {
+        claims: BTreeMap::new(),
+        rival_claims: BTreeMap::new(),
+        followed: BTreeMap::new(),
+        leader_reports: 0,
+        lacks_terms: false,
+        tally: Tally::new(),
+    })
 }
 
 impl Property for OneLeaderPerTerm {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        let state = ledger.nodes.get(report.node);
-        let claim =
-            || Claim { node: report.node, life: state.lives.saturating_add(state.program_starts), at: report.at };
         match report.what {
             ReportContent::Follows(number, leader) => {
                 self.followed
                     .entry((Term { group: report.group.clone(), number }, leader))
                     .or_insert((report.node, report.at));
-                self.indications += 1;
+                self.leader_reports += 1;
             }
-            ReportContent::Leads(number) => self.claimed(Term { group: None, number }, claim(), ledger),
+            // A claim comes in two forms. `Leads` is the simple one: a term, in a system with one group. `Claims` is
+            // the general one: it may name a group, and may lack the term.
+            ReportContent::Leads(number) => self.record_claim(Term { group: None, number }, report, ledger),
             ReportContent::Claims { term: Some(number) } => {
-                self.claimed(Term { group: report.group.clone(), number }, claim(), ledger);
+                self.record_claim(Term { group: report.group.clone(), number }, report, ledger);
             }
             ReportContent::Claims { term: None } => self.lacks_terms = true,
             _ => {}
         }
     }
 
-    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let OneLeaderPerTerm { claims, others, mut followed, indications, lacks_terms, tally } = *self;
-        // A follower knows only the name of its leader.
-        let first = |node| end.ledger.members.first(node);
-        let claimed = |term: &Term, node: Node| {
-            let also = others.get(term).into_iter().flatten();
-            claims.get(term).into_iter().chain(also).any(|claim| first(claim.node) == node)
-        };
-        followed.retain(|(term, leader), _| !claimed(term, *leader));
-        let mut tally = tally.map(|(term, first, second)| two_leaders(&term, [first, second], end));
-        let of_claim =
-            |(term, claim): (&Term, &Claim)| (term.clone(), View { leader: claim.node, by: claim.node, at: claim.at });
-        let mut owners: BTreeMap<Term, View> = claims.iter().map(of_claim).collect();
-        for ((term, leader), (by, at)) in followed {
-            let view = View { leader, by, at };
+    fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let mut followed = std::mem::take(&mut self.followed);
+
+        // Following a node that claimed the term adds nothing: if that is a second claim, it is a violation already.
+        followed.retain(|(term, leader), _| !self.has_claimed(term, *leader, end.ledger));
+
+        let mut leaders = BTreeMap::new();
+        for (term, claim) in &self.claims {
+            leaders.insert(term.clone(), View { leader: claim.node, reporter: claim.node, at: claim.at });
+        }
+
+        let mut tally = self.tally.map(|conflict| conflict.into_proof(end));
+        for ((term, leader), (reporter, at)) in followed {
+            let view = View { leader, reporter, at };
             // If no node claims the term, it belongs to the lowest node that others follow.
-            let owner = *owners.entry(term.clone()).or_insert(view);
-            if first(owner.leader) != leader {
-                tally.add(None, Rank::First, at.index, || strayed(&term, [owner, view], end));
+            let accepted = *leaders.entry(term.clone()).or_insert(view);
+            if end.ledger.members.first(accepted.leader) != leader {
+                tally.add(None, Rank::First, at.index, || wrong_leader_proof(&term, accepted, view, end));
             }
         }
-        let unknown = (indications == 0 && lacks_terms).then_some(
+
+        // The first report has nothing to contradict, so it does not test the property.
+        let exercised = self.leader_reports.saturating_sub(1);
+        let unknown = (self.leader_reports == 0 && self.lacks_terms).then_some(
             "the claims to lead name no terms (put <term> in the `leader` pattern, or add a `term` pattern)",
         );
-        Finding::of_safety(tally, indications.saturating_sub(1)).or_unknown(unknown.map(str::to_owned))
+        Finding::of_safety(tally, exercised).or_unknown(unknown.map(str::to_owned))
     }
 }
 
 impl OneLeaderPerTerm {
-    fn claimed(&mut self, term: Term, claim: Claim, ledger: &Ledger) {
+    /// Records a claim, and a violation if another node or life claimed the term first.
+    fn record_claim(&mut self, term: Term, report: &NodeReport, ledger: &Ledger) {
+        // A new life begins when temblor restarts the node, or when its program logs a start of its own.
+        let state = ledger.nodes.get(report.node);
+        let claim = Claim { node: report.node, life: state.lives.saturating_add(state.program_starts), at: report.at };
+
+        // A node may claim a term again after a restart if nobody can have seen its first claim.
         let first = self.claims.entry(term.clone()).or_insert(claim);
         if first.node == claim.node && is_unobserved(first, ledger) {
             *first = claim;
         }
         let first = *first;
-        if first.is_of(&claim) {
-            // A repeated claim checks nothing.
-            self.indications += u64::from(first.at == claim.at);
+
+        if first.is_same_life(&claim) {
+            // Count the first claim itself, but not its repetitions, which test nothing.
+            if first.at == claim.at {
+                self.leader_reports += 1;
+            }
             return;
         }
-        self.indications += 1;
-        let others = self.others.entry(term.clone()).or_default();
-        if !others.iter().any(|other| other.is_of(&claim)) {
-            others.push(claim);
-            self.tally.add(None, Rank::First, claim.at.index, || (term, first, claim));
+
+        // Each rival is one violation, however often it repeats its claim.
+        self.leader_reports += 1;
+        let rivals = self.rival_claims.entry(term.clone()).or_default();
+        if !rivals.iter().any(|rival| rival.is_same_life(&claim)) {
+            rivals.push(claim);
+            self.tally.add(None, Rank::First, claim.at.index, || Conflict { term, first, second: claim });
         }
+    }
+
+    /// Whether a node with the name of `leader` claimed the term. A replacement node reuses a name, and followers know
+    /// only names, so `members.first` maps each node to the first that had its name.
+    fn has_claimed(&self, term: &Term, leader: Node, ledger: &Ledger) -> bool {
+        let rivals = self.rival_claims.get(term).into_iter().flatten();
+        self.claims.get(term).into_iter().chain(rivals).any(|claim| ledger.members.first(claim.node) == leader)
     }
 }
 
-/// Whether no peer or client can have relied on a claim. A lone node needs no votes, so it may claim a term before it has synced it.
+/// Whether no peer or client can have relied on a claim: the node is the only member, and a fault ended that life
+/// before it was ready. A lone node needs no votes, so it may claim a term before it has synced it.
 fn is_unobserved(claim: &Claim, ledger: &Ledger) -> bool {
     ledger.nodes.get(claim.node).unready_lives.contains(&claim.life) && ledger.members.is_alone(claim.node)
 }
@@ -138,62 +179,78 @@ fn is_unobserved(claim: &Claim, ledger: &Ledger) -> bool {
 struct View {
     leader: Node,
     /// The leader itself, or a follower.
-    by: Node,
+    reporter: Node,
     at: Moment,
 }
 
+impl View {
+    /// The line of the history that reports this view, as a step of a proof.
+    fn point(&self, term: &Term, fact: &str, end: &Ending<'_>) -> Point {
+        let leader = end.name(self.leader);
+        let what =
+            if self.reporter == self.leader { format!("leads {term}") } else { format!("follows {leader} in {term}") };
+        Point::known(self.at, end.name(self.reporter), what, fact)
+            .about([Subject::Term(term.number), Subject::Node(leader.to_owned())])
+    }
+}
+
 impl Claim {
+    /// The line of the history that makes this claim, as a step of a proof.
+    fn point(&self, term: &Term, fact: &str, end: &Ending<'_>) -> Point {
+        Point::known(self.at, end.name(self.node), format!("leads {term}"), fact).about([Subject::Term(term.number)])
+    }
+
     /// Whether both claims come from the same life.
-    fn is_of(&self, other: &Claim) -> bool {
+    fn is_same_life(&self, other: &Claim) -> bool {
         (self.node, self.life) == (other.node, other.life)
     }
 }
 
-/// A node follows a different node than the leader of the term.
-fn strayed(term: &Term, [owner, other]: [View; 2], end: &Ending<'_>) -> Proof {
-    let step = |view: View, fact: &str| {
-        let what = match view.by == view.leader {
-            true => format!("leads {term}"),
-            false => format!("follows {} in {term}", end.name(view.leader)),
-        };
-        Point::known(view.at, end.name(view.by), what, fact)
-            .about([Subject::Term(term.number), Subject::Node(end.name(view.leader).to_owned())])
+/// Proves that a node followed a different node than the accepted leader of the term.
+fn wrong_leader_proof(term: &Term, accepted: View, other: View, end: &Ending<'_>) -> Proof {
+    let leader = end.name(accepted.leader);
+    let rival = end.name(other.leader);
+    let follower = end.name(other.reporter);
+    let sentence = if accepted.reporter == accepted.leader {
+        format!("{leader} led {term}, but {follower} followed {rival} in that term")
+    } else {
+        format!("in {term} {} followed {leader}, but {follower} followed {rival}", end.name(accepted.reporter))
     };
-    let (first, second, who) = (end.name(owner.leader), end.name(other.leader), end.name(other.by));
-    let sentence = match owner.by == owner.leader {
-        true => format!("{first} led {term}, but {who} followed {second} in that term"),
-        false => format!("in {term} {} followed {first}, but {who} followed {second}", end.name(owner.by)),
-    };
+
     Proof {
         sentence,
-        points: vec![step(owner, "the leader of the term"), step(other, "a second leader")],
-        nodes: vec![other.by, owner.leader],
+        points: vec![accepted.point(term, "the leader of the term", end), other.point(term, "a second leader", end)],
+        nodes: vec![other.reporter, accepted.leader],
         messages: Vec::new(),
         shape: "two-leaders",
         consequence_of: None,
     }
 }
 
-fn two_leaders(term: &Term, claims: [Claim; 2], end: &Ending<'_>) -> Proof {
-    let mut nodes = claims.map(|claim| claim.node);
-    // The order of the two claims in the file is random.
-    nodes.sort();
-    let [first, second] = nodes.map(|node| end.name(node));
-    let sentence = match first == second {
-        true => format!("{first} led {term} both before and after a restart"),
-        false => format!("{first} and {second} both led {term}"),
-    };
-    let fact = ["the first to claim the term", "the term already has a leader"];
-    let step = |at: usize| {
-        Point::known(claims[at].at, end.name(claims[at].node), format!("leads {term}"), fact[at])
-            .about([Subject::Term(term.number)])
-    };
-    Proof {
-        sentence,
-        points: vec![step(0), step(1)],
-        nodes: vec![claims[1].node, claims[0].node],
-        messages: Vec::new(),
-        shape: "two-leaders",
-        consequence_of: None,
+impl Conflict {
+    /// Proves that two nodes, or two lives of one node, led the same term.
+    fn into_proof(self, end: &Ending<'_>) -> Proof {
+        let Conflict { term, first, second } = self;
+
+        // The order of the two claims in the history is random, so the sentence names the lower node first.
+        let lower = end.name(first.node.min(second.node));
+        let higher = end.name(first.node.max(second.node));
+        let sentence = if lower == higher {
+            format!("{lower} led {term} both before and after a restart")
+        } else {
+            format!("{lower} and {higher} both led {term}")
+        };
+
+        Proof {
+            sentence,
+            points: vec![
+                first.point(&term, "the first to claim the term", end),
+                second.point(&term, "the term already has a leader", end),
+            ],
+            nodes: vec![second.node, first.node],
+            messages: Vec::new(),
+            shape: "two-leaders",
+            consequence_of: None,
+        }
     }
 }

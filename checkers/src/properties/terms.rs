@@ -1,8 +1,11 @@
 //! Terms and votes: a node's term never falls, and it votes once in a term.
 //!
-//! Both hold across all lives of a node: a node that forgets its term or its vote may help to elect a second leader. We judge
-//! each node's own reports, so we find the mistake even if no second leader follows. Ongaro and Ousterhout 2014, figure 2
-//! (persistent state); the lectures, "Leader election". A pre-vote is no vote.
+//! Both hold across restarts: a node that forgets its term or its vote may help to elect a second leader. We judge
+//! each node's own reports, so we find the mistake even if no second leader follows. Ongaro and Ousterhout 2014, figure
+//! 2 (persistent state); the lectures, "Leader election". A pre-vote is no vote.
+//!
+//! In a system with several replication groups, each group has terms of its own. A [`Moment`] is a line of the history,
+//! and a [`Proof`] explains a violation with a sentence and such lines.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +20,28 @@ use crate::tally::{Rank, Tally};
 /// Judges that terms rise.
 struct RisingTerms {
     /// By node and group: its highest term, and the line that reported it.
-    highest: BTreeMap<(Node, Option<String>), (u64, Moment)>,
+    highest: BTreeMap<(Node, Option<String>), TermReport>,
     tally: Tally<Fall>,
+    /// How many reports were compared with an earlier one.
     reports: u64,
 }
 
 /// A node returned to a lower term.
 struct Fall {
     node: Node,
-    /// Its earlier term.
-    from: (u64, Moment),
-    /// Its later term.
-    to: (u64, Moment),
-    shape: &'static str,
+    /// The node's highest term until then.
+    from: TermReport,
+    /// The lower term that the node reported afterwards.
+    to: TermReport,
+    /// Whether the node voted in the lower term, rather than entering it.
+    is_vote: bool,
+}
+
+/// A term, and the line in which a node reported it.
+#[derive(Clone, Copy)]
+struct TermReport {
+    term: u64,
+    at: Moment,
 }
 
 /// A checker of rising terms.
@@ -39,40 +51,42 @@ pub fn rising_terms() -> Box<dyn Property> {
 
 impl Property for RisingTerms {
     fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
-        let (term, shape) = match report.what {
-            ReportContent::Term(term) => (term, "term-falls"),
-            ReportContent::Voted(term, _) => (term, "vote-in-the-past"),
-            _ => return,
-        };
-        let (node, at) = (report.node, report.at);
+        let (ReportContent::Term(term) | ReportContent::Voted(term, _)) = report.what else { return };
+        let NodeReport { node, at, .. } = *report;
+        let current = TermReport { term, at };
+
         let Some(highest) = self.highest.get_mut(&(node, report.group.clone())) else {
-            self.highest.insert((node, report.group.clone()), (term, at));
+            self.highest.insert((node, report.group.clone()), current);
             return;
         };
+
         self.reports += 1;
-        if term < highest.0 {
-            let fall = Fall { node, from: *highest, to: (term, at), shape };
-            self.tally.add(None, Rank::First, at.index, || fall);
-        } else if term > highest.0 {
-            *highest = (term, at);
+        if term < highest.term {
+            let is_vote = matches!(report.what, ReportContent::Voted(..));
+            self.tally.add(None, Rank::First, at.index, || Fall { node, from: *highest, to: current, is_vote });
+        } else if term > highest.term {
+            *highest = current;
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|fall| fell(&fall, end)), self.reports)
+        Finding::of_safety(self.tally.map(|fall| fall_proof(&fall, end)), self.reports)
     }
 }
 
-fn fell(&Fall { node, from, to, shape }: &Fall, end: &Ending<'_>) -> Proof {
+fn fall_proof(&Fall { node, from, to, is_vote }: &Fall, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
-    let later = if shape == "term-falls" { "is in" } else { "votes in" };
-    let sentence = if shape == "term-falls" { "went back to" } else { "voted in" };
+    let shape = if is_vote { "vote-in-the-past" } else { "term-falls" };
+    let does = if is_vote { "votes in" } else { "is in" };
+    let did = if is_vote { "voted in" } else { "went back to" };
+
     Proof {
-        sentence: format!("{name} was in term {}, but then {sentence} term {}", from.0, to.0),
+        sentence: format!("{name} was in term {}, but then {did} term {}", from.term, to.term),
         points: vec![
-            Point::known(from.1, name, format!("is in term {}", from.0), "its term must never fall below this")
-                .about([Subject::Term(from.0)]),
-            Point::known(to.1, name, format!("{later} term {}", to.0), "a lower term").about([Subject::Term(to.0)]),
+            Point::known(from.at, name, format!("is in term {}", from.term), "its term must never fall below this")
+                .about([Subject::Term(from.term)]),
+            Point::known(to.at, name, format!("{does} term {}", to.term), "a lower term")
+                .about([Subject::Term(to.term)]),
         ],
         nodes: vec![node],
         messages: Vec::new(),
@@ -84,8 +98,9 @@ fn fell(&Fall { node, from, to, shape }: &Fall, end: &Ending<'_>) -> Proof {
 /// Judges one vote per term.
 struct OneVotePerTerm {
     /// By node, term and group: the first vote, and the line that reported it.
-    votes: BTreeMap<(Node, u64, Option<String>), (Node, Moment)>,
+    votes: BTreeMap<(Node, u64, Option<String>), Vote>,
     tally: Tally<TwoVotes>,
+    /// How many votes were reported.
     reports: u64,
 }
 
@@ -94,7 +109,14 @@ struct TwoVotes {
     node: Node,
     term: u64,
     /// The candidates, and the lines that reported the votes.
-    votes: [(Node, Moment); 2],
+    votes: [Vote; 2],
+}
+
+/// A vote, and the line that reported it.
+#[derive(Clone, Copy)]
+struct Vote {
+    candidate: Node,
+    at: Moment,
 }
 
 /// A checker of one vote per term.
@@ -105,34 +127,43 @@ pub fn one_vote_per_term() -> Box<dyn Property> {
 impl Property for OneVotePerTerm {
     fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         let ReportContent::Voted(term, candidate) = report.what else { return };
-        let (node, at) = (report.node, report.at);
-        let first = *self.votes.entry((node, term, report.group.clone())).or_insert((candidate, at));
+        let node = report.node;
+        let at = report.at;
+
+        let first = *self.votes.entry((node, term, report.group.clone())).or_insert(Vote { candidate, at });
         self.reports += 1;
-        if first.0 != candidate {
-            let votes = [first, (candidate, at)];
+        if first.candidate != candidate {
+            let votes = [first, Vote { candidate, at }];
             self.tally.add(None, Rank::First, at.index, || TwoVotes { node, term, votes });
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let exercised = self.reports.saturating_sub(1);
-        Finding::of_safety(self.tally.map(|votes| voted_twice(&votes, end)), exercised)
+        Finding::of_safety(self.tally.map(|votes| two_votes_proof(&votes, end)), exercised)
     }
 }
 
-fn voted_twice(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) -> Proof {
+fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) -> Proof {
     let name = end.name(*node);
-    let [first, second] = votes.map(|(candidate, _)| end.name(candidate));
-    let step = |(candidate, at): (Node, Moment), fact: &str| {
-        Point::known(at, name, format!("votes for {} in term {term}", end.name(candidate)), fact)
-            .about([Subject::Term(*term), Subject::Node(end.name(candidate).to_owned())])
-    };
+    let [first, second] = votes.map(|vote| end.name(vote.candidate));
+
     Proof {
         sentence: format!("{name} voted for {first} and for {second} in term {term}"),
-        points: vec![step(votes[0], "its vote for this term"), step(votes[1], "a second vote")],
+        points: vec![
+            vote_point(name, *term, votes[0], "its vote for this term", end),
+            vote_point(name, *term, votes[1], "a second vote", end),
+        ],
         nodes: vec![*node],
         messages: Vec::new(),
         shape: "two-votes",
         consequence_of: None,
     }
+}
+
+/// The line of a vote, as a step of a proof.
+fn vote_point(voter: &str, term: u64, vote: Vote, fact: &str, end: &Ending<'_>) -> Point {
+    let candidate = end.name(vote.candidate);
+    Point::known(vote.at, voter, format!("votes for {candidate} in term {term}"), fact)
+        .about([Subject::Term(term), Subject::Node(candidate.to_owned())])
 }

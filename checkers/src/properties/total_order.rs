@@ -2,12 +2,17 @@
 //!
 //! - *Total order*: two correct nodes that both deliver m and m' deliver them in the same order.
 //! - *Uniform total order*: any two nodes, faulty or not.
-//! - *One order*: a single sequence contains every node's deliveries in order. Three nodes can break this though every two
-//!   agree: m before m', m' before m'', and m'' before m.
+//! - *One order*: a single sequence contains every node's deliveries in order. Three nodes can break this though every
+//!   two agree: m before m', m' before m'', and m'' before m.
 //! - *Gap-free order*: given two nodes, the deliveries of one are a prefix of the other's. Replicas need this.
 //!
-//! Hadzilacos and Toueg 1994 (total order, uniform and local); Défago, Schiper and Urbán 2004; the lectures, "Total order
-//! broadcast". [`crate::orders`] records the delivery orders.
+//! Hadzilacos and Toueg 1994 (total order, uniform and local); Défago, Schiper and Urbán 2004; the lectures, "Total
+//! order broadcast".
+//!
+//! [`crate::orders`] compares the delivery orders while the history is read; the *ledger* holds all other facts. These
+//! checkers run at the end. Each picks the conflicts that violate its form and turns them into [`Proof`]s: a sentence,
+//! and the lines of the history (*points*) that show it. A conflict that also violates a weaker form may be ranked as a
+//! *consequence* of that.
 
 mod restarts;
 
@@ -15,7 +20,7 @@ use crate::ledger::logs::gaps;
 use crate::ledger::logs::neighbours::Step;
 use crate::ledger::members::UNANNOUNCED;
 use crate::ledger::messages::Id;
-use crate::op::Node;
+use crate::op::{Message, Node};
 use crate::orders::merge::Edge;
 use crate::orders::{ForkSide, Inversion};
 use crate::proof::{OpRef, Point, Proof};
@@ -42,172 +47,230 @@ pub fn gap_free_order() -> Box<dyn Property> {
     Box::new(GapFree)
 }
 
-/// Which nodes to compare.
+/// Judges total order on pairs of nodes. The variant selects the nodes to compare.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pairwise {
     Correct,
     All,
 }
 
+/// Judges whether one sequence fits all nodes.
 struct OneOrder;
 
+/// Judges whether the nodes' deliveries are prefixes of one another.
 struct GapFree;
 
 impl Property for Pairwise {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let counts = |node: Node| *self == Pairwise::All || !end.ledger.faulty(node);
         let mut tally = Tally::new();
         for inversion in end.orders.inversions() {
             let (p, q) = inversion.nodes;
-            let known = *self == Pairwise::All && !end.ledger.faulty(p) && !end.ledger.faulty(q);
-            let (rank, already) = match known {
-                true => (Rank::Consequence, Some("total order")),
-                false => (Rank::First, None),
+            let both_correct = !end.ledger.faulty(p) && !end.ledger.faulty(q);
+            // An inversion between correct nodes already violates plain total order, the weaker form.
+            let weaker = match *self {
+                Pairwise::Correct if !both_correct => continue,
+                Pairwise::All if both_correct => Some("total order"),
+                Pairwise::Correct | Pairwise::All => None,
             };
-            if counts(p) && counts(q) {
-                tally.add(None, rank, inversion.at.index, || inverted(inversion, already, end));
-            }
+
+            let rank = if weaker.is_some() { Rank::Consequence } else { Rank::First };
+            tally.add(None, rank, inversion.at.index, || inversion_proof(inversion, weaker, end));
         }
-        of_pairs(tally, end)
+
+        pairwise_finding(tally, end)
     }
 }
 
 impl Property for OneOrder {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
+
+        // Longer cycles only matter if every two nodes agree.
         let first = end.orders.inversions().iter().min_by_key(|inversion| inversion.at.index);
         if let Some(inversion) = first {
-            let already = Some("uniform total order");
-            tally.add(None, Rank::Consequence, inversion.at.index, || inverted(inversion, already, end));
+            let weaker = Some("uniform total order");
+            tally.add(None, Rank::Consequence, inversion.at.index, || inversion_proof(inversion, weaker, end));
         } else if let Some(cycle) = end.orders.circle(end.ledger.messages.len()) {
-            tally.add(None, Rank::First, end.last.index, || circular(&cycle, end));
+            tally.add(None, Rank::First, end.last.index, || cycle_proof(&cycle, end));
         }
-        of_pairs(tally, end)
+        pairwise_finding(tally, end)
     }
 }
 
 impl Property for GapFree {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
-        if let Some((position, there)) = end.orders.fork()
-            && let Some((first, others)) = there.split_first()
+        if let Some((position, sides)) = end.orders.fork()
+            && let Some((first, others)) = sides.split_first()
         {
+            // At the first position where nodes differ, each that disagrees with the lowest node is one violation.
+            let (_, _, first_at) = *first;
             for other in others {
-                let order = other.2.or(first.2).map_or(end.last.index, |at| at.index);
-                tally.add(None, Rank::First, order, || forked(position, [*first, *other], end));
+                let (_, _, other_at) = *other;
+                let order = other_at.or(first_at).map_or(end.last.index, |at| at.index);
+                tally.add(None, Rank::First, order, || fork_proof(position, [*first, *other], end));
             }
         } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.owes_from.is_some()) {
-            // A node that joined without a past, or whose log lacks lines, has no positions to compare, but it has an order.
-            return restarts::with_skips(with_neighbours(Box::new(OneOrder).finish(end), end), end);
+            // A node that joined without a past, or whose log lacks lines, has no positions to compare, but it has an
+            // order.
+            let finding = Box::new(OneOrder).finish(end);
+
+            // One order still lets a node skip messages. Look for skips in logs with holes (missing lines), then in
+            // logs that go on after a kill. Each check adds a violation only if there is none yet.
+            let finding = check_neighbours(finding, end);
+            return restarts::check_skips_after_kills(finding, end);
         }
+
         Finding::of_safety(tally, end.orders.exercised())
     }
 }
 
-/// Adds what logs with gaps show about skipped messages.
-fn with_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
+/// Adds what logs with holes (`logs.gaps`) show about skipped messages. Positions mean nothing in such logs, but a
+/// message must still have the same neighbours at every node.
+fn check_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
     let logs = &end.ledger.logs;
     if logs.gaps.is_empty() {
         return finding;
     }
-    if let Some(steps) = logs.neighbours.fork.filter(|_| finding.tally.count(|_| true) == 0) {
-        finding.tally.add(None, Rank::First, end.last.index, || parted(steps, end));
+
+    if let Some(steps) = logs.neighbours.fork
+        && finding.tally.count(|_| true) == 0
+    {
+        finding.tally.add(None, Rank::First, end.last.index, || neighbour_proof(steps, end));
     }
+
+    // Other logs show which message belongs at the end of a hole. The node may have delivered or skipped it.
     let unseen = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).ever(*id));
     finding.or_unknown(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
 }
 
-/// A message has different neighbours at two nodes.
-fn parted(steps: [Step; 2], end: &Ending<'_>) -> Proof {
-    let number = |id: Id| end.ledger.messages.get(id).number;
-    let place = |step: &Step| step.from.map_or("first".to_owned(), |from| format!("right after {}", end.message(from)));
-    let [one, other] =
-        steps.map(|step| format!("{} delivered {} {}", end.name(step.node), end.message(step.to), place(&step)));
-    let (mut points, mut messages) = (Vec::new(), Vec::new());
+/// Proves that a message has different neighbours at two nodes. Each step is two consecutive deliveries of a node.
+fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
+    let mut points = Vec::new();
+    let mut messages = Vec::new();
     for step in &steps {
-        let before = step.from.map(|from| (from, "no line is missing after this one".to_owned()));
-        for (id, fact) in before.into_iter().chain([(step.to, format!("it comes {}", place(step)))]) {
-            points.push(Point::find(OpRef::DeliveryAt(number(id), step.node), fact));
-            messages.extend(Some(number(id)).filter(|message| !messages.contains(message)));
+        if let Some(from) = step.from {
+            points.push(delivery_point(from, step.node, "no line is missing after this one".to_owned(), end));
+        }
+        points.push(delivery_point(step.to, step.node, format!("it comes {}", describe_place(step, end)), end));
+
+        for id in step.from.into_iter().chain([step.to]) {
+            let message = number(id, end);
+            if !messages.contains(&message) {
+                messages.push(message);
+            }
         }
     }
-    let (sentence, nodes) = (format!("{one}, but {other}"), vec![steps[1].node, steps[0].node]);
-    Proof { sentence, points, nodes, messages, shape: "gap", consequence_of: None }
+
+    let [one, other] = steps.map(|step| {
+        format!("{} delivered {} {}", end.name(step.node), end.message(step.to), describe_place(&step, end))
+    });
+    Proof {
+        sentence: format!("{one}, but {other}"),
+        points,
+        nodes: vec![steps[1].node, steps[0].node],
+        messages,
+        shape: "gap",
+        consequence_of: None,
+    }
+}
+
+/// Where `step.to` comes in its node's order, in words.
+fn describe_place(step: &Step, end: &Ending<'_>) -> String {
+    match step.from {
+        Some(from) => format!("right after {}", end.message(from)),
+        None => "first".to_owned(),
+    }
 }
 
 /// The finding of a checker that compares pairs of nodes.
-fn of_pairs(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
+fn pairwise_finding(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
+    // If a node joined unexpectedly, positions that it had to be compared with may already have been freed.
     let unknown = end.orders.has_forgotten.then(|| UNANNOUNCED.to_owned());
     Finding::of_safety(tally, end.orders.exercised()).or_unknown(unknown).noting([end.ledger.logs.left_out()])
 }
 
-/// `p` delivered `early` before `late`, and `q` did the opposite. `already` is a weaker property that this violates too.
-fn inverted(inversion: &Inversion, already: Option<&str>, end: &Ending<'_>) -> Proof {
+/// Proves that two nodes delivered two messages in opposite orders. `weaker` is a property that this violates too.
+fn inversion_proof(inversion: &Inversion, weaker: Option<&str>, end: &Ending<'_>) -> Proof {
     let Inversion { nodes: (p, q), early, late, .. } = *inversion;
-    let (m, m2) = (end.message(early), end.message(late));
-    let number = |id: Id| end.ledger.messages.get(id).number;
-    let step = |id: Id, node: Node, fact: String| Point::find(OpRef::DeliveryAt(number(id), node), fact);
-    let (name_p, name_q) = (end.name(p), end.name(q));
+    let m = end.message(early);
+    let m2 = end.message(late);
+    let name_p = end.name(p);
+    let name_q = end.name(q);
+
     Proof {
         sentence: format!("{name_p} delivered {m} before {m2}, but {name_q} delivered {m2} before {m}"),
         points: vec![
-            step(early, p, format!("{m} comes first at {name_p}")),
-            step(late, p, format!("then {m2}")),
-            step(late, q, format!("{m2} comes first at {name_q}")),
-            step(early, q, format!("then {m}: the opposite order")),
+            delivery_point(early, p, format!("{m} comes first at {name_p}"), end),
+            delivery_point(late, p, format!("then {m2}"), end),
+            delivery_point(late, q, format!("{m2} comes first at {name_q}"), end),
+            delivery_point(early, q, format!("then {m}: the opposite order"), end),
         ],
         nodes: vec![q, p],
-        messages: vec![number(early), number(late)],
+        messages: vec![number(early, end), number(late, end)],
         shape: "inversion",
-        consequence_of: already.map(|weaker| format!("{m} and {m2} already violate {weaker}")),
+        consequence_of: weaker.map(|weaker| format!("{m} and {m2} already violate {weaker}")),
     }
 }
 
-/// Two nodes deliver different messages at one position.
-fn forked(position: u32, there: [ForkSide; 2], end: &Ending<'_>) -> Proof {
-    let number = |id: Id| end.ledger.messages.get(id).number;
+/// Proves that two nodes delivered different messages at one position, counted from 0.
+fn fork_proof(position: u32, sides: [ForkSide; 2], end: &Ending<'_>) -> Proof {
     let nth = position + 1;
-    let [(p, m, _), (q, m2, _)] = there;
-    let (name_p, name_q) = (end.name(p), end.name(q));
-    let point = |(node, id, at): ForkSide, fact: String| match at {
-        Some(at) => Point::delivery(at, end.name(node), number(id), fact),
-        None => Point::find(OpRef::DeliveryAt(number(id), node), fact),
-    };
-    let (m_name, m2_name) = (end.message(m), end.message(m2));
-    let lacks = |node: Node, id: Id| !end.ledger.nodes.get(node).ever(id);
-    let shape = if lacks(p, m2) || lacks(q, m) { "gap" } else { "swap" };
+    let [(p, m, _), (q, m2, _)] = sides;
+    let name_p = end.name(p);
+    let name_q = end.name(q);
+    let m_name = end.message(m);
+    let m2_name = end.message(m2);
+
+    let both_have_both = end.ledger.nodes.get(p).ever(m2) && end.ledger.nodes.get(q).ever(m);
     Proof {
         sentence: format!("{name_p} delivered {m_name} as message number {nth}, but {name_q} delivered {m2_name}"),
         points: vec![
-            point(there[0], format!("number {nth} at {name_p}; both nodes agree up to here")),
-            point(there[1], format!("number {nth} at {name_q} is a different message")),
+            fork_point(sides[0], format!("number {nth} at {name_p}; both nodes agree up to here"), end),
+            fork_point(sides[1], format!("number {nth} at {name_q} is a different message"), end),
         ],
         nodes: vec![q, p],
-        messages: vec![number(m), number(m2)],
-        shape,
+        messages: vec![number(m, end), number(m2, end)],
+        shape: if both_have_both { "swap" } else { "gap" },
         consequence_of: None,
     }
 }
 
-fn circular(cycle: &[Edge], end: &Ending<'_>) -> Proof {
-    let number = |id: Id| end.ledger.messages.get(id).number;
-    let parts: Vec<String> = cycle
-        .iter()
-        .map(|(m, m2, node)| format!("{} delivered {} before {}", end.name(*node), end.message(*m), end.message(*m2)))
-        .collect();
-    let points = cycle.iter().flat_map(|(m, m2, node)| {
-        let name = end.name(*node);
-        [
-            Point::find(OpRef::DeliveryAt(number(*m), *node), format!("{} first at {name}", end.message(*m))),
-            Point::find(OpRef::DeliveryAt(number(*m2), *node), format!("then {}", end.message(*m2))),
-        ]
-    });
+/// Proves that the nodes' orders form a cycle, so that no sequence fits them all.
+fn cycle_proof(cycle: &[Edge], end: &Ending<'_>) -> Proof {
+    let mut clauses = Vec::new();
+    let mut points = Vec::new();
+    for &(earlier, later, node) in cycle {
+        let name = end.name(node);
+        clauses.push(format!("{name} delivered {} before {}", end.message(earlier), end.message(later)));
+        points.push(delivery_point(earlier, node, format!("{} first at {name}", end.message(earlier)), end));
+        points.push(delivery_point(later, node, format!("then {}", end.message(later)), end));
+    }
+
     Proof {
-        sentence: format!("no single order fits all nodes: {}", parts.join("; ")),
-        points: points.collect(),
+        sentence: format!("no single order fits all nodes: {}", clauses.join("; ")),
+        points,
         nodes: cycle.iter().map(|(.., node)| *node).collect(),
-        messages: cycle.iter().map(|(m, ..)| number(*m)).collect(),
+        messages: cycle.iter().map(|(earlier, ..)| number(*earlier, end)).collect(),
         shape: "cycle",
         consequence_of: None,
     }
+}
+
+/// The point for the delivery on one side of a fork.
+fn fork_point((node, id, at): ForkSide, fact: String, end: &Ending<'_>) -> Point {
+    match at {
+        Some(at) => Point::delivery(at, end.name(node), number(id, end), fact),
+        None => delivery_point(id, node, fact, end),
+    }
+}
+
+/// The point for a delivery whose line a second reading of the history has to find.
+fn delivery_point(id: Id, node: Node, fact: String, end: &Ending<'_>) -> Point {
+    Point::find(OpRef::DeliveryAt(number(id, end), node), fact)
+}
+
+/// The number by which the history names a message.
+fn number(id: Id, end: &Ending<'_>) -> Message {
+    end.ledger.messages.get(id).number
 }

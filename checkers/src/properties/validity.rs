@@ -1,19 +1,28 @@
 //! Validity: a correct node delivers its own broadcasts.
 //!
 //! Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, module 3.2, RB1. The other half of BEB1, that every
-//! correct node delivers the message too, is agreement. Validity and agreement on messages of correct senders together are
-//! best-effort broadcast.
+//! correct node delivers the message too, is agreement. Validity and agreement on messages of correct senders together
+//! are best-effort broadcast.
 //!
-//! A message counts as broadcast if the node reported the broadcast or acknowledged the request. So there are two more kinds
-//! of violation. *Acknowledged, not taken*: a node that reports its broadcasts acknowledged a request but never reported the
-//! broadcast, whether or not it delivered the message. A node that crashed or is faulty is excused: its last reports may be lost.
-//! *Acknowledged for ever*: if `ok` means `delivered`, some correct node must have delivered the message, even if the sender
-//! crashed.
+//! A message counts as broadcast if the node reported the broadcast or acknowledged the request. So there are two more
+//! kinds of violation. *Acknowledged, not taken*: a node that reports its broadcasts acknowledged a request but never
+//! reported the broadcast, whether or not it delivered the message. A node that crashed or is faulty is excused: its
+//! last reports may be lost. *Acknowledged for ever*: if the system's `ok` promises delivery, some correct node must
+//! have delivered the message, even if the sender crashed.
 //!
-//! A publisher delivers nothing, so some receiver has to deliver its messages. In a described system, a sender that crashed owes
-//! only what it had acknowledged.
+//! A *publisher* is a node that only sends, so some receiver has to deliver its messages. In a real system, as opposed
+//! to one of temblor's own algorithms, a sender that crashed owes only what it had acknowledged.
 //!
-//! The deliveries of correct nodes are complete only at the end, so this is liveness: judged at the `drained` line.
+//! The deliveries of correct nodes are complete only at the end, so this is liveness: judged at the `drained` line,
+//! which ends the wait for the healed system to settle. The *ledger* then holds all facts of the history.
+//!
+//! Deliveries may come from log files that lack lines, so an [`Absence`] grades each missing delivery. The grades are
+//! ordered by how certain it is that the delivery never happened:
+//! 1. Excused: the message may still be in flight, its sender crashed before acknowledging it (`Abandoned`), or its
+//!    line was plausibly lost. The property holds, with a note.
+//! 2. Inconclusive, from `Implausible` on: missing or unflushed lines could explain it, but an OK can't rest on that.
+//!    The result is unknown.
+//! 3. `Proven`: a violation.
 
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::messages::{Id, MessageFlag};
@@ -37,18 +46,32 @@ enum Breach {
     /// The message was broadcast, but its sender never delivered it.
     Undelivered,
     /// The request was acknowledged, but the message was never broadcast.
-    NotTaken,
+    NotBroadcast,
     /// The request was acknowledged for ever, but no correct node delivered the message.
     Forgotten,
     /// The message of a publisher reached no receiver.
     Unreceived,
 }
 
+impl Breach {
+    /// The name of this kind of violation in a verdict.
+    fn shape(self) -> &'static str {
+        match self {
+            Breach::Undelivered => "undelivered",
+            Breach::NotBroadcast => "acknowledged-not-taken",
+            Breach::Forgotten => "forgotten",
+            Breach::Unreceived => "unreceived",
+        }
+    }
+}
+
 /// The nodes that can make up for a sender which does not deliver its message.
 struct Receivers {
     correct: Vec<Node>,
+    /// All receivers, including faulty ones.
     all: Vec<Node>,
-    /// Whether every correct one has to deliver what any of them does. Otherwise they may be workers that share a queue.
+    /// Whether every correct receiver has to deliver what any of them does. Otherwise they may be workers that share a
+    /// queue.
     must_agree: bool,
 }
 
@@ -58,24 +81,26 @@ impl Property for Validity {
         let receivers = Receivers::new(end);
         let mut tally = Tally::new();
         let mut absences = Absences::default();
+        // Counts the messages that put the property to the test.
         let mut exercised = 0;
 
-        for (id, entry) in ledger.messages.iter().filter(|(id, _)| is_binding(*id, end)) {
+        for (id, entry) in ledger.messages.iter().filter(|(id, _)| is_owed(*id, end)) {
             let sender = entry.sender;
-            match breach(id, &receivers, end) {
+            match find_breach(id, &receivers, end) {
+                // An open message may never have left: its sender crashed without acknowledging it.
                 Some(_) if ledger.is_open(id) => absences.add(Absence::Abandoned),
                 Some((breach, Absence::Proven)) => {
                     exercised += 1;
                     tally.add(Some(sender), Rank::First, id.at() as u64, || (id, sender, breach));
                 }
                 Some((_, absence)) => absences.add(absence),
-                // Its absence would have been excused, so it checks nothing.
+                // Losing this message would have been excused, so its delivery does not test the property.
                 None if ledger.is_open(id) || ledger.may_be_in_flight(id) => {}
                 None => exercised += 1,
             }
         }
 
-        let tally = tally.map(|(id, sender, breach)| broken(id, sender, breach, end));
+        let tally = tally.map(|(id, sender, breach)| breach_proof(id, sender, breach, end));
         end.finding_of_deliveries(tally, exercised, &absences)
     }
 }
@@ -94,34 +119,44 @@ impl Receivers {
             return None;
         }
 
-        // With agreement, a lost line of one node is no excuse while another provably lacks the message.
-        let each = nodes.iter().map(|node| end.ledger.absence(*node, id));
-        let worst = each.clone().max().unwrap_or(Absence::Proven);
+        // With agreement every node needs the message, so the node with the worst excuse decides.
+        let absences = nodes.iter().map(|node| end.ledger.absence(*node, id));
+        let most_certain = absences.clone().max().unwrap_or(Absence::Proven);
         if self.must_agree {
-            return Some(worst);
+            return Some(most_certain);
         }
 
-        // With gap-free order, that other node would have had to stop before the message.
-        let best = each.min().unwrap_or(Absence::Proven);
-        let is_gap_free = end.promises.contains_key("gap-free-order");
-        Some(if is_gap_free { best.max(worst.min(Absence::Implausible)) } else { best })
+        // Otherwise one delivery anywhere is enough, so the node with the best excuse decides.
+        let least_certain = absences.min().unwrap_or(Absence::Proven);
+        if !end.promises.contains_key("gap-free-order") {
+            return Some(least_certain);
+        }
+
+        // Under gap-free order all nodes deliver prefixes of one sequence, so a node without an excuse must have
+        // stopped just short of the message. That weakens the best excuse, but to `Implausible` at most.
+        let weakened = most_certain.min(Absence::Implausible);
+        Some(least_certain.max(weakened))
     }
 }
 
 /// Whether a message was acknowledged for ever, or broadcast by a correct node.
-fn is_binding(id: Id, end: &Ending<'_>) -> bool {
+fn is_owed(id: Id, end: &Ending<'_>) -> bool {
     let entry = end.ledger.messages.get(id);
-    let forever = end.acknowledged_for_ever() && entry.is(MessageFlag::Acknowledged);
-    forever
-        || end.group.contains(&entry.sender) && !end.ledger.faulty(entry.sender) && end.ledger.counts_as_broadcast(id)
+    if end.acknowledged_for_ever() && entry.is(MessageFlag::Acknowledged) {
+        return true;
+    }
+
+    let is_correct_member = end.group.contains(&entry.sender) && !end.ledger.faulty(entry.sender);
+    is_correct_member && end.ledger.counts_as_broadcast(id)
 }
 
-/// What is missing for a message, and how sure that is.
-fn breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breach, Absence)> {
+/// Finds the broadcast or delivery that a message lacks, if any, and how certain its absence is.
+fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breach, Absence)> {
     let ledger = end.ledger;
     let entry = ledger.messages.get(id);
     let sender = entry.sender;
 
+    // The sender is a publisher.
     if !ledger.is_receiver(sender) {
         if receivers.correct.is_empty() {
             return None;
@@ -130,65 +165,81 @@ fn breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breach, Ab
         let nodes = if receivers.must_agree { &receivers.correct } else { &receivers.all };
         return Some((Breach::Unreceived, receivers.absence(nodes, id, end)?));
     }
+
+    // A faulty sender's message is owed only because it was acknowledged for ever.
     if ledger.faulty(sender) {
         return Some((Breach::Forgotten, receivers.absence(&receivers.correct, id, end)?));
     }
 
+    // A missing report of the broadcast counts only if no crash or kill can have lost it.
     let state = ledger.nodes.get(sender);
     let is_unreported = ledger.stream(sender).reporting == Reporting::Reports && !entry.is(MessageFlag::Broadcast);
     if is_unreported && state.crashes == 0 && !ledger.logs.has_cut(sender) {
-        return Some((Breach::NotTaken, ledger.absence(sender, id)));
+        return Some((Breach::NotBroadcast, ledger.absence(sender, id)));
     }
+
+    // The normal case: some incarnation of the sender delivered the message.
     if state.ever(id) {
         return None;
     }
+
+    // Where the sender's log is inconclusive, the other logs may still prove that the message was lost.
     let own = ledger.absence(sender, id);
-    let of_others = receivers.absence(&receivers.correct, id, end).unwrap_or(own);
-    Some((Breach::Undelivered, own.max(of_others)))
+    let at_receivers = receivers.absence(&receivers.correct, id, end).unwrap_or(own);
+    Some((Breach::Undelivered, own.max(at_receivers)))
 }
 
-fn broken(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof {
+/// Explains a violation with a sentence and the lines of the history that show it.
+fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
-    let (name, message) = (end.distinct_name(sender), end.message(id));
+    let name = end.distinct_name(sender);
+    let message = end.message(id);
     let except = end.except_in_conflict(&[sender], id);
-    let (sentence, shape, fact) = match breach {
+
+    let (sentence, fact) = match breach {
         Breach::Undelivered if entry.is(MessageFlag::Broadcast) => {
             let sentence = format!("{name} broadcast {message} but never delivered it{except}");
-            (sentence, "undelivered", format!("{name} must deliver its own message"))
+            (sentence, format!("{name} must deliver its own message"))
         }
         Breach::Undelivered => {
             let sentence = format!("{name} acknowledged {message} but never delivered it{except}");
-            (sentence, "undelivered", format!("{name} must deliver the message that it acknowledged"))
+            (sentence, format!("{name} must deliver the message that it acknowledged"))
         }
-        Breach::NotTaken => {
+        Breach::NotBroadcast => {
             let sentence = format!("{name} acknowledged {message} but never broadcast it");
-            (sentence, "acknowledged-not-taken", format!("{name} reports its broadcasts, but not this one"))
+            (sentence, format!("{name} reports its broadcasts, but not this one"))
         }
         Breach::Forgotten => {
             let sentence = format!("{message} was acknowledged as delivered, but no correct node delivered it");
-            (sentence, "forgotten", "an acknowledged message must never be lost".to_owned())
+            (sentence, "an acknowledged message must never be lost".to_owned())
         }
         Breach::Unreceived => {
             let verb = if entry.is(MessageFlag::Broadcast) { "broadcast" } else { "acknowledged" };
             let sentence = format!("{name} {verb} {message}, but no correct receiver delivered it");
-            (sentence, "unreceived", "some receiver must deliver it".to_owned())
+            (sentence, "some receiver must deliver it".to_owned())
         }
     };
-    let first = match entry.is(MessageFlag::Broadcast) && matches!(breach, Breach::Undelivered | Breach::Unreceived) {
-        true => vec![Point::find(OpRef::Broadcast(entry.number), fact)],
-        false => vec![
+
+    // Show where the obligation arose, then the end of the history, where it is still unmet.
+    let is_owed_by_broadcast =
+        entry.is(MessageFlag::Broadcast) && matches!(breach, Breach::Undelivered | Breach::Unreceived);
+    let mut points = if is_owed_by_broadcast {
+        vec![Point::find(OpRef::Broadcast(entry.number), fact)]
+    } else {
+        vec![
             Point::find(OpRef::Request(entry.number), format!("{message} begins here")),
             Point::find(OpRef::Acknowledgement(entry.number), fact),
-        ],
+        ]
     };
-    let last =
-        format!("{message} was never {}", if shape == "acknowledged-not-taken" { "broadcast" } else { "delivered" });
+    let missing_step = if breach == Breach::NotBroadcast { "broadcast" } else { "delivered" };
+    points.push(end.last_point(format!("{message} was never {missing_step}")));
+
     Proof {
         sentence,
-        points: first.into_iter().chain([end.last_point(last)]).collect(),
+        points,
         nodes: vec![sender],
         messages: vec![entry.number],
-        shape,
+        shape: breach.shape(),
         consequence_of: None,
     }
 }

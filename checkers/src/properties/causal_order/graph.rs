@@ -1,7 +1,13 @@
-//! Causal order where a sender's messages are only partially ordered, as overlapping requests are.
+//! Checks causal order with an explicit graph of causes. This is the fallback for histories in which vector clocks
+//! don't work, because a sender's messages are only partially ordered, as overlapping requests are.
 //!
-//! The direct causes of a message are a prefix of its sender's stream and a prefix of its sender's deliveries. With a vertex for
-//! each prefix, no vertex has more than two causes, and one pass for each node judges all its deliveries.
+//! The direct causes of a message are a prefix of its sender's *stream* (the sender's messages, indexed by *rank*) and
+//! a prefix of its sender's deliveries. With a vertex for each message and each prefix, no vertex has more than two
+//! causes, and one pass for each node judges all its deliveries.
+//!
+//! In the *strict* form, a node must deliver every cause of a message first. In the *weak* form it may skip causes, but
+//! not deliver them late. A *position* numbers one node's deliveries from 1, a *line* is an index in the history, a
+//! *life* is one incarnation of a node, and the [`Ledger`] holds the facts of the history.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -35,8 +41,11 @@ struct NodeTrace {
 struct Delivered {
     id: Id,
     line: u64,
+    /// Whether the node had already delivered the message.
     again: bool,
+    /// Whether a fault gave the message a chance to overtake another.
     contested: bool,
+    /// Whether only the weak form applies, because the node joined late or its log lacks lines.
     is_partial: bool,
 }
 
@@ -44,6 +53,7 @@ struct Delivered {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Causes {
     All,
+    /// Only the earlier messages of the same sender.
     OfSender,
 }
 
@@ -52,34 +62,35 @@ pub(super) struct Outcome {
     pub tally: Tally<Inversion>,
     /// How many deliveries could have been a violation.
     pub exercised: u64,
-    /// How many causes can be among lost lines, although that is not plausible.
+    /// How many missing causes are excused only by an implausible loss of log lines in a kill.
     pub implausible: u64,
 }
 
-/// The messages are the first vertices, by their positions.
+/// The graph of causes. The first vertices are the messages, by id; the rest are prefixes.
 pub(super) struct Graph<'a> {
     trace: &'a Trace,
     ledger: &'a Ledger,
-    /// By vertex. A message has the prefixes of the stream and of the deliveries; a prefix has a shorter one and a message.
+    /// By vertex: `[stream prefix, delivery prefix]` for a message, `[shorter prefix, last message]` for a prefix.
     causes: Vec<[u32; 2]>,
     /// All vertices, causes first.
     order: Vec<u32>,
-    /// The messages that are judged, and those with a new cause from another sender.
+    /// The messages whose order is checked.
     judged: Bits,
-    crossed: Bits,
+    /// The messages with a new cause from another sender. Only these test more than FIFO order.
+    with_foreign_cause: Bits,
 }
 
 impl Trace {
     pub fn broadcast(&mut self, node: Node, id: Id) {
-        let trace = self.of(node);
+        let trace = self.node_mut(node);
         trace.broadcasts.push((id, trace.deliveries.len() as u32));
     }
 
     pub fn delivered(&mut self, &Delivery { node, id, at, again, contested, is_partial, .. }: &Delivery) {
-        self.of(node).deliveries.push(Delivered { id, line: at.index, again, contested, is_partial });
+        self.node_mut(node).deliveries.push(Delivered { id, line: at.index, again, contested, is_partial });
     }
 
-    fn of(&mut self, node: Node) -> &mut NodeTrace {
+    fn node_mut(&mut self, node: Node) -> &mut NodeTrace {
         if node.at() >= self.0.len() {
             self.0.resize_with(node.at() + 1, NodeTrace::default);
         }
@@ -88,25 +99,42 @@ impl Trace {
 }
 
 impl<'a> Graph<'a> {
-    /// `None` if the causes go round in a circle.
+    /// Builds the graph; `None` if the causes form a cycle.
     pub fn new(trace: &'a Trace, ledger: &'a Ledger, counted: Causes) -> Option<Self> {
-        let (order, judged, crossed) = Default::default();
-        let mut graph = Self { trace, ledger, causes: vec![[NONE; 2]; ledger.messages.len()], order, judged, crossed };
+        let mut graph = Self {
+            trace,
+            ledger,
+            causes: vec![[NONE; 2]; ledger.messages.len()],
+            order: Vec::new(),
+            judged: Bits::default(),
+            with_foreign_cause: Bits::default(),
+        };
+
         graph.add_streams();
-        for (node, trace) in (0..).map(Node).zip(&trace.0).filter(|_| counted == Causes::All) {
-            graph.add_deliveries(node, trace);
+        if counted == Causes::All {
+            for (node, trace) in (0..).map(Node).zip(&trace.0) {
+                graph.add_deliveries(node, trace);
+            }
         }
-        graph.order = graph.sorted()?;
+
+        graph.order = graph.topological_order()?;
         Some(graph)
     }
 
+    /// Adds the vertex for `prefix` followed by the message `id`, and returns it.
     fn extend(&mut self, prefix: u32, id: Id) -> u32 {
         self.causes.push([prefix, id.0]);
         u32::try_from(self.causes.len() - 1).expect("so many lines don't fit into memory")
     }
 
+    /// Makes each message depend on the earlier messages of its sender.
     fn add_streams(&mut self) {
-        let (ledger, mut bases) = (self.ledger, Vec::new());
+        let ledger = self.ledger;
+
+        // The prefix that ends at a rank is vertex `bases[sender] + rank`. It extends the prefix of the nearest
+        // predecessor in the same life. `last_binding` finds that, skipping broadcasts that a crash may have kept from
+        // leaving.
+        let mut bases = Vec::new();
         for (_, stream) in ledger.streams() {
             let base = self.causes.len() as u32;
             bases.push(base);
@@ -115,6 +143,9 @@ impl<'a> Graph<'a> {
                 self.extend(stream.last_binding(first..rank).map_or(NONE, |previous| base + previous), stream.at(rank));
             }
         }
+
+        // Link each message to the prefix of its predecessors, the ranks `place.first..place.after`. Later lives of a
+        // sender count only if nodes recover their state. Messages without a known sender have the highest ids.
         let named = ledger.messages.len() - ledger.logs.anonymous;
         for (id, _) in ledger.messages.iter() {
             let place = ledger.place(id).filter(|place| place.life == 0 || ledger.crashes == Crashes::Recover);
@@ -130,47 +161,69 @@ impl<'a> Graph<'a> {
         }
     }
 
+    /// Makes each message of `node` depend on what the node had delivered before sending it.
     fn add_deliveries(&mut self, node: Node, NodeTrace { deliveries, broadcasts }: &NodeTrace) {
         let ledger = self.ledger;
-        let before = |line: u64| deliveries.partition_point(|delivery| delivery.line < line);
-        let sequence = |id: Id| {
-            let earlier = usize::from(ledger.messages.get(id).life).checked_sub(1)?;
-            ledger.logs.get(node)?.sequences.get(earlier).copied()
-        };
-        let reported = broadcasts.iter().map(|(id, count)| (*id, sequence(*id).map_or(0, before)..*count as usize));
-        let requested = ledger.stream(node).requests.iter().map(|of| (of.id, before(of.started)..before(of.line)));
-        let (mut prefix, mut covered) = (NONE, 0..0);
+
+        // Pair each message with the range of deliveries that are its causes. For a sender that reports no broadcasts,
+        // that range reaches from the start of its life to the client's request.
+        let count_before = |line: u64| deliveries.partition_point(|delivery| delivery.line < line);
+        let reported = broadcasts
+            .iter()
+            .map(|(id, count)| (*id, restart_line(ledger, node, *id).map_or(0, count_before)..*count as usize));
+        let requested = ledger
+            .stream(node)
+            .requests
+            .iter()
+            .map(|request| (request.id, count_before(request.started)..count_before(request.line)));
+
+        // `prefix` is the vertex for the deliveries in `covered`. The next message reuses it if its range only grows.
+        let mut prefix = NONE;
+        let mut covered = 0..0;
         for (id, Range { start, end }) in reported.chain(requested) {
             if start >= end || !self.judged.contains(id.at()) {
                 continue;
             }
             if start != covered.start || end < covered.end {
-                (prefix, covered) = (NONE, start..start);
+                prefix = NONE;
+                covered = start..start;
             }
+
             for Delivered { id: cause, .. } in &deliveries[covered.end..end] {
                 if self.judged.contains(cause.at()) {
                     prefix = self.extend(prefix, *cause);
                 }
                 if ledger.messages.get(*cause).sender != node {
-                    self.crossed.insert(id.at());
+                    self.with_foreign_cause.insert(id.at());
                 }
             }
-            (self.causes[id.at()][1], covered.end) = (prefix, end);
+            self.causes[id.at()][1] = prefix;
+            covered.end = end;
         }
     }
 
-    /// Kahn's algorithm, from the effects backwards.
-    fn sorted(&self) -> Option<Vec<u32>> {
-        let (vertices, mut effects) = (0..self.causes.len() as u32, vec![0_u32; self.causes.len()]);
-        vertices.clone().flat_map(|vertex| self.causes_of(vertex)).for_each(|cause| effects[cause] += 1);
-        let (mut order, mut done) = (Vec::from_iter(vertices.filter(|vertex| effects[*vertex as usize] == 0)), 0);
+    /// Sorts the vertices, causes first; `None` if there is a cycle. This is Kahn's algorithm, from the effects
+    /// backwards.
+    fn topological_order(&self) -> Option<Vec<u32>> {
+        let vertices = 0..self.causes.len() as u32;
+        let mut effects = vec![0_u32; self.causes.len()];
+        for cause in vertices.clone().flat_map(|vertex| self.causes_of(vertex)) {
+            effects[cause] += 1;
+        }
+
+        // `order` doubles as the queue: a vertex joins it once all its effects have.
+        let mut order = Vec::from_iter(vertices.filter(|vertex| effects[*vertex as usize] == 0));
+        let mut done = 0;
         while let Some(&vertex) = order.get(done) {
             for cause in self.causes_of(vertex) {
                 effects[cause] -= 1;
-                order.extend((effects[cause] == 0).then_some(cause as u32));
+                if effects[cause] == 0 {
+                    order.push(cause as u32);
+                }
             }
             done += 1;
         }
+
         order.reverse();
         (order.len() == self.causes.len()).then_some(order)
     }
@@ -179,6 +232,7 @@ impl<'a> Graph<'a> {
         self.causes[vertex as usize].into_iter().filter(|cause| *cause != NONE).map(|cause| cause as usize)
     }
 
+    /// Checks the deliveries of all nodes: by the weak form if `gaps` are allowed, otherwise by the strict one.
     pub fn judge(&self, gaps: FifoGaps) -> Outcome {
         let mut outcome = Outcome { tally: Tally::new(), exercised: 0, implausible: 0 };
         for (node, trace) in (0..).map(Node).zip(&self.trace.0) {
@@ -187,36 +241,48 @@ impl<'a> Graph<'a> {
         outcome
     }
 
+    /// Checks one node's deliveries, and adds the results to `outcome`.
     fn judge_node(&self, node: Node, trace: &NodeTrace, gaps: FifoGaps, outcome: &mut Outcome) {
-        let firsts = (1..).zip(&trace.deliveries).filter(|(_, line)| !line.again && self.judged.contains(line.id.at()));
+        let first_deliveries = (1..)
+            .zip(&trace.deliveries)
+            .filter(|(_, delivery)| !delivery.again && self.judged.contains(delivery.id.at()));
         let mut positions = vec![NONE; self.ledger.messages.len()];
-        firsts.clone().for_each(|(position, line)| positions[line.id.at()] = position);
+        for (position, delivery) in first_deliveries.clone() {
+            positions[delivery.id.at()] = position;
+        }
 
+        // Each table takes a pass over the graph, and usually only one is needed.
         let earliest = LazyCell::new(|| self.earliest_effects(&positions));
         let latest = LazyCell::new(|| self.latest_causes(&self.with_lost_lines(node, &positions)));
         let mut reported = BTreeSet::new();
-        for (position, &Delivered { id, line, contested, is_partial, .. }) in firsts {
-            outcome.exercised += u64::from(contested && self.crossed.contains(id.at()));
+        for (position, &Delivered { id, line, contested, is_partial, .. }) in first_deliveries {
+            if contested && self.with_foreign_cause.contains(id.at()) {
+                outcome.exercised += 1;
+            }
+
+            // The weak form is violated if an effect came earlier, the strict form if a cause comes later or never.
             let pair = if is_partial || gaps == FifoGaps::Allowed {
-                let (there, effect) = earliest[id.at()];
-                (there < position).then_some((id, effect))
+                let (other_position, effect) = earliest[id.at()];
+                (other_position < position).then_some((id, effect))
             } else {
-                let (there, cause) = latest[id.at()];
-                (there > position).then_some((cause, id))
+                let (other_position, cause) = latest[id.at()];
+                (other_position > position).then_some((cause, id))
             };
             let Some((cause, effect)) = pair else { continue };
 
-            let follows = !reported.insert(cause);
-            let rank = if follows { Rank::Consequence } else { Rank::First };
+            // Each cause is one violation at a node; further reports of it are consequences.
+            let is_consequence = !reported.insert(cause);
+            let rank = if is_consequence { Rank::Consequence } else { Rank::First };
             outcome.tally.add(Some(self.ledger.messages.get(id).sender), rank, line, || Inversion {
                 node,
                 effect: (effect, None),
                 cause: (cause, None),
-                follows,
-                is_direct: self.was_delivered_before(cause, effect),
+                is_consequence,
+                may_be_direct: self.was_delivered_before(cause, effect),
             });
         }
 
+        // Count the implausible excuses that the strict form relied on: the node delivered an effect of the message.
         for (id, excuse) in self.ledger.logs.lost.at_node(node) {
             let is_implausible = !excuse.is_plausible && !excuse.is_logged_later;
             if gaps == FifoGaps::Forbidden && is_implausible && earliest[id.at()].0 != NONE {
@@ -225,7 +291,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// The positions of a node's deliveries, with those that its lost lines can hold.
+    /// Adds to `positions` the deliveries that a kill may have cut off the node's log, at the position of that kill.
     fn with_lost_lines(&self, node: Node, positions: &[u32]) -> Vec<u32> {
         let deliveries = &self.trace.0[node.at()].deliveries;
         let mut positions = positions.to_vec();
@@ -235,23 +301,26 @@ impl<'a> Graph<'a> {
         positions
     }
 
-    /// By vertex: of it and its causes, the message that a node delivered last, with its position. Of several that it never
-    /// delivered, the lowest number is taken: ids depend on how the lines of the nodes interleave.
+    /// For each vertex: the position and id of the message that the node delivered last, among the vertex and its
+    /// causes. Of several that it never delivered, the lowest number is taken: ids depend on how the lines of the nodes
+    /// interleave.
     fn latest_causes(&self, positions: &[u32]) -> Vec<(u32, Id)> {
         let mut latest = Vec::from_iter((0..).zip(positions).map(|(id, position)| (*position, Id(id))));
         latest.resize(self.causes.len(), (0, Id(0)));
-        let rank = |&(position, id): &(u32, Id)| {
+
+        let lateness = |&(position, id): &(u32, Id)| {
             (position, (position == NONE).then(|| Reverse(self.ledger.messages.get(id).number)))
         };
         for &vertex in &self.order {
             for cause in self.causes_of(vertex) {
-                latest[vertex as usize] = std::cmp::max_by_key(latest[vertex as usize], latest[cause], rank);
+                latest[vertex as usize] = std::cmp::max_by_key(latest[vertex as usize], latest[cause], lateness);
             }
         }
         latest
     }
 
-    /// By vertex: of it and its effects, the message that a node delivered first, with its position.
+    /// For each vertex: the position and id of the message that the node delivered first, among the vertex and its
+    /// effects.
     fn earliest_effects(&self, positions: &[u32]) -> Vec<(u32, Id)> {
         let mut earliest = Vec::from_iter((0..).zip(positions).map(|(id, position)| (*position, Id(id))));
         earliest.resize(self.causes.len(), (NONE, Id(0)));
@@ -263,8 +332,15 @@ impl<'a> Graph<'a> {
         earliest
     }
 
+    /// Whether the sender of `effect` had delivered `cause` before sending it. Walks back along the delivery prefix.
     fn was_delivered_before(&self, cause: Id, effect: Id) -> bool {
         let last = self.causes.get(self.causes[effect.at()][1] as usize);
         std::iter::successors(last, |[shorter, _]| self.causes.get(*shorter as usize)).any(|[_, id]| *id == cause.0)
     }
+}
+
+/// The line at which `sender` began the life in which it broadcast `id`, if its log shows such a restart.
+fn restart_line(ledger: &Ledger, sender: Node, id: Id) -> Option<u64> {
+    let restart = usize::from(ledger.messages.get(id).life).checked_sub(1)?;
+    ledger.logs.get(sender)?.sequences.get(restart).copied()
 }

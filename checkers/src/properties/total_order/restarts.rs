@@ -1,6 +1,10 @@
-//! Gap-free order for logs that go on after a kill. Positions mean nothing there, since any number of lines may be lost.
+//! Checks gap-free order (the nodes' deliveries are prefixes of one sequence) for log files that go on after a kill.
 //!
-//! If a node never delivered x, then its deliveries end before x. So it may only have messages that the others deliver before x.
+//! A kill may cut any number of unflushed lines off a log, so positions can't be compared. One rule remains: if a node
+//! never delivered x, its deliveries end before x, so it may only have messages that the others deliver before x.
+//!
+//! The [`Ledger`], which holds the facts of the history, has an [`Excuse`] for each delivery that may be among lost
+//! lines. A skip is *proven* if no excuse explains it, and *likely* if only an implausible one does.
 
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
@@ -20,15 +24,15 @@ struct Skip {
     later: Id,
 }
 
-/// Adds a message that a node skipped, unless the finding has a violation already.
-pub(super) fn with_skips(mut finding: Finding, end: &Ending<'_>) -> Finding {
+/// Adds the first proven skip to a finding that has no violation yet. Skips that are only likely make it unknown.
+pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let nodes = Vec::from_iter(end.processes.iter().copied().filter(|node| is_comparable(*node, ledger)));
     if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_cut(*node)) {
         return finding;
     }
 
-    let mut suspects = 0;
+    let mut likely_skips = 0;
     for (node, other) in nodes.iter().flat_map(|node| nodes.iter().map(|other| (*node, *other))) {
         if !lacks_any(node, other, ledger) || find_skip(node, other, Certainty::Likely, end).is_none() {
             continue;
@@ -37,40 +41,48 @@ pub(super) fn with_skips(mut finding: Finding, end: &Ending<'_>) -> Finding {
             finding.tally.add(None, Rank::First, end.last.index, || skip.into_proof(end));
             return finding;
         }
-        suspects += 1;
+        likely_skips += 1;
     }
-    finding.or_unknown(lost_lines::implausible(suspects))
+    finding.or_unknown(lost_lines::implausible(likely_skips))
 }
 
 /// Whether only kills have taken lines from the log of a node.
 fn is_comparable(node: Node, ledger: &Ledger) -> bool {
     let state = ledger.nodes.get(node);
     let has_other_holes = ledger.logs.gaps.is_after(node, 0) || ledger.logs.is_ambiguous_before(node, u64::MAX);
-    !state.gone && state.owes_from.is_none() && !has_other_holes
+    // Deliveries are also unknown if the node lost its memory or installed an unknown snapshot, or joined late.
+    let has_full_past = !state.gone && state.owes_from.is_none();
+    has_full_past && !has_other_holes
 }
 
+/// Whether `other` delivered a message that `node` did not. A cheap first test, on bit sets of 64 messages a word.
 fn lacks_any(node: Node, other: Node, ledger: &Ledger) -> bool {
     let mut words = 0..ledger.messages.len().div_ceil(64);
     words.any(|word| ledger.nodes.get(other).word(word) & !ledger.nodes.get(node).word(word) != 0)
 }
 
+/// Finds a message of `other` that `node` skipped, with at least this certainty.
 fn find_skip(node: Node, other: Node, certainty: Certainty, end: &Ending<'_>) -> Option<Skip> {
     let ledger = end.ledger;
     let logs = &ledger.logs;
-    let counts = |excuse: Excuse| excuse.is_plausible || certainty == Certainty::Proven;
+    let is_accepted = |excuse: Excuse| excuse.is_plausible || certainty == Certainty::Proven;
 
+    // Find the first delivery of `other` that `node` lacks without an excuse, and collect those up to there.
     let mut earlier = Bits::default();
     let (position, skipped) = logs.events.deliveries(other).find(|(_, id)| {
         earlier.insert(id.at());
-        !ledger.nodes.get(node).ever(*id) && !logs.lost.excuse(node, *id).is_some_and(counts)
+        !ledger.nodes.get(node).ever(*id) && !logs.lost.excuse(node, *id).is_some_and(is_accepted)
     })?;
     let line = logs.events.of_node(other)[position].at.index;
 
-    // A later line of the other node may repeat one that it lost before this line.
+    // Find a message of `node` that `other` can't have delivered by then: not in its log, not in a lost line, and not
+    // in a lost line that a later redelivery repeats.
     let may_repeat = certainty == Certainty::Proven && logs.lost.may_repeat && logs.is_cut_before(other, line);
     let (_, later) = logs.events.deliveries(node).find(|(_, id)| {
-        let may_be_lost = logs.lost.excuse(other, *id).is_some_and(|excuse| counts(excuse) && excuse.line < line);
-        !(earlier.contains(id.at()) || may_be_lost || may_repeat && ledger.nodes.get(other).ever(*id))
+        let may_be_lost = logs.lost.excuse(other, *id).is_some_and(|excuse| is_accepted(excuse) && excuse.line < line);
+        let may_be_earlier =
+            earlier.contains(id.at()) || may_be_lost || (may_repeat && ledger.nodes.get(other).ever(*id));
+        !may_be_earlier
     })?;
     Some(Skip { node, other, skipped, later })
 }

@@ -1,0 +1,103 @@
+//! Explains a violation of causal order, in which a node delivered a message (the *effect*) ahead of a *cause* of it.
+//!
+//! The checker records only an [`Inversion`]: the node, and both messages with the moments of their delivery, if known.
+//! At the end, that becomes a [`Proof`] for the user: a sentence, and the lines of the history (*points*) that show it.
+
+use super::Inversion;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::Ending;
+
+/// Why the cause precedes the effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dependency {
+    /// One node broadcast both.
+    SameSender,
+    /// The effect's sender had delivered the cause.
+    Delivered,
+    /// Other messages link the two.
+    Transitive,
+}
+
+impl Inversion {
+    /// Builds the proof of a *swap* if the node delivered the cause in the end, otherwise of a *gap*.
+    pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
+        let cause = end.ledger.messages.get(self.cause.0);
+        let effect = end.ledger.messages.get(self.effect.0);
+        let dependency = if cause.sender == effect.sender {
+            Dependency::SameSender
+        } else if self.may_be_direct && end.ledger.nodes.get(effect.sender).ever(self.cause.0) {
+            Dependency::Delivered
+        } else {
+            Dependency::Transitive
+        };
+
+        Proof {
+            sentence: self.sentence(dependency, end),
+            points: self.points(dependency, end),
+            nodes: vec![self.node, effect.sender, cause.sender],
+            messages: vec![cause.number, effect.number],
+            shape: if self.is_swap(end) { "swap" } else { "gap" },
+            consequence_of: self
+                .is_consequence
+                .then(|| format!("{} is missing at {}", end.message(self.cause.0), end.name(self.node))),
+        }
+    }
+
+    /// Whether the node ever delivered the cause.
+    fn is_swap(&self, end: &Ending<'_>) -> bool {
+        end.ledger.nodes.get(self.node).ever(self.cause.0)
+    }
+
+    /// States the violation in one sentence.
+    fn sentence(&self, dependency: Dependency, end: &Ending<'_>) -> String {
+        let cause = end.message(self.cause.0);
+        let effect = end.message(self.effect.0);
+        let sender = end.name(end.ledger.messages.get(self.effect.0).sender);
+        let why = match dependency {
+            Dependency::SameSender => format!("which {sender} had broadcast earlier"),
+            Dependency::Delivered => format!("which {sender} had delivered before it broadcast {effect}"),
+            Dependency::Transitive => format!("which precedes {effect}"),
+        };
+
+        if self.is_swap(end) {
+            format!("{} delivered {effect} before {cause}, {why}", end.name(self.node))
+        } else {
+            let node = end.distinct_name(self.node);
+            let except = end.except_in_conflict(&[self.node], self.cause.0);
+            format!("{node} delivered {effect} but never {cause}{except}, {why}")
+        }
+    }
+
+    /// The lines of the history that show the violation.
+    fn points(&self, dependency: Dependency, end: &Ending<'_>) -> Vec<Point> {
+        let (cause_id, cause_at) = self.cause;
+        let (effect_id, effect_at) = self.effect;
+        let cause = end.ledger.messages.get(cause_id);
+        let effect = end.ledger.messages.get(effect_id);
+        let cause_name = end.message(cause_id);
+        let effect_name = end.message(effect_id);
+
+        // First establish that the cause precedes the effect.
+        let mut points = vec![Point::find(OpRef::Broadcast(cause.number), "this is the cause")];
+        if dependency == Dependency::Delivered {
+            let sender = end.name(effect.sender);
+            let fact = format!("everything that {sender} broadcasts after this depends on {cause_name}");
+            points.push(Point::find(OpRef::DeliveryAt(cause.number, effect.sender), fact));
+        }
+        points.push(Point::find(OpRef::Broadcast(effect.number), format!("so {cause_name} precedes {effect_name}")));
+
+        // Then show the deliveries. A second reading of the history finds those whose moment was not recorded.
+        let node = end.name(self.node);
+        let fact = format!("{node} has not delivered {cause_name} yet");
+        points.push(match effect_at {
+            Some(at) => Point::delivery(at, node, effect.number, fact),
+            None => Point::find(OpRef::DeliveryAt(effect.number, self.node), fact),
+        });
+        if let Some(at) = cause_at {
+            points.push(Point::delivery(at, node, cause.number, "too late"));
+        } else if self.is_swap(end) {
+            points.push(Point::find(OpRef::DeliveryAt(cause.number, self.node), "too late"));
+        }
+        points
+    }
+}

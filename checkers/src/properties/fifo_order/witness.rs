@@ -1,0 +1,95 @@
+//! Explains a violation of FIFO order, in which a node delivered a message ahead of an earlier one of the same sender.
+//!
+//! The checker records only an [`Inversion`] while it reads the history. At the end, that becomes a [`Proof`] for the
+//! user: a sentence, and the lines of the history (*points*) that show it.
+
+use crate::ledger::faults::Moment;
+use crate::ledger::messages::Id;
+use crate::ledger::streams::Reporting;
+use crate::op::{Message, Node};
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::Ending;
+
+/// `late` was broadcast before `early`, and `early` was delivered at `node` without it.
+pub(super) struct Inversion {
+    pub node: Node,
+    pub early: Id,
+    /// When the node delivered `early`.
+    pub early_at: Moment,
+    pub late: Id,
+    /// When the node delivered `late`, if it did.
+    pub late_at: Option<Moment>,
+    /// The message that an earlier violation already named, if any: `late`, or `early` where gaps are allowed.
+    pub already_reported: Option<Id>,
+}
+
+impl Inversion {
+    /// Builds the proof: first the order at the sender, then the deliveries that contradict it.
+    pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
+        let early_number = end.ledger.messages.get(self.early).number;
+        let late_number = end.ledger.messages.get(self.late).number;
+        let sender = end.ledger.messages.get(self.late).sender;
+        let early = end.message(self.early);
+        let late = end.message(self.late);
+        let node = end.name(self.node);
+
+        let mut points = order_at_the_sender(early_number, late_number, end.ledger.stream(sender).reporting);
+        points.push(Point::delivery(self.early_at, node, early_number, format!("{node} has not delivered {late} yet")));
+        if let Some(at) = self.late_at {
+            points.push(Point::delivery(at, node, late_number, "too late"));
+        }
+
+        let consequence_of = match self.already_reported {
+            Some(id) if id == self.late => Some(format!("{node} skipped {late}")),
+            Some(_) => Some(format!("{node} delivered {early} too early")),
+            None => None,
+        };
+        Proof {
+            sentence: self.sentence(sender, end),
+            points,
+            nodes: vec![self.node, sender],
+            messages: vec![early_number, late_number],
+            shape: if self.late_at.is_some() { "swap" } else { "gap" },
+            consequence_of,
+        }
+    }
+
+    /// States the violation in one sentence.
+    fn sentence(&self, sender: Node, end: &Ending<'_>) -> String {
+        let early = end.message(self.early);
+        let late = end.message(self.late);
+        let node = end.name(self.node);
+        let from = end.name(sender);
+        let why = match end.ledger.stream(sender).reporting {
+            Reporting::Reports => format!("though {from} broadcast {late} first"),
+            Reporting::Silent | Reporting::Unknown => {
+                format!("though {from} acknowledged {late} before {early} was requested")
+            }
+        };
+
+        if self.late_at.is_some() {
+            format!("{node} delivered {early} before {late}, {why}")
+        } else if end.ledger.logs.gaps.is_after(self.node, 0) || end.ledger.nodes.get(self.node).ever(self.late) {
+            // "Never" would claim too much: the log lacks lines, or the node delivered the message at some point.
+            format!("{node} skipped {late} and delivered {early}, {why}")
+        } else {
+            let node = end.distinct_name(self.node);
+            let except = end.except_in_conflict(&[self.node], self.late);
+            format!("{node} delivered {early} but never {late}{except}, {why}")
+        }
+    }
+}
+
+/// The ops that prove that `late` comes before `early`.
+fn order_at_the_sender(early: Message, late: Message, reporting: Reporting) -> Vec<Point> {
+    let first = format!("m{late} comes before m{early}");
+    let second = format!("after m{late}, so m{late} must come first everywhere");
+    match reporting {
+        Reporting::Reports => {
+            vec![Point::find(OpRef::Broadcast(late), first), Point::find(OpRef::Broadcast(early), second)]
+        }
+        Reporting::Silent | Reporting::Unknown => {
+            vec![Point::find(OpRef::Acknowledgement(late), first), Point::find(OpRef::Request(early), second)]
+        }
+    }
+}
