@@ -1,7 +1,11 @@
-//! The nodes' own copies of replicated data, compared in rounds (`replicas-agree`).
+//! Compares the nodes' own copies of replicated data, for the property `replicas-agree`.
 //!
-//! In a round, each node prints one line for each *part* that it holds. A run asks until a [`Comparison`] is decided, and records
-//! the lines. The judge then builds the same comparison from the history.
+//! In a *round*, a user's command runs on each node and prints one line for each *part* (such as a shard) that the node
+//! holds. A run repeats rounds until its [`Comparison`] is decided, and records the lines. The checker then builds the
+//! same comparison from the history.
+//!
+//! Replicas may lag, so a difference counts only if it lasts for a whole *window*: the latest rounds that cover the
+//! configured time to agree. A node is *excused* if a disk fault allows it to stop working, and *correct* otherwise.
 
 mod difference;
 mod rules;
@@ -17,7 +21,8 @@ pub(crate) use rules::{Disagreement, Shape, differing_fields};
 
 /// The name of the property.
 pub const PROPERTY: &str = "replicas-agree";
-/// The `f` of a node's op whose value is a [`PartCopy`]. A value with only `part` says that the node no longer holds that part.
+/// The `f` of a node's op whose value is a [`PartCopy`]. A value with only `part` says that the node no longer holds
+/// that part.
 pub const COPY: &str = "copy";
 /// The `f` of the nemesis's op that ends a round. Its value is a [`RoundEnd`].
 pub const ROUND: &str = "compare";
@@ -57,7 +62,7 @@ pub enum Occasion {
     Start,
     /// While a fault was in force. Such a round proves nothing.
     Faults,
-    /// Before a scene. Such a round only decides whether the plan goes on.
+    /// Before a scene, a section of the plan with its own faults. Such a round only decides whether the plan goes on.
     Scene,
     /// After the heal, when all load had ended.
     #[default]
@@ -69,7 +74,7 @@ pub enum Occasion {
 #[serde(default)]
 #[non_exhaustive]
 pub struct RoundEnd {
-    /// When it took place.
+    /// When the round took place.
     pub when: Occasion,
     /// The nodes whose latest `copy` ops are their answers.
     pub answered: Vec<String>,
@@ -99,6 +104,7 @@ pub struct ComparisonEnd {
 #[derive(Debug, Default)]
 pub struct Comparison {
     rounds: Vec<Round>,
+    /// The time that replicas have to agree.
     within_ns: u64,
 }
 
@@ -107,6 +113,7 @@ pub struct Comparison {
 pub(crate) struct Round {
     pub time_ns: u64,
     pub answers: BTreeMap<String, Arc<Parts>>,
+    /// The error of each node on which the command failed.
     pub failed: BTreeMap<String, String>,
     pub excused: BTreeSet<String>,
 }
@@ -121,23 +128,24 @@ impl PartCopy {
 impl Comparison {
     /// Adds a round that ended at this time. `copies` has the latest answer of each node.
     pub fn add(&mut self, time_ns: u64, end: &RoundEnd, copies: &BTreeMap<String, Arc<Parts>>) {
-        let answer = |node: &String| (node.clone(), copies.get(node).cloned().unwrap_or_default());
-        let answers = end.answered.iter().map(answer).collect();
+        let answers =
+            end.answered.iter().map(|node| (node.clone(), copies.get(node).cloned().unwrap_or_default())).collect();
         self.within_ns = end.within_us.saturating_mul(1_000);
         self.rounds.push(Round { time_ns, answers, failed: end.failed.clone(), excused: end.excused.clone() });
     }
 
     /// Whether all parts agreed in the latest round.
     pub fn agrees(&self) -> bool {
-        self.rounds.last().is_some_and(|round| round.failure().is_none() && self.open_parts(round).is_empty())
+        self.rounds.last().is_some_and(|round| round.failure().is_none() && self.differing_parts(round).is_empty())
     }
 
     /// Whether two nodes had different copies of a part in the latest round.
     pub fn has_difference(&self) -> bool {
-        self.rounds.last().is_some_and(|round| {
-            let differs = |part: &str| round.holders(part).windows(2).any(|pair| pair[0].1.state != pair[1].1.state);
-            round.parts().into_iter().any(differs)
-        })
+        let Some(round) = self.rounds.last() else { return false };
+        round
+            .parts()
+            .into_iter()
+            .any(|part| round.holders(part).windows(2).any(|pair| pair[0].1.state != pair[1].1.state))
     }
 
     /// Whether two nodes had different copies of a part at the same position in the latest round.
@@ -151,19 +159,28 @@ impl Comparison {
         })
     }
 
-    /// Whether more rounds are of no use: each part has agreed or has a violation, or twice the time to agree has passed.
+    /// Whether more rounds are of no use: each part has agreed or has a violation, or twice the time to agree has
+    /// passed.
     pub fn is_decided(&self) -> bool {
         if self.agrees() || self.rounds.len() >= ROUNDS_MAX {
             return true;
         }
         let Some(window) = self.window() else { return false };
+        let has_timed_out = self.span_ns(0) >= self.within_ns.saturating_mul(2) && self.rounds.len() >= 2 * ROUNDS_MIN;
+        if has_timed_out {
+            return true;
+        }
+
+        // A violation stands even if the command failed somewhere, but agreement needs every correct node's answer.
         let violated = BTreeSet::from_iter(self.disagreements().into_iter().map(|found| found.part));
-        let has_failed_throughout = |node: &String| window.iter().all(|round| round.has_failed(node));
-        let is_hopeless = window[0].failed.keys().any(has_failed_throughout);
-        let is_over = self.span_ns(0) >= self.within_ns.saturating_mul(2) && self.rounds.len() >= 2 * ROUNDS_MIN;
-        let is_complete = !violated.is_empty() || window[window.len() - 1].failure().is_none();
-        let is_settled = is_complete && self.unsettled_parts().iter().all(|part| violated.contains(*part));
-        is_over || is_settled || is_hopeless && violated.is_empty() && rules::is_quiet(window)
+        let has_enough_answers = !violated.is_empty() || window[window.len() - 1].failure().is_none();
+        if has_enough_answers && self.unsettled_parts().iter().all(|part| violated.contains(*part)) {
+            return true;
+        }
+
+        // Give up early if the command keeps failing on one node, and no other node is catching up.
+        let keeps_failing = window[0].failed.keys().any(|node| window.iter().all(|round| round.has_failed(node)));
+        keeps_failing && violated.is_empty() && rules::is_quiet(window)
     }
 
     /// Why the copies have not agreed, in words; `None` if they have.
@@ -172,6 +189,8 @@ impl Comparison {
         if self.agrees() {
             return None;
         }
+
+        // A command that failed in every recent round is the reason. Otherwise, prefer to name a part that differs.
         let recent = self.window().unwrap_or(std::slice::from_ref(last));
         let failure = last.failure().map(|(node, why)| format!("the command failed on {node}: {why}"));
         if recent.iter().all(|round| round.failure().is_some()) {
@@ -210,13 +229,15 @@ impl Comparison {
 
     /// Leaves out the answers of nodes that are faulty.
     pub(crate) fn without(&self, is_faulty: impl Fn(&str) -> bool) -> Self {
-        let correct = |round: &Round| {
-            let (mut answers, mut failed) = (round.answers.clone(), round.failed.clone());
+        let mut rounds = Vec::with_capacity(self.rounds.len());
+        for round in &self.rounds {
+            let mut answers = round.answers.clone();
+            let mut failed = round.failed.clone();
             answers.retain(|node, _| !is_faulty(node));
             failed.retain(|node, _| !is_faulty(node));
-            Round { time_ns: round.time_ns, answers, failed, excused: round.excused.clone() }
-        };
-        Self { rounds: self.rounds.iter().map(correct).collect(), within_ns: self.within_ns }
+            rounds.push(Round { time_ns: round.time_ns, answers, failed, excused: round.excused.clone() });
+        }
+        Self { rounds, within_ns: self.within_ns }
     }
 
     /// The fewest latest rounds that cover the time to agree.
@@ -226,27 +247,33 @@ impl Comparison {
         Some(&self.rounds[first..])
     }
 
+    /// The time from the round with index `first` to the latest one.
     fn span_ns(&self, first: usize) -> u64 {
         self.rounds.last().map_or(0, |last| last.time_ns.saturating_sub(self.rounds[first].time_ns))
     }
 
-    /// The parts that don't agree in the latest round. One that keeps changing agrees only by chance, so any round of the window will do.
+    /// The parts that don't agree in the latest round, except those that are merely busy.
     fn unsettled_parts(&self) -> Vec<&str> {
         let Some(last) = self.rounds.last() else { return Vec::new() };
         let window = self.window().unwrap_or_default();
-        let has_agreed = |part: &str| window.iter().any(|round| !round.holders(part).is_empty() && round.agrees(part));
-        let is_changing = |part: &str| {
-            let before = &window[window.len() - 2];
-            last.holders(part)
-                .iter()
-                .all(|(node, copy)| before.copy(node, part).is_some_and(|old| old.state != copy.state))
-        };
-        self.open_parts(last).into_iter().filter(|part| !(has_agreed(part) && is_changing(part))).collect()
+        self.differing_parts(last).into_iter().filter(|part| !is_merely_busy(window, part)).collect()
     }
 
-    fn open_parts<'a>(&self, round: &'a Round) -> Vec<&'a str> {
+    fn differing_parts<'a>(&self, round: &'a Round) -> Vec<&'a str> {
         Vec::from_iter(round.parts().into_iter().filter(|part| !round.agrees(part)))
     }
+}
+
+/// Whether a part is still changing on all its holders, and agreed in some round of the window. The copies of
+/// such a part are equal only by chance, so any round will do.
+fn is_merely_busy(window: &[Round], part: &str) -> bool {
+    let [.., previous, last] = window else { return false };
+    let has_agreed = window.iter().any(|round| !round.holders(part).is_empty() && round.agrees(part));
+    has_agreed
+        && last
+            .holders(part)
+            .iter()
+            .all(|(node, copy)| previous.copy(node, part).is_some_and(|old| old.state != copy.state))
 }
 
 impl Round {
@@ -258,11 +285,13 @@ impl Round {
         self.answers.get(node)?.get(part)
     }
 
-    /// The copies of a part that are compared. An excused node may stay behind, so it only counts at another node's position.
+    /// The copies of a part that are compared. An excused node may stay behind, so it only counts at another node's
+    /// position.
     pub fn holders(&self, part: &str) -> Vec<(&str, &PartCopy)> {
         let all = Vec::from_iter(self.answers.iter().filter_map(|(node, parts)| Some((&**node, parts.get(part)?))));
         let has_peer = |node: &str, copy: &PartCopy| {
-            !copy.position.is_null() && all.iter().any(|(other, its)| *other != node && its.position == copy.position)
+            !copy.position.is_null()
+                && all.iter().any(|(other, other_copy)| *other != node && other_copy.position == copy.position)
         };
         all.iter().copied().filter(|(node, copy)| !self.excused.contains(*node) || has_peer(node, copy)).collect()
     }
@@ -271,9 +300,11 @@ impl Round {
     pub fn agrees(&self, part: &str) -> bool {
         let holders = self.holders(part);
         let Some((_, first)) = holders.first() else { return true };
-        let is_same = |copy: &PartCopy| (&copy.state, &copy.members) == (&first.state, &first.members);
-        holders.iter().all(|(node, copy)| is_same(copy) && copy.members.contains(*node))
-            && first.members.iter().all(|member| !self.lacks(member, part) && !self.has_failed(member))
+
+        let are_equal = holders.iter().all(|(node, copy)| {
+            copy.state == first.state && copy.members == first.members && copy.members.contains(*node)
+        });
+        are_equal && first.members.iter().all(|member| !self.lacks(member, part) && !self.has_failed(member))
     }
 
     /// Whether a correct node has answered without this part.
@@ -281,6 +312,7 @@ impl Round {
         !self.excused.contains(node) && self.answers.get(node).is_some_and(|parts| !parts.contains_key(part))
     }
 
+    /// Whether the command failed on this node, and the node is not excused.
     fn has_failed(&self, node: &str) -> bool {
         !self.excused.contains(node) && self.failed.contains_key(node)
     }

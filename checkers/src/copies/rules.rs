@@ -1,8 +1,12 @@
-//! When copies that differ are a violation of `replicas-agree`.
+//! Decides when replicas that differ are a violation of `replicas-agree`, and when one may merely be lagging.
 //!
-//! The rules look at a *window*: the latest rounds, which cover the time to agree. Two nodes must have disagreed about a part in all
-//! of them, and neither may have shown any sign of catching up, in any part. A replica may restore one part after the other, or apply
-//! its log in bursts, or long after it has received it.
+//! In each *round*, every node reports its *copy* of each *part* (such as a shard) that it holds: the *state*, the
+//! *members* that should hold the part, and optionally its *position* in the part's log. A node is *excused* if a disk
+//! fault allows it to stop working.
+//!
+//! The rules look at a *window*: the latest rounds, which cover the time to agree. Two nodes must have disagreed about
+//! a part in all of them, and neither may have shown any sign of catching up, in any part. A replica may restore one
+//! part after the other, or apply its log in bursts, or long after it has received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +21,11 @@ const WHOLE_STATE: &str = "state";
 /// How two nodes disagree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Shape {
-    /// They have different states at the same position.
+    /// The nodes have different states at the same position.
     Diverged,
-    /// Their lists of members differ, or the second one is a member and lacks the part.
+    /// The nodes' lists of members differ, or the second one is a member and lacks the part.
     Members,
-    /// They have different states, and the second one does not move.
+    /// The nodes have different states, and the second one does not move.
     Stuck,
 }
 
@@ -40,6 +44,7 @@ struct Track<'a> {
     positions: Vec<&'a Value>,
 }
 
+/// A copy's members, and its values of the fields in which the two nodes differ.
 type Content<'a> = (&'a BTreeSet<String>, Vec<Option<&'a Value>>);
 
 impl Shape {
@@ -57,8 +62,11 @@ pub(super) fn disagreements(window: &[Round], parts: &[&str]) -> Vec<Disagreemen
     if parts.is_empty() {
         return Vec::new();
     }
-    let nodes = answering(window);
+
+    let nodes = always_answering(window);
     let idle = Vec::from_iter(nodes.iter().copied().filter(|node| !is_catching_up(window, &nodes, node)));
+
+    // Of all pairs that disagree about a part, report the one whose shape is declared first.
     let mut found = Vec::new();
     for part in parts {
         let pairs = idle.iter().flat_map(|one| idle.iter().map(move |other| [*one, *other]));
@@ -75,22 +83,26 @@ pub(super) fn disagreements(window: &[Round], parts: &[&str]) -> Vec<Disagreemen
 
 /// Whether no node is catching up.
 pub(super) fn is_quiet(window: &[Round]) -> bool {
-    let nodes = answering(window);
+    let nodes = always_answering(window);
     !nodes.iter().any(|node| is_catching_up(window, &nodes, node))
 }
 
 /// Why a part does not agree in the last round, in words.
 pub(super) fn objection(window: &[Round], part: &str) -> String {
     let last = window.last().expect("there has been a round");
-    let (holders, name) = (last.holders(part), shortened(part));
+    let holders = last.holders(part);
+    let name = shortened(part);
     let Some((first_node, first)) = holders.first() else { return format!("no node holds {name}") };
-    let members = |copy: &PartCopy| listed(copy.members.iter().map(|member| shortened(member)).collect());
+
+    // Waiting would not explain these two, so they get no remark about catching up.
     if let Some((node, copy)) = holders.iter().find(|(node, copy)| !copy.members.contains(*node)) {
-        return format!("{node} holds {name}, but is not among its members ({})", members(copy));
+        let members = listed(copy.members.iter().map(|member| shortened(member)).collect());
+        return format!("{node} holds {name}, but is not among its members ({members})");
     }
     if let Some((node, why)) = last.failed.iter().find(|(node, _)| first.members.contains(*node)) {
         return format!("the command failed on {node}: {why}");
     }
+
     let lacking = first.members.iter().find(|member| last.lacks(member, part));
     let fact = match (lacking, holders.iter().find(|(_, copy)| copy.members != first.members)) {
         (Some(node), _) => format!("{node} lacks {name}"),
@@ -100,7 +112,9 @@ pub(super) fn objection(window: &[Round], part: &str) -> String {
             format!("the copies of {name} differ in {}", listed(fields.into_iter().map(shortened).collect()))
         }
     };
-    let nodes = answering(window);
+
+    // Add why the difference is no violation yet.
+    let nodes = always_answering(window);
     let is_unordered = !first.position.is_null() && first.position.as_number().and_then(Number::as_i128).is_none();
     match nodes.iter().find(|node| is_catching_up(window, &nodes, node)) {
         Some(node) if is_unordered => {
@@ -125,92 +139,109 @@ fn fields(state: &Value) -> BTreeMap<&str, &Value> {
     }
 }
 
+/// Reduces a copy to its members and the fields with these names.
+fn content<'a>(copy: &'a PartCopy, names: &BTreeSet<&str>) -> Content<'a> {
+    let fields = fields(&copy.state);
+    (&copy.members, names.iter().map(|name| fields.get(name).copied()).collect())
+}
+
 /// The nodes that have answered in every round.
-fn answering(window: &[Round]) -> Vec<&str> {
+fn always_answering(window: &[Round]) -> Vec<&str> {
     let nodes = window[0].answers.keys().map(String::as_str);
     nodes.filter(|node| window.iter().all(|round| round.answers.contains_key(*node))).collect()
 }
 
 /// How two nodes that are not catching up have disagreed about a part throughout the window, if they have.
 fn shape(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<Shape> {
-    let lists = |round: &Round, node: &str, member: &str| {
-        round.copy(node, part).is_some_and(|copy| copy.members.contains(member))
-    };
-    let always = |holds: &dyn Fn(&Round) -> bool| window.iter().all(holds);
-    let are_correct = always(&|round| !round.excused.contains(one) && !round.excused.contains(other));
-    if !always(&|round| lists(round, one, one)) {
+    // A node is compared only if it counts itself as a member throughout.
+    if !always_lists(window, part, one, one) {
         return None;
     }
-    if always(&|round| lists(round, one, other) && round.lacks(other, part)) {
+
+    // An excused node may fall behind or lose a part, so it can only be blamed for diverging.
+    let are_correct = window.iter().all(|round| !round.excused.contains(one) && !round.excused.contains(other));
+    if always_lists(window, part, one, other) && window.iter().all(|round| round.lacks(other, part)) {
         return are_correct.then_some(Shape::Members);
     }
-    if !always(&|round| lists(round, other, other)) {
+    if !always_lists(window, part, other, other) {
         return None;
     }
-    let both = |round: &'_ Round| Some((round.copy(one, part)?.clone(), round.copy(other, part)?.clone()));
-    let copies = Vec::from_iter(window.iter().filter_map(both));
-    if copies.iter().all(|(own, its)| own.members != its.members) {
+
+    let copies = Vec::from_iter(window.iter().filter_map(|round| round.copy(one, part).zip(round.copy(other, part))));
+    if copies.iter().all(|(own, theirs)| own.members != theirs.members) {
         return are_correct.then_some(Shape::Members);
     }
-    if copies.iter().any(|(own, its)| own.state == its.state) {
+    if copies.iter().any(|(own, theirs)| own.state == theirs.state) {
         return None;
     }
-    let [own, its] = Track::pair(window, part, [one, other]);
-    if own.is_still() && its.is_still() && own.has_met(&its) || own.differs_in_motion(&its) {
+
+    // The states differed in every round. They have diverged if lag can't explain that.
+    let [own, theirs] = Track::pair(window, part, [one, other]);
+    let diverges_at_rest = own.has_constant_content() && theirs.has_constant_content() && own.has_met(&theirs);
+    if diverges_at_rest || own.diverges_while_changing(&theirs) {
         return Some(Shape::Diverged);
     }
-    (are_correct && its.is_still() && !its.has_moved() && !its.is_ahead_of(&own)).then_some(Shape::Stuck)
+
+    let is_stuck = theirs.has_constant_content() && !theirs.has_changed_position() && !theirs.is_ahead_of(&own);
+    (are_correct && is_stuck).then_some(Shape::Stuck)
+}
+
+/// Whether `node` lists `member` as a member of the part in every round.
+fn always_lists(window: &[Round], part: &str, node: &str, member: &str) -> bool {
+    window.iter().all(|round| round.copy(node, part).is_some_and(|copy| copy.members.contains(member)))
 }
 
 /// Whether a node has made progress in some part in which it differed from another node when the window began.
 fn is_catching_up(window: &[Round], nodes: &[&str], node: &str) -> bool {
     let parts = BTreeSet::from_iter(window.iter().flat_map(|round| round.answers[node].keys()));
-    let has_changed = |part: &&String| window.iter().any(|round| round.copy(node, part) != window[0].copy(node, part));
-    parts.into_iter().filter(has_changed).any(|part| {
+    let mut changed = parts
+        .into_iter()
+        .filter(|part| window.iter().any(|round| round.copy(node, part) != window[0].copy(node, part)));
+    changed.any(|part| {
         nodes.iter().filter(|other| **other != node).any(|other| {
-            let [own, its] = Track::pair(window, part, [node, other]);
-            own.approaches(&its)
+            let [own, theirs] = Track::pair(window, part, [node, other]);
+            own.approaches(&theirs)
         })
     })
 }
 
 impl<'a> Track<'a> {
-    /// The tracks of two nodes. Fields that are equal in each round are left out, so a clock in the state is no sign of progress.
+    /// The tracks of two nodes. Fields that are equal in each round are left out, so a clock in the state is no sign of
+    /// progress.
     fn pair(window: &'a [Round], part: &str, nodes: [&str; 2]) -> [Self; 2] {
-        let copies = |round: &'a Round| nodes.into_iter().filter_map(|node| round.copy(node, part));
-        let names = BTreeSet::from_iter(window.iter().flat_map(|round| differing_fields(copies(round))));
-        let content = |copy: &'a PartCopy| {
-            let fields = fields(&copy.state);
-            (&copy.members, names.iter().map(|name| fields.get(name).copied()).collect())
-        };
+        let mut names = BTreeSet::new();
+        for round in window {
+            names.extend(differing_fields(nodes.into_iter().filter_map(|node| round.copy(node, part))));
+        }
+
         nodes.map(|node| {
-            let copies = || window.iter().map(|round| round.copy(node, part));
+            let copies = window.iter().map(|round| round.copy(node, part));
             Self {
-                contents: copies().map(|copy| copy.map(content)).collect(),
-                positions: copies().map(|copy| copy.map_or(&Value::Null, |copy| &copy.position)).collect(),
+                contents: copies.clone().map(|copy| copy.map(|copy| content(copy, &names))).collect(),
+                positions: copies.map(|copy| copy.map_or(&Value::Null, |copy| &copy.position)).collect(),
             }
         })
     }
 
-    fn is_still(&self) -> bool {
+    fn has_constant_content(&self) -> bool {
         self.contents.iter().all(|content| *content == self.contents[0])
     }
 
-    fn has_moved(&self) -> bool {
+    fn has_changed_position(&self) -> bool {
         self.positions.iter().any(|position| *position != self.positions[0])
     }
 
-    /// Its position in a round, if that is an integer.
-    fn number(&self, round: usize) -> Option<i128> {
+    /// The node's position in a round, if that is an integer.
+    fn integer_position(&self, round: usize) -> Option<i128> {
         self.positions[round].as_number()?.as_i128()
     }
 
-    fn last_number(&self) -> Option<i128> {
-        self.number(self.positions.len() - 1)
+    fn last_integer_position(&self) -> Option<i128> {
+        self.integer_position(self.positions.len() - 1)
     }
 
     fn is_ahead_of(&self, other: &Self) -> bool {
-        self.last_number().zip(other.last_number()).is_some_and(|(own, its)| own > its)
+        self.last_integer_position().zip(other.last_integer_position()).is_some_and(|(own, theirs)| own > theirs)
     }
 
     /// The rounds in which both had the same position.
@@ -220,42 +251,53 @@ impl<'a> Track<'a> {
         (0..self.positions.len()).filter(is_level)
     }
 
-    /// Whether it had, by the middle of the window, reached the position at which the other one began. Heartbeats may move both for ever.
+    /// Whether this node had, by the middle of the window, reached the position at which the other one began.
+    /// Heartbeats may move both for ever, so they need never be level. Positions without an order must have been equal
+    /// twice.
     fn has_reached(&self, other: &Self) -> bool {
-        match self.number(self.positions.len() / 2).zip(other.number(0)) {
-            Some((own, its)) => own >= its,
+        match self.integer_position(self.positions.len() / 2).zip(other.integer_position(0)) {
+            Some((own, theirs)) => own >= theirs,
             None => self.rounds_level_with(other).count() >= 2,
         }
     }
 
+    /// Whether each node has reached the other's first position, so that neither lags.
     fn has_met(&self, other: &Self) -> bool {
         self.has_reached(other) && other.has_reached(self)
     }
 
-    /// Whether both keep changing, have differed at two positions, and nothing suggests that one is only late with applying its log.
-    fn differs_in_motion(&self, other: &Self) -> bool {
-        let follows_position = |track: &Self| {
-            let mut steps = 1..track.positions.len();
-            steps.all(|at| {
-                track.contents[at] == track.contents[at - 1] || track.positions[at] != track.positions[at - 1]
-            })
-        };
+    /// Whether both keep changing, have differed at two positions, and nothing suggests that one is only late with
+    /// applying its log.
+    fn diverges_while_changing(&self, other: &Self) -> bool {
+        // Content that the other node had in any round suggests lag, so there must be none.
         let level = Vec::from_iter(self.rounds_level_with(other).map(|round| self.positions[round]));
-        [self, other].into_iter().all(|track| !track.is_still() && follows_position(track))
+        [self, other].into_iter().all(|track| !track.has_constant_content() && track.changes_only_with_position())
             && level.iter().any(|position| *position != level[0])
             && self.contents.iter().all(|content| !other.contents.contains(content))
     }
 
-    /// Whether it has changed in a way that may end its difference from the other one.
+    /// Whether the content never changed while the position stood still, as it would if the log were applied late.
+    fn changes_only_with_position(&self) -> bool {
+        (1..self.positions.len()).all(|round| {
+            self.contents[round] == self.contents[round - 1] || self.positions[round] != self.positions[round - 1]
+        })
+    }
+
+    /// Whether this node has changed in a way that may end its difference from the other one.
     fn approaches(&self, other: &Self) -> bool {
         if self.contents[0] == other.contents[0] {
             return false;
         }
-        if self.is_still() {
-            // Heartbeats move the position of a healthy node too, so it takes another position to show that this one lags.
-            return self.has_moved() && other.contents[0].is_some() && !self.has_reached(other);
+        if self.has_constant_content() {
+            // Heartbeats move the position of a healthy node too, so it takes another position to show that this one
+            // lags.
+            return self.has_changed_position() && other.contents[0].is_some() && !self.has_reached(other);
         }
-        let runs_ahead = self.is_ahead_of(other) && self.number(0).is_some() && self.last_number() > self.number(0);
-        !runs_ahead && !self.differs_in_motion(other)
+
+        // Changing content counts as progress, unless this node is the one in front, or the two diverge.
+        let runs_ahead = self.is_ahead_of(other)
+            && self.integer_position(0).is_some()
+            && self.last_integer_position() > self.integer_position(0);
+        !runs_ahead && !self.diverges_while_changing(other)
     }
 }

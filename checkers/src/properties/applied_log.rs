@@ -1,4 +1,12 @@
-//! Which anomalies of a replicated log violate which property, and their witnesses.
+//! Judges a replicated log, whose nodes report the index of each entry that they apply, and explains its violations.
+//!
+//! A [`Comparison`] has already compared the nodes index by index. Each of its [`Anomaly`]s is a pair of *steps* (a
+//! node applied an entry, installed a snapshot or reported a hash of its state), of which `wrong` contradicts `other`.
+//! A *batch* is what one node applied at one index. This file decides which property each anomaly violates.
+//!
+//! The broadcast checkers see the same entries as deliveries of messages, without indexes. Their result is the *plain*
+//! finding, which this file keeps, replaces or puts in doubt. The *ledger* holds the facts of the history; its `logs`
+//! are the programs' text logs, from which steps may be read, and which may lack lines.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +34,7 @@ pub const PROPERTIES: [&str; 7] = [
 /// Puts the steps of a replicated log into words.
 struct Wording<'a> {
     end: &'a Ending<'a>,
+    /// The commands and state hashes that steps refer to by number.
     texts: Vec<&'a str>,
 }
 
@@ -33,25 +42,33 @@ impl Comparison {
     /// The finding for a property. `plain` is what its checker found without indexes.
     pub fn finding(&self, property: &str, plain: Finding, end: &Ending<'_>) -> Finding {
         let has_violation = plain.tally.count(|_| true) > 0;
-        let is_mixed = end.deliveries > end.ledger.applied.entries;
-        let lacks_ids =
-            || !is_mixed && !self.batches.entries.iter().any(|entry| matches!(entry.content, Content::Message(_)));
+        let has_unindexed_deliveries = end.deliveries > end.ledger.applied.entries;
+
         match property {
-            "validity" | "no-creation" | "fifo-order" | "causal-order" if lacks_ids() => Finding {
-                unknown: Some("no entry has the id of a message".into()),
-                ..Finding::of_safety(Tally::new(), 0)
-            },
-            "agreement" | "uniform-agreement" if !has_violation || plain.doubt.is_some() || lacks_ids() => {
+            // These need to know which message an entry is.
+            "validity" | "no-creation" | "fifo-order" | "causal-order"
+                if !has_unindexed_deliveries && self.lacks_message_ids() =>
+            {
+                Finding {
+                    unknown: Some("no entry has the id of a message".into()),
+                    ..Finding::of_safety(Tally::new(), 0)
+                }
+            }
+            // A certain violation by message ids stands. Otherwise indexes may show more.
+            "agreement" | "uniform-agreement"
+                if !has_violation || plain.doubt.is_some() || !has_unindexed_deliveries && self.lacks_message_ids() =>
+            {
                 self.agreement(property == "agreement", plain, end)
             }
             "state-machine-safety" if has_violation => plain,
             _ if PROPERTIES.contains(&property) => {
                 let mut finding = self.safety(property, end);
-                if is_mixed {
+                if has_unindexed_deliveries {
                     finding.unknown = Some("only some deliveries have an index".into());
                 }
                 finding
             }
+            // A snapshot may hold entries that nobody reported, or nodes differ at some index.
             "fifo-order" | "causal-order" if self.unreported.is_some() || !self.disputed.is_empty() => {
                 Finding { doubt: Some("it is not known which entries each node's state has".into()), ..plain }
             }
@@ -59,6 +76,17 @@ impl Comparison {
         }
     }
 
+    /// Whether no entry is identified as a broadcast message.
+    fn lacks_message_ids(&self) -> bool {
+        !self.batches.entries.iter().any(|entry| matches!(entry.content, Content::Message(_)))
+    }
+
+    /// The line of the history in which a batch's last entry was applied.
+    fn last_line_of(&self, batch: &Batch) -> u64 {
+        self.batches.step(batch, usize::MAX).step.at.index
+    }
+
+    /// The finding for one of [`PROPERTIES`], from the anomalies that violate it.
     fn safety(&self, property: &str, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         let mut diverged = BTreeSet::new();
@@ -71,10 +99,18 @@ impl Comparison {
             diverged.extend(nodes);
             tally.add(None, Rank::First, order, || anomaly);
         }
+
+        // One node's entries suffice to test the first two properties. The others take a comparison between nodes.
         let exercised = match property {
             "stable-log" | "no-duplication" => self.batches.entries.len().saturating_sub(1) as u64,
             _ => self.compared,
         };
+        let wording = Wording::new(end);
+        Finding::of_safety(tally.map(|anomaly| wording.proof(anomaly)), exercised).noting(self.notes(property))
+    }
+
+    /// Notes for the verdict on what could not be checked.
+    fn notes(&self, property: &str) -> [Option<String>; 3] {
         let notes = [
             (
                 "returns to an earlier index, taken for replay because no start is reported",
@@ -87,39 +123,42 @@ impl Comparison {
             ),
         ];
         let mut notes = notes.map(|(what, count)| (count > 0).then(|| format!("{what}: {count}")));
+
+        // The two notes about snapshots don't concern duplicates.
         if property == "no-duplication" {
             notes[1..].fill(None);
         }
-        let wording = Wording::new(end);
-        Finding::of_safety(tally.map(|anomaly| wording.proof(anomaly)), exercised).noting(notes)
+        notes
     }
 
-    /// Agreement by indexes, which also covers entries without a sender or a unique id.
+    /// Agreement by indexes, which also covers entries without a sender or a unique id. With `only_correct`, an entry
+    /// is owed only if a correct node applied it; otherwise this is uniform agreement.
     fn agreement(&self, only_correct: bool, plain: Finding, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
-        let obliges = |batch: &Batch| !only_correct || !ledger.faulty(batch.node);
-        // Later entries may still be on their way.
+
+        // Entries applied after the faults were healed may still be on their way, unless the user says that the system
+        // has settled. If there are no earlier entries, the late ones are checked, but prove no violation.
         let heal = if ledger.logs.summary.settled { None } else { ledger.applied.heal };
-        let is_in_time =
-            |batch: &Batch| heal.is_none_or(|heal| self.batches.step(batch, usize::MAX).step.at.index < heal);
+        let is_in_time = |batch: &Batch| heal.is_none_or(|heal| self.last_line_of(batch) < heal);
         let has_early_entries = self.batches.all.iter().any(is_in_time);
+        let is_owed =
+            |batch: &Batch| (!only_correct || !ledger.faulty(batch.node)) && (is_in_time(batch) || !has_early_entries);
+
         let wording = Wording::new(end);
         let mut tally = Tally::new();
         let mut unknown = None;
         for node in end.correct() {
+            // Skip a node whose text log has no pattern for applied entries.
             if ledger.logs.has_deliveries && !ledger.logs.declares_at("deliver", node) {
                 continue;
             }
-            let owes = |batch: &Batch| obliges(batch) && (is_in_time(batch) || !has_early_entries);
-            let Some(entry) = self.first_lacking(node, ledger, owes) else { continue };
-            let last_line = ledger
-                .applied
-                .nodes
-                .get(&node)
-                .and_then(|steps| steps.iter().rfind(|step| step.kind != StepKind::Start))
-                .map(|step| step.at.index);
+            let Some(entry) = self.first_lacking(node, ledger, is_owed) else { continue };
+
+            // The node may have applied the entry in lines that are missing after its last step: in a hole of its text
+            // log, never flushed, or cut off by a kill.
+            let last_line = last_step_line(node, end);
             let may_lack_lines = ledger.logs.get(node).is_some_and(|log| log.is_unflushed || log.last_cut > last_line);
-            let proof = wording.lacking(node, entry);
+            let proof = wording.behind_proof(node, entry);
             if ledger.logs.gaps.is_after(node, last_line.unwrap_or(0)) {
                 unknown = Some(format!("{}, as far as its log shows; it lacks lines", proof.sentence));
             } else if may_lack_lines || !has_early_entries {
@@ -131,6 +170,8 @@ impl Comparison {
                 tally.add(None, Rank::First, entry.step.index, || proof);
             }
         }
+
+        // Finding nothing here must not turn a doubtful violation by message ids into an OK.
         if tally.count(|_| true) == 0 && plain.doubt.is_some() && plain.tally.count(|_| true) > 0 {
             return plain;
         }
@@ -141,15 +182,20 @@ impl Comparison {
 }
 
 impl Anomaly {
+    /// Whether this anomaly violates one of [`PROPERTIES`].
     fn violates(&self, property: &str, end: &Ending<'_>) -> bool {
         let is_of_one_node = self.other.node == self.wrong.node;
         let are_correct = !end.ledger.faulty(self.other.node) && !end.ledger.faulty(self.wrong.node);
+
+        // The first arm that matches decides.
         match (self.kind, property) {
-            (AnomalyKind::Repeated, "gap-free-order") => end.ledger.logs.skipped("deliver").is_none(),
+            (AnomalyKind::Repeated, "gap-free-order") => !has_skipped_lines(end),
             (AnomalyKind::Repeated | AnomalyKind::Duplicate, _) => property == "no-duplication",
             (_, "no-duplication") => false,
-            (AnomalyKind::Gap(_) | AnomalyKind::ShortBatch, _) if end.ledger.logs.skipped("deliver").is_some() => false,
+            // An entry that seems to be missing may be in a line that we skipped.
+            (AnomalyKind::Gap(_) | AnomalyKind::ShortBatch, _) if has_skipped_lines(end) => false,
             (AnomalyKind::Gap(_), _) => ["gap-free-order", "stable-log"].contains(&property),
+            // A log is stable as long as no node contradicts itself.
             (AnomalyKind::Fork | AnomalyKind::ShortBatch, "stable-log") => is_of_one_node,
             (_, "total-order") => are_correct,
             _ => true,
@@ -162,6 +208,7 @@ impl<'a> Wording<'a> {
         Self { end, texts: end.ledger.applied.texts() }
     }
 
+    /// Explains an anomaly with a sentence and the lines of the history (*points*) that show it.
     fn proof(&self, anomaly: &Anomaly) -> Proof {
         let Anomaly { kind, other, wrong } = *anomaly;
         let (shape, facts) = match kind {
@@ -174,10 +221,12 @@ impl<'a> Wording<'a> {
             AnomalyKind::Reordered => ("inversion", ["the higher index comes first", "then the lower one"]),
             AnomalyKind::Repeated | AnomalyKind::Duplicate => ("duplicate", ["the first time", "the second time"]),
         };
+
         let mut points = vec![self.point(other, facts[0]), self.point(wrong, facts[1])];
         if let AnomalyKind::Gap(step) = kind {
             points.insert(1, self.point(NodeStep { node: wrong.node, step }, "its last step before the gap"));
         }
+
         let mut messages: Vec<Message> = [other, wrong].iter().filter_map(|step| message(&step.step)).collect();
         messages.dedup();
         Proof {
@@ -195,6 +244,7 @@ impl<'a> Wording<'a> {
         let [first_entry, second_entry] = [other, wrong].map(|step| self.content(&step.step));
         let [first_index, index] = [other, wrong].map(|step| step.step.index);
         let both = if first == second { first.to_owned() } else { format!("{first} and {second}") };
+
         match kind {
             AnomalyKind::Fork => {
                 format!("{both} applied different entries at index {index}: {first_entry} and {second_entry}")
@@ -227,11 +277,13 @@ impl<'a> Wording<'a> {
         }
     }
 
+    /// Whether more nodes skipped an index than applied it, as they would a no-op.
     fn is_skipped_by_most(&self, index: u64) -> bool {
         self.end.ledger.comparison.as_ref().is_some_and(|comparison| comparison.skipped_by_most.contains_key(&index))
     }
 
-    fn lacking(&self, node: Node, entry: NodeStep) -> Proof {
+    /// Explains that `node` never applied an entry which another node did.
+    fn behind_proof(&self, node: Node, entry: NodeStep) -> Proof {
         let name = self.end.name(node);
         let applied = format!("{} at index {}", self.content(&entry.step), entry.step.index);
         let last = self.end.last_point(format!("{name} has neither applied it nor got it in a snapshot"));
@@ -276,4 +328,15 @@ impl<'a> Wording<'a> {
 
 fn message(step: &Step) -> Option<Message> {
     if let StepKind::Entry(Content::Message(message)) = step.kind { Some(message) } else { None }
+}
+
+/// The line of a node's last step, not counting its starts.
+fn last_step_line(node: Node, end: &Ending<'_>) -> Option<u64> {
+    let steps = end.ledger.applied.nodes.get(&node)?;
+    steps.iter().rfind(|step| step.kind != StepKind::Start).map(|step| step.at.index)
+}
+
+/// Whether lines about applied entries had to be skipped when the text logs were read.
+fn has_skipped_lines(end: &Ending<'_>) -> bool {
+    end.ledger.logs.skipped("deliver").is_some()
 }

@@ -1,10 +1,16 @@
-//! A bank: clients transfer money between accounts, and read all balances at once (Gray and Reuter 1993; Jepsen's bank test).
+//! A bank: clients transfer money between accounts, and read all balances at once (Gray and Reuter 1993; Jepsen's bank
+//! test).
 //!
-//! - Total constant: the balances of every read add up to what the accounts opened with, and no account comes or goes by itself.
+//! - Total constant: the balances of every read add up to what the accounts opened with, and no account comes or goes
+//!   by itself.
 //! - No overdraft: no read has a negative balance.
 //! - Transfers survive: the final balances fit the acknowledged transfers (`bank/survival.rs`).
 //!
 //! The first two hold for stale reads too, so snapshot isolation is enough for them.
+//!
+//! A [`Record`] collects the transfers and reads, which are judged at the end. `asked` and `at` are the line numbers of
+//! a request and of its reply. The [`Opening`] is what the history says about the initial balances: all of them, only
+//! their total, or nothing.
 
 mod record;
 mod survival;
@@ -21,20 +27,27 @@ use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
 use record::{Account, Opening, Read, Record};
 
-/// One of the three, with what clients did so far.
+/// A checker of one of the three properties, with the requests so far.
 struct Bank {
     record: Record,
     judge: fn(&Record, &Opening, &Ending<'_>) -> Finding,
 }
 
+/// What is wrong with a read.
+struct Mistake {
+    /// The name of this kind of violation in a verdict.
+    shape: &'static str,
+    text: String,
+}
+
 /// A checker of `total-constant`.
 pub fn total_constant() -> Box<dyn Property> {
-    Box::new(Bank { record: Record::default(), judge: totals })
+    Box::new(Bank { record: Record::default(), judge: check_totals })
 }
 
 /// A checker of `no-overdraft`.
 pub fn no_overdraft() -> Box<dyn Property> {
-    Box::new(Bank { record: Record::default(), judge: overdrafts })
+    Box::new(Bank { record: Record::default(), judge: check_overdrafts })
 }
 
 /// A checker of `transfers-survive`.
@@ -62,101 +75,157 @@ impl Property for Bank {
         if self.record.is_empty() {
             return Finding::of_safety(Tally::new(), 0);
         }
+
         let opening = self.record.opening(end.ledger.initially.as_ref());
         let mut finding = (self.judge)(&self.record, &opening, end);
-        let unread = || self.record.reads.is_empty().then(|| "no client has read the balances".into());
-        finding.unknown = self.record.unreadable.take().map(Unknown::checker_error).or_else(unread).or(finding.unknown);
+
+        // These two reasons for an unknown result take precedence over the property's own.
+        if let Some(why) = self.record.unreadable.take() {
+            finding.unknown = Some(Unknown::checker_error(why));
+        } else if self.record.reads.is_empty() {
+            finding.unknown = Some("no client has read the balances".into());
+        }
         finding
     }
 }
 
-fn totals(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
+/// Checks `total-constant`. If the opening total is unknown, the most common total of the reads takes its place.
+fn check_totals(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
     let mut tally = Tally::new();
     let usual = usual_read(record);
     let Some(total) = opening.total.or(usual.map(Read::total)) else { return Finding::of_safety(tally, 0) };
-    // Without a known total, another read is the evidence.
-    let mut right = usual.filter(|_| opening.total.is_none());
+
+    // The latest good read. Without a known total, a read with the usual one is the evidence from the start.
+    let mut reference = if opening.total.is_none() { usual } else { None };
+    // Without a list of accounts, we compare reads with each other. That requires knowing every transfer.
+    let compares_accounts = opening.balances.is_none() && !record.lacks_transfer;
     let used: BTreeSet<Account> = record.transfers.iter().flat_map(|transfer| [transfer.from, transfer.to]).collect();
     for read in &record.reads {
-        let earlier = right.filter(|_| opening.balances.is_none() && !record.lacks_transfer);
-        let strange = || Some(("unknown-account", strange_account(record, &used, earlier?, read)?));
-        let Some((shape, wrong)) = misread(record, read, opening, total).or_else(strange) else {
-            right = Some(read);
-            continue;
-        };
-        tally.add(None, Rank::First, read.at, || {
-            let is_later = right.is_some_and(|right| right.at > read.at);
-            let right = right.map(|right| Point::find(OpRef::Line(right.at), format!("the total is {total}")));
-            let mut points: Vec<Point> = right.into_iter().collect();
-            points.insert(if is_later { 0 } else { points.len() }, Point::find(OpRef::Line(read.at), wrong.clone()));
-            proof(shape, format!("in a read of {}, {wrong}", end.name(read.node)), points, read)
-        });
+        let mut mistake = misread(record, read, opening, total);
+        if mistake.is_none()
+            && compares_accounts
+            && let Some(reference) = reference
+        {
+            mistake = unexplained_account(record, &used, reference, read)
+                .map(|text| Mistake { shape: "unknown-account", text });
+        }
+
+        match mistake {
+            Some(mistake) => {
+                tally.add(None, Rank::First, read.at, || total_proof(mistake, read, reference, total, end))
+            }
+            None => reference = Some(read),
+        }
     }
+
+    // A read tests the property only once money has moved.
     let first = record.transfers.iter().filter_map(|transfer| transfer.acknowledged().map(|_| transfer.asked)).min();
-    let exercised = record.reads.iter().filter(|read| first.is_some_and(|first| first < read.at)).count();
-    Finding::of_safety(tally, exercised as u64)
+    Finding::of_safety(tally, count_reads_after(record, first))
+}
+
+/// Shows a wrong read beside a good one, in the order of the history.
+fn total_proof(mistake: Mistake, read: &Read, reference: Option<&Read>, total: i128, end: &Ending<'_>) -> Proof {
+    let sentence = format!("in a read of {}, {}", end.name(read.node), mistake.text);
+    let mut points = vec![Point::find(OpRef::Line(read.at), mistake.text)];
+    if let Some(reference) = reference {
+        let position = if reference.at > read.at { 1 } else { 0 };
+        points.insert(position, Point::find(OpRef::Line(reference.at), format!("the total is {total}")));
+    }
+    proof(mistake.shape, sentence, points, read)
+}
+
+/// How many reads ended after a line; 0 if there is no such line.
+fn count_reads_after(record: &Record, line: Option<u64>) -> u64 {
+    let Some(line) = line else { return 0 };
+    record.reads.iter().filter(|read| line < read.at).count() as u64
 }
 
 /// The first read with the most common total.
 fn usual_read(record: &Record) -> Option<&Read> {
     let mut counts: BTreeMap<i128, u64> = BTreeMap::new();
-    record.reads.iter().for_each(|read| *counts.entry(read.total()).or_default() += 1);
+    for read in &record.reads {
+        *counts.entry(read.total()).or_default() += 1;
+    }
     record.reads.iter().rev().max_by_key(|read| counts[&read.total()])
 }
 
-/// What is wrong with the accounts or the total of a read: the shape, and in words.
-fn misread(record: &Record, read: &Read, opening: &Opening, total: i128) -> Option<(&'static str, String)> {
+/// What is wrong with the accounts or the total of a read, if anything.
+fn misread(record: &Record, read: &Read, opening: &Opening, total: i128) -> Option<Mistake> {
     if let Some(account) = read.blank {
-        return Some(("no-balance", format!("account {} has no balance", record.name(account))));
+        return Some(Mistake { shape: "no-balance", text: format!("account {} has no balance", record.name(account)) });
     }
-    let is_unknown = |account| opening.balances.as_ref().is_some_and(|known| !known.contains_key(account));
-    if let Some((account, _)) = read.balances.iter().find(|(account, _)| is_unknown(account)) {
-        return Some(("unknown-account", format!("there is an account {} that nobody opened", record.name(*account))));
+
+    if let Some(opened) = &opening.balances
+        && let Some((account, _)) = read.balances.iter().find(|(account, _)| !opened.contains_key(account))
+    {
+        let text = format!("there is an account {} that nobody opened", record.name(*account));
+        return Some(Mistake { shape: "unknown-account", text });
     }
-    (read.total() != total).then(|| ("wrong-total", format!("the balances add up to {}, not {total}", read.total())))
+
+    if read.total() == total {
+        return None;
+    }
+    Some(Mistake { shape: "wrong-total", text: format!("the balances add up to {}, not {total}", read.total()) })
 }
 
 /// An account with money that only one of two reads has, although it is not among those that transfers use, in words.
-fn strange_account(record: &Record, used: &BTreeSet<Account>, earlier: &Read, read: &Read) -> Option<String> {
-    let only_in = |one: &Read, other: &Read| {
-        let mut unused = one.balances.iter().filter(|(account, balance)| *balance != 0 && !used.contains(account));
-        let others = other.balances.iter().map(|(account, _)| *account).filter(|account| !used.contains(account));
-        let others: BTreeSet<Account> = others.collect();
-        unused.find(|(account, _)| !others.contains(account)).copied()
+fn unexplained_account(record: &Record, used: &BTreeSet<Account>, earlier: &Read, read: &Read) -> Option<String> {
+    let ((account, balance), verb) = match unused_account_only_in(read, earlier, used) {
+        Some(found) => (found, "appears"),
+        None => (unused_account_only_in(earlier, read, used)?, "disappears"),
     };
-    let appears = only_in(read, earlier).map(|found| (found, "appears"));
-    let ((account, balance), verb) = appears.or_else(|| Some((only_in(earlier, read)?, "disappears")))?;
     Some(format!("account {} {verb} with {balance}, though no transfer names it", record.name(account)))
 }
 
-fn overdrafts(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
+/// The first account with money that is in `read`, but neither in `other` nor `used` by a transfer.
+fn unused_account_only_in(read: &Read, other: &Read, used: &BTreeSet<Account>) -> Option<(Account, i64)> {
+    let in_other: BTreeSet<Account> =
+        other.balances.iter().map(|(account, _)| *account).filter(|account| !used.contains(account)).collect();
+    read.balances
+        .iter()
+        .copied()
+        .find(|(account, balance)| *balance != 0 && !used.contains(account) && !in_other.contains(account))
+}
+
+/// Checks `no-overdraft`.
+fn check_overdrafts(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
     let mut tally = Tally::new();
     for read in &record.reads {
         let Some((account, balance)) = read.balances.iter().find(|(_, balance)| *balance < 0) else { continue };
-        tally.add(None, Rank::First, read.at, || {
-            let name = record.name(*account);
-            let debit = record.transfers.iter().rfind(|debit| debit.from == *account && debit.may_precede(read));
-            let debit = debit.map(|debit| Point::find(OpRef::Line(debit.asked), "the account's last debit"));
-            let mut points: Vec<Point> = debit.into_iter().collect();
-            points.push(Point::find(OpRef::Line(read.at), format!("account {name} is at {balance}")));
-            let sentence = format!("in a read of {}, account {name} is overdrawn: {balance}", end.name(read.node));
-            proof("overdraft", sentence, points, read)
-        });
+        tally.add(None, Rank::First, read.at, || overdraft_proof(record, read, *account, *balance, end));
     }
-    let from = first_risk(record, opening).filter(|_| record.transfers.iter().any(|t| t.acknowledged().is_some()));
-    let exercised = record.reads.iter().filter(|read| from.is_some_and(|from| from < read.at)).count();
-    Finding::of_safety(tally, exercised as u64)
+
+    // A read tests the property only if transfers succeed, and clients have tried to overdraw an account.
+    let has_moved_money = record.transfers.iter().any(|transfer| transfer.acknowledged().is_some());
+    let exercised =
+        if has_moved_money { count_reads_after(record, first_possible_overdraft(record, opening)) } else { 0 };
+    Finding::of_safety(tally, exercised)
+}
+
+/// Shows a negative balance, and the last debit that can have caused it.
+fn overdraft_proof(record: &Record, read: &Read, account: Account, balance: i64, end: &Ending<'_>) -> Proof {
+    let name = record.name(account);
+    let mut points = Vec::new();
+    if let Some(debit) = record.transfers.iter().rfind(|debit| debit.from == account && debit.may_precede(read)) {
+        points.push(Point::find(OpRef::Line(debit.asked), "the account's last debit"));
+    }
+    points.push(Point::find(OpRef::Line(read.at), format!("account {name} is at {balance}")));
+
+    let sentence = format!("in a read of {}, account {name} is overdrawn: {balance}", end.name(read.node));
+    proof("overdraft", sentence, points, read)
 }
 
 /// The line by which clients had asked for more from some account than it opened with.
-fn first_risk(record: &Record, opening: &Opening) -> Option<u64> {
+fn first_possible_overdraft(record: &Record, opening: &Opening) -> Option<u64> {
     let mut left = opening.balances.clone().unwrap_or_default();
-    let risky = record.transfers.iter().find(|transfer| {
-        let left = left.entry(transfer.from).or_default();
-        *left = left.saturating_sub(transfer.amount);
-        *left < 0
-    });
-    risky.map(|transfer| transfer.asked)
+    for transfer in &record.transfers {
+        let balance = left.entry(transfer.from).or_default();
+        *balance = balance.saturating_sub(transfer.amount);
+        if *balance < 0 {
+            return Some(transfer.asked);
+        }
+    }
+    None
 }
 
 fn proof(shape: &'static str, sentence: String, points: Vec<Point>, read: &Read) -> Proof {

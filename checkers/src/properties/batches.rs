@@ -1,13 +1,17 @@
 //! Atomic batches: each puts and deletes several keys at once, and a scan reads all keys (Härder and Reuter 1983).
 //!
-//! A scan *lacks* a write if it shows neither that write nor one that may have come later. A batch is *certain* if it was acknowledged, or
-//! seen by another scan, before the scan began.
+//! A scan *lacks* a write if it shows neither that write nor one that may have come later. A batch is *certain* if it
+//! was acknowledged, or seen by another scan, before the scan began.
 //!
 //! - Batches are atomic: a scan that shows a part of a batch lacks none of its writes.
 //! - Deletes stay: a scan lacks no delete of a certain batch.
 //! - Batches survive: it lacks no put of a certain batch, and has no value that nobody wrote to its key.
 //!
-//! Concurrent batches may take effect in any order. Once a scan has shown their order for a key, later scans have to keep to it.
+//! Concurrent batches may take effect in any order. Once a scan has shown their order for a key, later scans have to
+//! keep to it.
+//!
+//! Times are line numbers of the history: a request is invoked in `asked.index` and completes in `at.index`. A batch is
+//! identified by the line of its invocation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +26,7 @@ use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, shortened};
 use crate::unknown::Unknown;
 
+/// The property to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Promise {
     Survive,
@@ -29,7 +34,7 @@ enum Promise {
     DeletesStay,
 }
 
-/// One of the three, with what clients did so far.
+/// A checker of one of the three properties, with the requests so far.
 struct Batches {
     promise: Promise,
     /// By the line of their invocation.
@@ -37,11 +42,12 @@ struct Batches {
     /// The batches that write each key.
     writers: BTreeMap<String, Vec<u64>>,
     scans: Vec<Scan>,
+    /// The first malformed request, in words. With one, nothing is judged.
     unreadable: Option<String>,
 }
 
 struct Batch {
-    /// A delete is null.
+    /// The new value of each key; null for a delete.
     writes: BTreeMap<String, Value>,
     /// The line by which it had taken effect: its acknowledgement, or the end of a scan that shows it.
     certain_at: Option<u64>,
@@ -55,27 +61,36 @@ struct Scan {
 
 /// A key of a scan that is wrong.
 struct Misread<'a> {
-    promise: Promise,
     key: &'a str,
-    /// The batch whose write it lacks, and another key at which the scan shows that batch. None: nobody wrote its value.
-    lacks: Option<(u64, Option<&'a str>)>,
-    /// The line of an earlier scan, if only that shows that this batch came last.
-    seen_at: Option<u64>,
+    kind: MisreadKind<'a>,
+}
+
+/// What is wrong with a key of a scan.
+#[derive(Clone, Copy)]
+enum MisreadKind<'a> {
+    /// No batch wrote the value to this key.
+    Invented,
+    /// The scan lacks the write of a batch, but shows that batch at another key.
+    Partial { batch: u64, shown_key: &'a str },
+    /// The scan lacks the write of a certain batch.
+    Lost { batch: u64 },
+    /// The scan lacks the write of a batch that is known to have come last only from the scan in line `seen_at`.
+    Reverted { batch: u64, seen_at: u64 },
 }
 
 /// A checker of `batches-survive`.
 pub fn batches_survive() -> Box<dyn Property> {
-    Batches::of(Promise::Survive)
+    Batches::checker(Promise::Survive)
 }
 
 /// A checker of `batches-atomic`.
 pub fn batches_atomic() -> Box<dyn Property> {
-    Batches::of(Promise::Atomic)
+    Batches::checker(Promise::Atomic)
 }
 
 /// A checker of `deletes-stay`.
 pub fn deletes_stay() -> Box<dyn Property> {
-    Batches::of(Promise::DeletesStay)
+    Batches::checker(Promise::DeletesStay)
 }
 
 impl Property for Batches {
@@ -88,57 +103,87 @@ impl Property for Batches {
     }
 
     fn requested(&mut self, _ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
-        let (asked, line) = (request.asked.index, request.at.index);
-        let is_read = match (f, request.kind) {
-            ("batch", Kind::Invoke) => writes(value)
-                .map(|writes| self.batches.insert(asked, Batch { writes, certain_at: None, is_acknowledged: false }))
-                .is_some(),
-            ("batch", Kind::Ok) => self
-                .batches
-                .get_mut(&asked)
-                .map(|batch| {
-                    batch.certain_at = Some(line);
-                    batch.is_acknowledged = true;
-                })
-                .is_some(),
-            ("batch", Kind::Fail) => self.batches.remove(&asked).is_some(),
-            ("scan", Kind::Ok) => {
-                let entries = value["entries"].as_object().map(|all| all.clone().into_iter().collect());
-                entries.map(|entries| self.scans.push(Scan { request: *request, entries })).is_some()
-            }
-            _ => true,
-        };
-        if !is_read {
+        if self.record(request, f, value).is_none() {
+            let line = request.at.index;
             self.unreadable.get_or_insert_with(|| format!("the `{f}` in op {line} is not one of this workload"));
         }
     }
 
     fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
-        for (line, batch) in &self.batches {
-            batch.writes.keys().for_each(|key| self.writers.entry(key.clone()).or_default().push(*line));
+        if let Some(why) = self.unreadable.take() {
+            return Finding::of_safety(Tally::new(), 0).or_unknown(Some(Unknown::checker_error(why)));
         }
-        let (mut tally, mut tested) = (Tally::new(), BTreeSet::new());
+
+        for (line, batch) in &self.batches {
+            for key in batch.writes.keys() {
+                self.writers.entry(key.clone()).or_default().push(*line);
+            }
+        }
+
+        let mut tally = Tally::new();
+        let mut tested = BTreeSet::new();
         let scans = std::mem::take(&mut self.scans);
-        for (at, scan) in scans.iter().enumerate().filter(|_| self.unreadable.is_none()) {
+        for (at, scan) in scans.iter().enumerate() {
             let shown = self.shown(scan);
             let previous = scans[..at].iter().rfind(|other| other.request.at.index < scan.request.asked.index);
-            for misread in self.misreads(scan, previous, &shown).iter().filter(|of| of.promise == self.promise) {
-                tally.add(None, Rank::First, scan.request.at.index, || self.proof(scan, misread, end));
+            for misread in self.misreads(scan, previous, &shown) {
+                if self.broken_promise(&misread) == self.promise {
+                    tally.add(None, Rank::First, scan.request.at.index, || self.proof(scan, &misread, end));
+                }
             }
             tested.extend(self.tested_by(scan, &shown));
-            for line in Vec::from_iter(shown.into_values()) {
+
+            // The batches that this scan shows are certain for later scans.
+            for line in shown.into_values() {
                 let certain_at = &mut self.batches.get_mut(&line).expect("it is shown").certain_at;
                 *certain_at = Some(certain_at.unwrap_or(u64::MAX).min(scan.request.at.index));
             }
         }
-        Finding::of_safety(tally, tested.len() as u64).or_unknown(self.unreadable.map(Unknown::checker_error))
+        Finding::of_safety(tally, tested.len() as u64)
     }
 }
 
 impl Batches {
-    fn of(promise: Promise) -> Box<dyn Property> {
-        let (batches, writers, scans) = Default::default();
-        Box::new(Self { promise, batches, writers, scans, unreadable: None })
+    fn checker(promise: Promise) -> Box<dyn Property> {
+        Box::new(Self {
+            promise,
+            batches: BTreeMap::new(),
+            writers: BTreeMap::new(),
+            scans: Vec::new(),
+            unreadable: None,
+        })
+    }
+
+    /// Records an invocation or a completion. Returns `None` if it is malformed.
+    fn record(&mut self, request: &RecordedRequest, f: &str, value: &Value) -> Option<()> {
+        let invocation = request.asked.index;
+        match (f, request.kind) {
+            ("batch", Kind::Invoke) => {
+                self.batches.insert(
+                    invocation,
+                    Batch { writes: parse_writes(value)?, certain_at: None, is_acknowledged: false },
+                );
+            }
+            ("batch", Kind::Ok) => {
+                let batch = self.batches.get_mut(&invocation)?;
+                batch.certain_at = Some(request.at.index);
+                batch.is_acknowledged = true;
+            }
+            ("batch", Kind::Fail) => {
+                self.batches.remove(&invocation)?;
+            }
+            ("scan", Kind::Ok) => {
+                let entries = value["entries"].as_object()?.clone().into_iter().collect();
+                self.scans.push(Scan { request: *request, entries });
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Whether a batch that writes a key deletes it.
+    fn deletes(&self, batch: u64, key: &str) -> bool {
+        self.batches[&batch].writes[key].is_null()
     }
 
     /// The batches that write a key, and began before the end of a scan; the latest first.
@@ -150,156 +195,246 @@ impl Batches {
             .map(|line| (*line, &self.batches[line]))
     }
 
-    /// Those that leave the key as the scan has it, and that may have come after the batch in this line, or are that batch.
+    /// The batches that leave a key as the scan has it. With `after`, only that batch and those that may have come
+    /// after it.
     fn explanations<'a>(&'a self, key: &'a str, scan: &'a Scan, after: Option<u64>) -> impl Iterator<Item = u64> {
         let found = scan.entries.get(key).unwrap_or(&Value::Null);
-        let may_follow =
-            move |batch: &Batch| batch.certain_at.zip(after).is_none_or(|(certain, after)| certain > after);
-        self.writers(key, scan).filter(move |(_, of)| of.writes[key] == *found && may_follow(of)).map(|(line, _)| line)
+        self.writers(key, scan)
+            .filter(move |(_, batch)| {
+                batch.writes[key] == *found && !after.is_some_and(|line| batch.is_certain_by(line))
+            })
+            .map(|(line, _)| line)
+    }
+
+    /// The one batch among the [explanations](Self::explanations) of a key, if there is exactly one.
+    fn sole_explanation(&self, key: &str, scan: &Scan, after: Option<u64>) -> Option<u64> {
+        let mut batches = self.explanations(key, scan, after);
+        let first = batches.next()?;
+        if batches.next().is_none() { Some(first) } else { None }
+    }
+
+    /// Whether a scan shows neither a batch's write of a key, nor one that may have come later.
+    fn lacks(&self, key: &str, scan: &Scan, batch: u64) -> bool {
+        self.explanations(key, scan, Some(batch)).next().is_none()
     }
 
     /// The latest batch of a key that was certain before a scan began.
     fn latest_certain(&self, key: &str, scan: &Scan) -> Option<u64> {
-        let is_certain = |batch: &Batch| batch.certain_at.is_some_and(|line| line < scan.request.asked.index);
-        self.writers(key, scan).find(|(_, batch)| is_certain(batch)).map(|(line, _)| line)
+        self.writers(key, scan).find(|(_, batch)| batch.is_certain_for(scan)).map(|(line, _)| line)
     }
 
     /// For each key, the batch that the scan shows there, if only one can have left it so.
     fn shown(&self, scan: &Scan) -> BTreeMap<String, u64> {
-        let only = |key: &String, after: Option<u64>| {
-            let mut all = self.explanations(key, scan, after);
-            all.next().filter(|_| all.next().is_none()).map(|line| (key.clone(), line))
-        };
-        let mut shown = BTreeMap::from_iter(scan.entries.keys().filter_map(|key| only(key, None)));
-        // A missing key shows a delete only if the scan shows a batch that put it. Otherwise that batch may just be lost.
+        let mut shown = BTreeMap::from_iter(
+            scan.entries
+                .keys()
+                .filter_map(|key| self.sole_explanation(key, scan, None).map(|batch| (key.clone(), batch))),
+        );
+
+        // A missing key shows a delete only if the scan shows a batch that put it. Otherwise that batch may just be
+        // lost.
         let puts = BTreeSet::from_iter(shown.values().copied());
         for key in self.writers.keys().filter(|key| !scan.entries.contains_key(*key)) {
-            let put = self.writers(key, scan).find(|(line, of)| puts.contains(line) && !of.writes[key].is_null());
-            shown.extend(put.and_then(|(line, _)| only(key, Some(line))));
+            let put = self.writers(key, scan).find(|(line, batch)| puts.contains(line) && !batch.writes[key].is_null());
+            if let Some((put, _)) = put
+                && let Some(delete) = self.sole_explanation(key, scan, Some(put))
+            {
+                shown.insert(key.clone(), delete);
+            }
         }
         shown
     }
 
     /// The batch that the previous scan showed at a key, if this scan has gone back to a batch that it had replaced.
     fn reverted(&self, key: &str, scan: &Scan, previous: &Scan) -> Option<u64> {
-        let was_certain =
-            |line: u64| self.batches[&line].certain_at.is_some_and(|at| at < previous.request.asked.index);
-        if scan.entries.get(key) == previous.entries.get(key) || !self.explanations(key, scan, None).all(was_certain) {
+        if scan.entries.get(key) == previous.entries.get(key) {
             return None;
         }
-        // Otherwise the previous scan is the wrong one.
+
+        // The new value is an old one only if all batches that wrote it had taken effect before the previous scan.
+        if !self.explanations(key, scan, None).all(|line| self.batches[&line].is_certain_for(previous)) {
+            return None;
+        }
+
+        // If no batch explains the previous scan, then that scan is the wrong one.
         self.explanations(key, previous, Some(self.latest_certain(key, previous)?)).next()
     }
 
+    /// The wrong keys of a scan, for all three properties. `previous` is the last scan that ended before it began.
     fn misreads<'a>(
         &'a self,
         scan: &'a Scan,
         previous: Option<&Scan>,
         shown: &'a BTreeMap<String, u64>,
     ) -> Vec<Misread<'a>> {
-        let is_invented =
-            |key: &&String| scan.entries[*key].is_null() || self.explanations(key, scan, None).next().is_none();
-        let invented = BTreeSet::from_iter(scan.entries.keys().filter(is_invented));
-        let mut misreads = Vec::from_iter(invented.iter().map(|key| Misread {
-            promise: Promise::Survive,
-            key,
-            lacks: None,
-            seen_at: None,
-        }));
-        let mut known = BTreeSet::new();
-        for (at, line) in shown.iter().filter(|(_, line)| known.insert(**line)) {
-            // Two batches can't each have come after the other.
-            let precedes = |other: &u64| {
-                other != line && self.batches[other].writes.keys().any(|key| shown.get(key) == Some(line))
-            };
-            let is_older = |key: &&String| {
-                self.explanations(key, scan, Some(*line)).next().is_none() || shown.get(*key).is_some_and(precedes)
-            };
-            let older = self.batches[line].writes.keys().filter(|key| !invented.contains(key)).filter(is_older);
-            misreads.extend(older.map(|key| Misread {
-                promise: Promise::Atomic,
-                key,
-                lacks: Some((*line, Some(at))),
-                seen_at: None,
-            }));
+        // A key with an invented value is not reported again under another rule.
+        let invented = BTreeSet::from_iter(
+            scan.entries
+                .keys()
+                .filter(|key| scan.entries[*key].is_null() || self.explanations(key, scan, None).next().is_none()),
+        );
+        let mut misreads = Vec::from_iter(invented.iter().map(|key| Misread { key, kind: MisreadKind::Invented }));
+
+        // Each batch that the scan shows must be there in full.
+        let mut checked = BTreeSet::new();
+        for (shown_key, &batch) in shown {
+            if !checked.insert(batch) {
+                continue;
+            }
+            for key in self.batches[&batch].writes.keys().filter(|key| !invented.contains(key)) {
+                if self.lacks(key, scan, batch) || self.shows_earlier_batch(key, batch, shown) {
+                    misreads.push(Misread { key, kind: MisreadKind::Partial { batch, shown_key } });
+                }
+            }
         }
+
+        // Each key must be as new as its latest certain batch, and as the previous scan.
         for key in self.writers.keys().filter(|key| !invented.contains(key)) {
-            let latest = self.latest_certain(key, scan);
-            let lacked = latest.filter(|line| self.explanations(key, scan, Some(*line)).next().is_none());
-            if let Some(line) = lacked.or_else(|| self.reverted(key, scan, previous?)) {
-                let is_delete = self.batches[&line].writes[key].is_null();
-                let seen_at = previous.filter(|_| lacked.is_none()).map(|previous| previous.request.at.index);
-                let promise = if is_delete { Promise::DeletesStay } else { Promise::Survive };
-                misreads.push(Misread { promise, key, lacks: Some((line, None)), seen_at });
+            if let Some(batch) = self.latest_certain(key, scan)
+                && self.lacks(key, scan, batch)
+            {
+                misreads.push(Misread { key, kind: MisreadKind::Lost { batch } });
+            } else if let Some(previous) = previous
+                && let Some(batch) = self.reverted(key, scan, previous)
+            {
+                misreads
+                    .push(Misread { key, kind: MisreadKind::Reverted { batch, seen_at: previous.request.at.index } });
             }
         }
         misreads
     }
 
+    /// Whether `key` shows a batch that `batch` has overwritten at another key. Two batches can't each have come after
+    /// the other.
+    fn shows_earlier_batch(&self, key: &str, batch: u64, shown: &BTreeMap<String, u64>) -> bool {
+        let Some(other) = shown.get(key) else { return false };
+        *other != batch && self.batches[other].writes.keys().any(|key| shown.get(key) == Some(&batch))
+    }
+
+    /// The property that a misread violates.
+    fn broken_promise(&self, misread: &Misread<'_>) -> Promise {
+        match misread.kind {
+            MisreadKind::Invented => Promise::Survive,
+            MisreadKind::Partial { .. } => Promise::Atomic,
+            MisreadKind::Lost { batch } | MisreadKind::Reverted { batch, .. } => {
+                if self.deletes(batch, misread.key) {
+                    Promise::DeletesStay
+                } else {
+                    Promise::Survive
+                }
+            }
+        }
+    }
+
     /// The batches with which a scan could have broken this promise.
     fn tested_by(&self, scan: &Scan, shown: &BTreeMap<String, u64>) -> Vec<u64> {
         let certain = self.writers.keys().filter_map(|key| Some((key, self.latest_certain(key, scan)?)));
-        let deletes = |key: &String, line: u64| self.batches[&line].writes[key].is_null();
-        let was_put = |key: &String, line: u64| self.writers[key].iter().any(|of| *of < line && !deletes(key, *of));
+        // A delete tests nothing unless an earlier batch put the key.
+        let was_put = |key: &String, line: u64| {
+            self.writers[key].iter().any(|earlier| *earlier < line && !self.deletes(*earlier, key))
+        };
+
         match self.promise {
-            Promise::Survive => certain.filter(|(key, line)| !deletes(key, *line)).map(|(_, line)| line).collect(),
-            Promise::DeletesStay => {
-                certain.filter(|(key, line)| deletes(key, *line) && was_put(key, *line)).map(|(_, line)| line).collect()
-            }
+            Promise::Survive => certain.filter(|(key, line)| !self.deletes(*line, key)).map(|(_, line)| line).collect(),
+            Promise::DeletesStay => certain
+                .filter(|(key, line)| self.deletes(*line, key) && was_put(key, *line))
+                .map(|(_, line)| line)
+                .collect(),
             Promise::Atomic => shown.values().copied().filter(|line| self.batches[line].writes.len() > 1).collect(),
         }
     }
 
-    fn proof(&self, scan: &Scan, Misread { key, lacks, seen_at, .. }: &Misread<'_>, end: &Ending<'_>) -> Proof {
-        let (node, name) = (end.name(scan.request.node), shortened(key));
-        let has = |key: &str| match scan.entries.get(key) {
-            Some(value) => format!("has {} = {}", shortened(key), excerpt(value)),
-            None => format!("lacks {}", shortened(key)),
-        };
+    /// Explains a misread with a sentence and the lines of the history (*points*) that show it.
+    fn proof(&self, scan: &Scan, misread: &Misread<'_>, end: &Ending<'_>) -> Proof {
+        let key = misread.key;
         let mut points = Vec::new();
-        let (shape, wrong) = match *lacks {
-            None => ("invented", "which no batch wrote there".to_owned()),
-            Some((line, shown_at)) => {
-                let batch = &self.batches[&line];
-                let did = match &batch.writes[*key] {
-                    Value::Null => format!("deleted {name}"),
-                    value => format!("set {name} to {}", excerpt(value)),
-                };
-                let earlier = self.explanations(key, scan, None).next().filter(|older| *older < line);
-                points
-                    .extend(earlier.map(|older| Point::find(OpRef::Line(older), format!("the older write of {name}"))));
-                points.push(Point::find(OpRef::Line(line), format!("this batch {did}")));
-                let certain_at = batch.certain_at.filter(|at| *at < scan.request.at.index);
-                let effect = if batch.is_acknowledged {
-                    "so the batch has taken effect"
-                } else {
-                    "the batch was never acknowledged, but this scan has read it"
-                };
-                points.extend(match seen_at {
-                    Some(at) => {
-                        Some(Point::find(OpRef::Line(*at), format!("so that batch was the last to write {name}")))
-                    }
-                    None => certain_at.map(|at| Point::find(OpRef::Line(at), effect)),
-                });
-                let though = if scan.entries.contains_key(*key) { "though a later" } else { "though a" };
-                match shown_at {
-                    Some(other) => ("partial", format!("but {}, and the same batch {did}", has(other))),
-                    None if self.promise == Promise::DeletesStay => ("resurrected", format!("{though} batch {did}")),
-                    None => ("lost", format!("{though} batch {did}")),
-                }
+        let (shape, wrong) = match misread.kind {
+            MisreadKind::Invented => ("invented", "which no batch wrote there".to_owned()),
+            MisreadKind::Partial { batch, shown_key } => {
+                points = self.points_of_lacked_write(scan, misread, batch);
+                let did = self.batches[&batch].describe(key);
+                ("partial", format!("but {}, and the same batch {did}", scan.describe(shown_key)))
+            }
+            MisreadKind::Lost { batch } | MisreadKind::Reverted { batch, .. } => {
+                points = self.points_of_lacked_write(scan, misread, batch);
+                let shape = if self.promise == Promise::DeletesStay { "resurrected" } else { "lost" };
+                let though = if scan.entries.contains_key(key) { "though a later" } else { "though a" };
+                (shape, format!("{though} batch {}", self.batches[&batch].describe(key)))
             }
         };
-        points.push(Point::find(OpRef::Line(scan.request.at.index), format!("it {}", has(key))));
-        let sentence = format!("a scan of {node} {}, {wrong}", has(key));
+
+        let found = scan.describe(key);
+        points.push(Point::find(OpRef::Line(scan.request.at.index), format!("it {found}")));
+        let sentence = format!("a scan of {} {found}, {wrong}", end.name(scan.request.node));
         Proof { sentence, points, nodes: vec![scan.request.node], messages: Vec::new(), shape, consequence_of: None }
+    }
+
+    /// Shows the older write that a scan returned, the write of the batch in `line` that it lacks, and the evidence
+    /// that this batch took effect.
+    fn points_of_lacked_write(&self, scan: &Scan, misread: &Misread<'_>, line: u64) -> Vec<Point> {
+        let batch = &self.batches[&line];
+        let name = shortened(misread.key);
+
+        let mut points = Vec::new();
+        if let Some(older) = self.explanations(misread.key, scan, None).next()
+            && older < line
+        {
+            points.push(Point::find(OpRef::Line(older), format!("the older write of {name}")));
+        }
+        points.push(Point::find(OpRef::Line(line), format!("this batch {}", batch.describe(misread.key))));
+
+        if let MisreadKind::Reverted { seen_at, .. } = misread.kind {
+            points.push(Point::find(OpRef::Line(seen_at), format!("so that batch was the last to write {name}")));
+        } else if let Some(certain_at) = batch.certain_at
+            && certain_at < scan.request.at.index
+        {
+            let effect = if batch.is_acknowledged {
+                "so the batch has taken effect"
+            } else {
+                "the batch was never acknowledged, but this scan has read it"
+            };
+            points.push(Point::find(OpRef::Line(certain_at), effect));
+        }
+        points
+    }
+}
+
+impl Batch {
+    /// Whether the batch had provably taken effect by this line.
+    fn is_certain_by(&self, line: u64) -> bool {
+        self.certain_at.is_some_and(|at| at <= line)
+    }
+
+    /// Whether the batch had provably taken effect before a scan began.
+    fn is_certain_for(&self, scan: &Scan) -> bool {
+        self.certain_at.is_some_and(|at| at < scan.request.asked.index)
+    }
+
+    /// What the batch did to a key, in words.
+    fn describe(&self, key: &str) -> String {
+        match &self.writes[key] {
+            Value::Null => format!("deleted {}", shortened(key)),
+            value => format!("set {} to {}", shortened(key), excerpt(value)),
+        }
+    }
+}
+
+impl Scan {
+    /// What the scan found at a key, in words.
+    fn describe(&self, key: &str) -> String {
+        match self.entries.get(key) {
+            Some(value) => format!("has {} = {}", shortened(key), excerpt(value)),
+            None => format!("lacks {}", shortened(key)),
+        }
     }
 }
 
 /// The writes in the value of a `batch`. A later one of the same key counts.
-fn writes(value: &Value) -> Option<BTreeMap<String, Value>> {
-    let write = |write: &Value| match write.as_array()?.as_slice() {
-        [Value::String(key), value] => Some((key.clone(), value.clone())),
-        _ => None,
-    };
-    value["writes"].as_array()?.iter().map(write).collect()
+fn parse_writes(value: &Value) -> Option<BTreeMap<String, Value>> {
+    let mut writes = BTreeMap::new();
+    for write in value["writes"].as_array()? {
+        let [Value::String(key), value] = write.as_array()?.as_slice() else { return None };
+        writes.insert(key.clone(), value.clone());
+    }
+    Some(writes)
 }

@@ -1,10 +1,14 @@
-//! Acknowledged writes survive: some correct node returns each acknowledged element of a set, and each acknowledged message of a log,
-//! in the end. It does not matter what became of the node that acknowledged it.
+//! Acknowledged writes survive: some correct node returns each acknowledged element of a set, and each acknowledged
+//! message of a log, in the end. It does not matter what became of the node that acknowledged it.
 //!
-//! A write that no final read returns may be on a node that did not answer, or still on its way on a busy machine. Then it counts as
-//! lost only if a client had read it, and it has been absent far longer than the system needs to settle.
+//! A write that no final read returns may be on a node that did not answer, or still on its way on a busy machine. Then
+//! it counts as lost only if a client had read it, and it has been absent far longer than the system needs to settle.
 //!
 //! The elements of a queue are judged in `queue/losses.rs`, and transactions in `durability/transactions.rs`.
+//!
+//! The checker runs at the end, on the *ledger* (the facts of the history). `asked` and `acknowledged` are line numbers
+//! there. A *final read* is a node's last one, after the *heal* has ended all faults. [`Close`] says how the wait for
+//! the system to settle ended: normally (`Drained`), on a machine that was too busy (`Late`), or not at all.
 
 mod transactions;
 
@@ -19,12 +23,12 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Close, Ending, Finding, Property, RecordedRequest, listed};
 use crate::tally::{Rank, Tally};
 
-/// Its name.
+/// The name of the property.
 pub const NAME: &str = "acknowledged-survives";
-/// The time to settle for a history that records none, us: twice the default of a description.
+/// The time to settle for a history that records none, us: twice the default for a real system.
 const SETTLE_US: u64 = 30_000_000;
-/// How many times the time to settle, plus the lateness, is far too long.
-const FAR: u64 = 2;
+/// A write is long gone after this many times the sum of the time to settle and the delay on a busy machine.
+const LONG_GONE_FACTOR: u64 = 2;
 /// The most final reads in a witness.
 const SHOWN: usize = 3;
 
@@ -54,6 +58,7 @@ struct Absent {
     reads: Vec<FinalRead>,
 }
 
+/// A final read, with the line of its reply and the time of its request.
 struct FinalRead {
     node: Node,
     line: u64,
@@ -65,11 +70,14 @@ pub fn acknowledged_survives() -> Box<dyn Property> {
     Box::<Durability>::default()
 }
 
-/// A finding about complete reads, with the losses that no busy machine explains in place of those that one may.
+/// Strengthens another checker's finding about lost writes. On a busy machine its violations are in doubt, so they are
+/// replaced by the writes that have been gone too long for any delay, if there are such writes.
 pub(super) fn despite_lateness(finding: Finding, object: Object, end: &Ending<'_>) -> Finding {
     if !matches!(end.close, Close::Late { .. }) {
         return finding;
     }
+
+    // `binds` says whether a node's acknowledgements still count at the end; those of a faulty node may not.
     let (_, mut lost) = absent(object, end);
     lost.retain(|write| end.binds(write.by) && write.is_long_gone(end));
     if lost.is_empty() { finding } else { Finding::of_safety(tally(&lost, end), finding.exercised) }
@@ -85,37 +93,45 @@ impl Property for Durability {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let has_writes = end.ledger.topics.given > 0 || end.ledger.reads.elements.are_read();
-        if self.queue.has_enqueues() && !has_writes {
+        let has_set_or_log = end.ledger.topics.given > 0 || end.ledger.reads.elements.are_read();
+        if self.queue.has_enqueues() && !has_set_or_log {
             return queue::losses(&self.queue, end);
         }
-        // The broadcasts of the lectures may lose the messages of a sender that crashed.
+
+        // Only judge what is promised: the broadcast algorithms of the lectures may lose a crashed sender's messages.
         if !end.promises.contains_key(NAME) {
-            let unknown = has_writes.then(|| "this system does not promise it".to_owned());
+            let unknown = has_set_or_log.then(|| "this system does not promise it".to_owned());
             return Finding::of_safety(Tally::new(), 0).or_unknown(unknown);
         }
-        if !has_writes && !end.ledger.transactions.transactions.is_empty() {
+        if !has_set_or_log && !end.ledger.transactions.transactions.is_empty() {
             return transactions::losses(end);
         }
-        let [(elements, of_sets), (messages, of_logs)] = [Object::Set, Object::Log].map(|object| absent(object, end));
-        let correct = end.correct().len();
-        let is_too_many = end.has_too_many_faulty();
-        let is_lost = |write: &Absent| {
-            let is_nowhere = *end.close == Close::Drained && correct > 0 && write.reads.len() == correct;
-            !is_too_many && (is_nowhere || write.is_long_gone(end))
-        };
-        let (lost, open): (Vec<_>, Vec<_>) = of_sets.into_iter().chain(of_logs).partition(is_lost);
-        let why = match end.close {
-            _ if is_too_many => "more nodes are down than the model allows",
-            Close::Drained => "not every node answered",
-            Close::Late { .. } => "the machine was busy",
-            Close::CutShort => "the history is cut short",
-        };
-        let unknown = open.first().map(|write| format!("no final read returns {}, but {why}", write.name));
-        let mixed = || self.queue.has_enqueues().then(|| "the history has both a queue and a set or a log".to_owned());
-        let unknown = unknown.or_else(mixed);
-        Finding::of_safety(tally(&lost, end), elements + messages - open.len() as u64).or_unknown(unknown)
+
+        let mixed = self.queue.has_enqueues().then(|| "the history has both a queue and a set or a log".to_owned());
+        check_sets_and_logs(end).or_unknown(mixed)
     }
+}
+
+/// Judges the writes to sets and logs. An absent write that is not provably lost makes the result unknown.
+fn check_sets_and_logs(end: &Ending<'_>) -> Finding {
+    let (elements, absent_from_sets) = absent_elements(end);
+    let (messages, absent_from_logs) = absent_messages(end);
+
+    let correct = end.correct().len();
+    let has_too_many_faulty = end.has_too_many_faulty();
+    let (lost, undecided): (Vec<_>, Vec<_>) = absent_from_sets.into_iter().chain(absent_from_logs).partition(|write| {
+        let is_absent_everywhere = *end.close == Close::Drained && correct > 0 && write.reads.len() == correct;
+        !has_too_many_faulty && (is_absent_everywhere || write.is_long_gone(end))
+    });
+
+    let why = match end.close {
+        _ if has_too_many_faulty => "more nodes are down than the model allows",
+        Close::Drained => "not every node answered",
+        Close::Late { .. } => "the machine was busy",
+        Close::CutShort => "the history is cut short",
+    };
+    let unknown = undecided.first().map(|write| format!("no final read returns {}, but {why}", write.name));
+    Finding::of_safety(tally(&lost, end), elements + messages - undecided.len() as u64).or_unknown(unknown)
 }
 
 /// The number of acknowledged writes, and those that are absent.
@@ -126,16 +142,23 @@ fn absent(object: Object, end: &Ending<'_>) -> (u64, Vec<Absent>) {
     }
 }
 
+/// The number of acknowledged elements of the set, and those that no correct node's final read returns.
 fn absent_elements(end: &Ending<'_>) -> (u64, Vec<Absent>) {
-    let (reads, correct) = (&end.ledger.reads, end.correct());
+    let reads = &end.ledger.reads;
+    let correct = end.correct();
+
+    // A read is *overtaken*, and so not final, if a later read of the same node got no reply.
     let finals = correct.iter().filter_map(|node| reads.last.get(node)).filter(|read| !read.is_overtaken);
     let finals: Vec<_> = finals.map(|read| (read, read.found.elements())).collect();
-    let (mut count, mut absent) = (0, Vec::new());
+
+    let mut count = 0;
+    let mut absent = Vec::new();
     for (id, element) in reads.elements.iter().filter(|(_, element)| element.acknowledged <= end.last.index) {
         count += 1;
         if finals.iter().any(|(_, elements)| elements.contains(id.at())) {
             continue;
         }
+
         let later = finals.iter().filter(|(read, _)| read.asked > element.acknowledged).map(|(read, _)| FinalRead {
             node: read.answer.node,
             line: read.answer.at.index,
@@ -152,18 +175,23 @@ fn absent_elements(end: &Ending<'_>) -> (u64, Vec<Absent>) {
     (count, absent)
 }
 
+/// The number of acknowledged messages of all logs, and those that no correct node's final poll returns.
 fn absent_messages(end: &Ending<'_>) -> (u64, Vec<Absent>) {
-    let (topics, correct) = (&end.ledger.topics, end.correct());
-    let (mut count, mut absent) = (0, Vec::new());
+    let topics = &end.ledger.topics;
+    let correct = end.correct();
+
+    let mut count = 0;
+    let mut absent = Vec::new();
     for (key, topic) in &topics.topics {
         for (id, message) in &topic.sent {
             let Some((acknowledged, by, offset)) = message.acknowledged else { continue };
             count += 1;
-            let polls = || correct.iter().filter_map(|node| last_poll(topic, *node, offset));
-            if polls().any(|poll| returns(poll, *id)) {
+            let polls = correct.iter().filter_map(|node| last_poll(topic, *node, offset));
+            if polls.clone().any(|poll| returns(poll, *id)) {
                 continue;
             }
-            let later = polls().filter(|poll| poll.asked > acknowledged);
+
+            let later = polls.filter(|poll| poll.asked > acknowledged);
             let reads = later.map(|poll| FinalRead { node: poll.node, line: poll.line, asked_ns: poll.asked_ns });
             let name = format!("{} at offset {offset} of log {key:?}", topics.values.text(*id));
             absent.push(Absent { name, acknowledged, by, seen_ns: message.polled_ns, reads: reads.collect() });
@@ -174,8 +202,9 @@ fn absent_messages(end: &Ending<'_>) -> (u64, Vec<Absent>) {
 
 /// The last final poll of a node that covers an offset. An empty reply covers the rest of the log.
 fn last_poll(topic: &TopicHistory, node: Node, offset: i64) -> Option<&FinalPoll> {
-    let covers = |poll: &&FinalPoll| poll.from <= offset && poll.offsets.last().is_none_or(|last| offset <= *last);
-    topic.final_polls.iter().rev().filter(|poll| poll.node == node).find(covers)
+    topic.final_polls.iter().rfind(|poll| {
+        poll.node == node && poll.from <= offset && poll.offsets.last().is_none_or(|last| offset <= *last)
+    })
 }
 
 fn returns(poll: &FinalPoll, message: Id) -> bool {
@@ -184,33 +213,41 @@ fn returns(poll: &FinalPoll, message: Id) -> bool {
 
 fn tally(lost: &[Absent], end: &Ending<'_>) -> Tally<Proof> {
     let mut tally = Tally::new();
-    lost.iter().for_each(|write| tally.add(Some(write.by), Rank::First, write.acknowledged, || write.proof(end)));
+    for write in lost {
+        tally.add(Some(write.by), Rank::First, write.acknowledged, || write.proof(end));
+    }
     tally
 }
 
 impl Absent {
+    /// Whether a client once read this write, and it has since been absent for longer than any delay explains.
     fn is_long_gone(&self, end: &Ending<'_>) -> bool {
         let late_us = match end.close {
             Close::Drained => 0,
             Close::Late { late_us } => *late_us,
             Close::CutShort => return false,
         };
-        let until_ns = self.reads.iter().map(|read| read.asked_ns).min();
-        let (Some(seen_ns), Some(healed), Some(until_ns)) = (self.seen_ns, end.ledger.service.healed, until_ns) else {
-            return false;
-        };
-        let allowed_us = end.settle_us.unwrap_or(SETTLE_US).saturating_add(late_us).saturating_mul(FAR);
+        let allowed_us = end.settle_us.unwrap_or(SETTLE_US).saturating_add(late_us).saturating_mul(LONG_GONE_FACTOR);
+
+        // The absence counts from the heal or the last read of the write, whichever is later, to the first final read.
+        let Some(seen_ns) = self.seen_ns else { return false };
+        let Some(healed) = end.ledger.service.healed else { return false };
+        let Some(until_ns) = self.reads.iter().map(|read| read.asked_ns).min() else { return false };
         until_ns.saturating_sub(seen_ns.max(healed.time)) / 1_000 > allowed_us
     }
 
+    /// Explains the loss with the acknowledgement and the final reads that lack the write.
     fn proof(&self, end: &Ending<'_>) -> Proof {
-        let (name, by) = (&self.name, end.name(self.by));
+        let name = &self.name;
+        let by = end.name(self.by);
+
         let missing = end.listed_nodes(self.reads.iter().map(|read| read.node));
         let mut points =
             vec![Point::find(OpRef::Line(self.acknowledged), format!("{name} must survive")).about(missing)];
         let mut shown: Vec<&FinalRead> = self.reads.iter().take(SHOWN).collect();
         shown.sort_by_key(|read| read.line);
         points.extend(shown.iter().map(|read| Point::find(OpRef::Line(read.line), format!("{name} is missing"))));
+
         let nodes = listed(self.reads.iter().map(|read| end.name(read.node).to_owned()).collect());
         let sentence = format!("{by} acknowledged {name}, but in the end it is missing on {nodes}");
         let nodes = std::iter::once(self.by).chain(shown.iter().map(|read| read.node)).collect();

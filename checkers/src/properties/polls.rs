@@ -1,13 +1,18 @@
-//! Polls of a log: the order of the messages, and whether all of them arrive. The workload is Maelstrom's kafka; the anomalies
-//! are those of Jepsen's checker (nonmonotonic polls, skips, lost writes).
+//! Polls of a log: the order of the messages, and whether all of them arrive. The workload is Maelstrom's kafka; the
+//! anomalies are those of Jepsen's checker (nonmonotonic polls, skips, lost writes).
 //!
-//! - In order: a poll returns rising offsets from the requested one on, and skips no offset that has a message. Offsets may be
-//!   sparse, so a skipped offset only counts if a correct node ever reported a message there. This includes a message that gets
-//!   its offset later than a higher one: a client that has already read on would never see it.
-//! - Complete: after the heal, polls of a correct node return every message that a correct node acknowledged. A reply is complete
-//!   up to its last offset; an empty reply is complete up to the end of the log. The last reply counts.
-//! - No lost message: a weaker form, as in Jepsen's checker: one poll at any node is enough. A message that no poll returned is lost
-//!   if some poll returned a later one, or if polls in the end found nothing more (unseen). Otherwise the result is unknown.
+//! - In order: a poll returns rising offsets from the requested one on, and skips no offset that has a message. Offsets
+//!   may be sparse, so a skipped offset only counts if a correct node ever reported a message there. This includes a
+//!   message that gets its offset later than a higher one: a client that has already read on would never see it.
+//! - Complete: after the heal, polls of a correct node return every message that a correct node acknowledged. A reply
+//!   is complete up to its last offset; an empty reply is complete up to the end of the log. The last reply counts.
+//! - No lost message: a weaker form, as in Jepsen's checker: one poll at any node is enough. A message that no poll
+//!   returned is lost if some poll returned a later one, or if polls in the end found nothing more (unseen). Otherwise
+//!   the result is unknown.
+//!
+//! The checkers run at the end, on each log's [`TopicHistory`] in the *ledger* (the facts of the history). A *final
+//! poll* is one after the *heal*, when all faults have ended. Fields such as `asked`, `acknowledged` and `line` are
+//! line numbers of the history, so comparing them compares times.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,15 +51,18 @@ pub fn none_lost() -> Box<dyn Property> {
 impl Property for InOrder {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
-        let binding = witnesses(end);
+        let trusted = trusted_nodes(end);
         for (key, topic) in &end.ledger.topics.topics {
             for disorder in &topic.disorders {
-                tally.add(None, Rank::First, disorder.line, || back(key, disorder, end));
+                tally.add(None, Rank::First, disorder.line, || disorder_proof(key, disorder, end));
             }
+
+            // A gap is a pair of consecutive offsets in a reply. It is a skip if a trusted node ever showed a message
+            // in between; `witnesses` has a bit for each node that did.
             for ((before, after), (line, node)) in &topic.gaps {
                 let mut between = topic.entries.range(before + 1..*after);
-                if let Some(skipped) = between.find(|(_, entry)| entry.witnesses & binding != 0) {
-                    tally.add(None, Rank::First, *line, || skip(key, skipped, *after, *line, *node, end));
+                if let Some(skipped) = between.find(|(_, entry)| entry.witnesses & trusted != 0) {
+                    tally.add(None, Rank::First, *line, || skip_proof(key, skipped, *after, *line, *node, end));
                 }
             }
         }
@@ -64,104 +72,160 @@ impl Property for InOrder {
 
 impl Property for Complete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (mut tally, mut exercised, mut unpolled) = (Tally::new(), 0, None);
         let correct = end.correct();
+        let mut losses = Losses::new();
         for (key, topic) in &end.ledger.topics.topics {
-            let due: BTreeSet<i64> =
-                topic.entries.iter().filter(|(_, entry)| is_due(entry, end)).map(|(at, _)| *at).collect();
-            let (mut unseen, mut finished) = (due.clone(), Vec::new());
-            for (node, polls) in by_node(topic).into_iter().filter(|(node, _)| correct.contains(node)) {
-                let mut open = due.clone();
-                for poll in polls.into_iter().rev() {
-                    for offset in covered(&mut open, poll) {
-                        unseen.remove(&offset);
-                        let entry = &topic.entries[&offset];
-                        if entry.acknowledged >= poll.asked {
-                            continue;
-                        }
-                        exercised += 1;
-                        if poll.offsets.binary_search(&offset).is_err() {
-                            let order = entry.acknowledged;
-                            tally.add(Some(entry.node), Rank::First, order, || lost(key, offset, entry, poll, end));
-                        }
-                    }
-                }
-                finished.extend(open.is_empty().then_some(node));
-            }
-            if let Some(offset) = unseen.first() {
-                let name = || format!("no final poll read log {key:?} from offset {offset} on");
-                unpolled = unpolled.or_else(|| Some(name()));
-            }
-            // Where two nodes return a log, not only its leader serves it. Only a real system is polled until all have answered.
-            let is_replicated = finished.len() > 1 && !due.is_empty() && end.ledger.guarantees.is_some();
-            if let Some(node) = correct.iter().find(|node| is_replicated && !finished.contains(node)) {
-                unpolled
-                    .get_or_insert_with(|| format!("no final poll read log {key:?} to its end on {}", end.name(*node)));
-            }
+            losses.check_final_polls(key, topic, &correct, end);
         }
-        let finding = end.finding_of_liveness(tally, exercised).or_unknown(unpolled);
-        despite_lateness(finding, Object::Log, end)
+
+        // A busy machine puts losses in doubt, except those of messages that were read once and have long been gone.
+        despite_lateness(losses.into_finding(end), Object::Log, end)
     }
 }
 
 impl Property for NoneLost {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (mut tally, mut exercised, mut unreached) = (Tally::new(), 0, None);
+        let mut losses = Losses::new();
         for (key, topic) in &end.ledger.topics.topics {
-            let ends = ends_of_log(topic, end);
-            for (offset, entry) in topic.entries.iter().filter(|(_, entry)| is_due(entry, end)) {
-                let (by, order) = (Some(entry.node), entry.acknowledged);
-                let empty = || {
-                    let last = ends.iter().find(|poll| poll.from <= *offset && poll.asked > entry.acknowledged);
-                    let unhealed = end.ledger.topics.empty_poll.filter(|_| end.ledger.service.healed.is_none());
-                    last.map(|poll| (poll.line, poll.node)).or(unhealed)
-                };
-                exercised += 1;
-                if entry.is_polled {
-                    continue;
-                }
-                match (topic.polled_to.filter(|(last, _)| last > offset), empty()) {
-                    (Some(last), _) => {
-                        tally.add(by, Rank::First, order, || never_polled(key, *offset, entry, last, end))
-                    }
-                    (None, Some(poll)) => tally.add(by, Rank::First, order, || unseen(key, *offset, entry, poll, end)),
-                    (None, None) => {
-                        exercised -= 1;
-                        unreached.get_or_insert_with(|| format!("no poll read log {key:?} from offset {offset} on"));
-                    }
+            losses.check_ever_polled(key, topic, end);
+        }
+        losses.into_finding(end)
+    }
+}
+
+/// The results of a search for lost messages, over all logs.
+struct Losses {
+    tally: Tally<Proof>,
+    /// How often a loss would have been noticed.
+    exercised: u64,
+    /// The first part of a log that the polls did not reach, in words. It makes the result unknown.
+    unread: Option<String>,
+}
+
+impl Losses {
+    fn new() -> Self {
+        Self { tally: Tally::new(), exercised: 0, unread: None }
+    }
+
+    fn into_finding(self, end: &Ending<'_>) -> Finding {
+        end.finding_of_liveness(self.tally, self.exercised).or_unknown(self.unread)
+    }
+
+    /// Checks that the final polls of each correct node return all messages that one log owes.
+    fn check_final_polls(&mut self, key: &str, topic: &TopicHistory, correct: &[Node], end: &Ending<'_>) {
+        let owed: BTreeSet<i64> =
+            topic.entries.iter().filter(|(_, entry)| is_owed(entry, end)).map(|(offset, _)| *offset).collect();
+        let mut unread_anywhere = owed.clone();
+        let mut fully_read_nodes = Vec::new();
+
+        for (node, polls) in final_polls_by_node(topic).into_iter().filter(|(node, _)| correct.contains(node)) {
+            // Go backwards, so that each offset is judged by the last poll that covers it.
+            let mut unread_here = owed.clone();
+            for poll in polls.into_iter().rev() {
+                for offset in remove_covered(&mut unread_here, poll) {
+                    unread_anywhere.remove(&offset);
+                    self.check_offset(key, offset, &topic.entries[&offset], poll, end);
                 }
             }
+            if unread_here.is_empty() {
+                fully_read_nodes.push(node);
+            }
         }
-        let finding = end.finding_of_liveness(tally, exercised);
-        finding.or_unknown(unreached)
+
+        // An offset that no final poll reached may or may not be there.
+        if let Some(offset) = unread_anywhere.first() {
+            self.unread.get_or_insert_with(|| format!("no final poll read log {key:?} from offset {offset} on"));
+        }
+
+        // If two nodes return a log, not only its leader serves it, so all should. We can expect that only of a real
+        // system, which is polled until all nodes have answered.
+        let is_real_system = end.ledger.guarantees.is_some();
+        let expects_all_nodes = fully_read_nodes.len() > 1 && !owed.is_empty() && is_real_system;
+        if expects_all_nodes && let Some(node) = correct.iter().find(|node| !fully_read_nodes.contains(node)) {
+            self.unread
+                .get_or_insert_with(|| format!("no final poll read log {key:?} to its end on {}", end.name(*node)));
+        }
+    }
+
+    /// Checks that a poll which covers an offset returns it, provided that the poll began after the acknowledgement.
+    fn check_offset(&mut self, key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &Ending<'_>) {
+        if entry.acknowledged >= poll.asked {
+            return;
+        }
+
+        self.exercised += 1;
+        if poll.offsets.binary_search(&offset).is_err() {
+            self.report(entry, || lost_proof(key, offset, entry, poll, end));
+        }
+    }
+
+    /// Checks that some poll, at any time and node, returned each message that one log owes.
+    fn check_ever_polled(&mut self, key: &str, topic: &TopicHistory, end: &Ending<'_>) {
+        let empty_polls = ends_of_log(topic, end);
+        for (&offset, entry) in topic.entries.iter().filter(|(_, entry)| is_owed(entry, end)) {
+            if entry.is_polled {
+                self.exercised += 1;
+            } else if let Some(furthest) = topic.polled_to.filter(|(highest_offset, _)| *highest_offset > offset) {
+                self.exercised += 1;
+                self.report(entry, || never_polled_proof(key, offset, entry, furthest, end));
+            } else if let Some(poll) = empty_poll_missing(offset, entry, &empty_polls, end) {
+                self.exercised += 1;
+                self.report(entry, || unseen_proof(key, offset, entry, poll, end));
+            } else {
+                self.unread.get_or_insert_with(|| format!("no poll read log {key:?} from offset {offset} on"));
+            }
+        }
+    }
+
+    /// Counts the loss of a message, under the node that acknowledged it.
+    fn report(&mut self, entry: &OffsetEntry, proof: impl FnOnce() -> Proof) {
+        self.tally.add(Some(entry.node), Rank::First, entry.acknowledged, proof);
+    }
+}
+
+/// The line and node of an empty poll that should have returned the message at `offset`.
+fn empty_poll_missing(
+    offset: i64,
+    entry: &OffsetEntry,
+    empty_polls: &[&FinalPoll],
+    end: &Ending<'_>,
+) -> Option<(u64, Node)> {
+    match empty_polls.iter().find(|poll| poll.from <= offset && poll.asked > entry.acknowledged) {
+        Some(poll) => Some((poll.line, poll.node)),
+        // A history without a heal has no final polls. Its last poll counts, if that was empty and followed all sends.
+        None if end.ledger.service.healed.is_none() => end.ledger.topics.empty_poll,
+        None => None,
     }
 }
 
 /// The last final poll of each correct node, if it returned nothing.
 fn ends_of_log<'a>(topic: &'a TopicHistory, end: &Ending<'_>) -> Vec<&'a FinalPoll> {
     let correct = end.correct();
-    let last = by_node(topic).into_values().filter_map(|polls| polls.last().copied());
+    let last = final_polls_by_node(topic).into_values().filter_map(|polls| polls.last().copied());
     last.filter(|poll| poll.offsets.is_empty() && correct.contains(&poll.node)).collect()
 }
 
-/// Whether a message has to stay in its log.
-fn is_due(entry: &OffsetEntry, end: &Ending<'_>) -> bool {
+/// Whether a message has to stay in its log: it was acknowledged, by a node whose acknowledgements still count at the
+/// end. Those of a faulty node may not.
+fn is_owed(entry: &OffsetEntry, end: &Ending<'_>) -> bool {
     entry.acknowledged != NEVER && end.binds(entry.node)
 }
 
 /// The nodes whose acknowledgements count at the end, one bit each, as in the entries.
-fn witnesses(end: &Ending<'_>) -> u64 {
+fn trusted_nodes(end: &Ending<'_>) -> u64 {
     end.processes.iter().filter(|node| end.binds(**node)).fold(0, |bits, node| bits | 1 << node.at().min(63))
 }
 
-fn by_node(topic: &TopicHistory) -> BTreeMap<Node, Vec<&FinalPoll>> {
+fn final_polls_by_node(topic: &TopicHistory) -> BTreeMap<Node, Vec<&FinalPoll>> {
     let mut polls: BTreeMap<Node, Vec<&FinalPoll>> = BTreeMap::new();
-    topic.final_polls.iter().for_each(|poll| polls.entry(poll.node).or_default().push(poll));
+    for poll in &topic.final_polls {
+        polls.entry(poll.node).or_default().push(poll);
+    }
     polls
 }
 
 /// Moves the offsets that a poll covers out of `open`.
-fn covered(open: &mut BTreeSet<i64>, poll: &FinalPoll) -> BTreeSet<i64> {
+fn remove_covered(open: &mut BTreeSet<i64>, poll: &FinalPoll) -> BTreeSet<i64> {
     let mut covered = open.split_off(&poll.from);
     if let Some(last) = poll.offsets.last().copied().filter(|last| *last < i64::MAX) {
         open.append(&mut covered.split_off(&(last + 1)));
@@ -169,22 +233,26 @@ fn covered(open: &mut BTreeSet<i64>, poll: &FinalPoll) -> BTreeSet<i64> {
     covered
 }
 
-fn back(key: &str, disorder: &Disorder, end: &Ending<'_>) -> Proof {
+/// Explains a reply whose offsets start too early or don't rise.
+fn disorder_proof(key: &str, disorder: &Disorder, end: &Ending<'_>) -> Proof {
     let Disorder { line, node, before, is_first, after } = *disorder;
     let name = end.name(node);
-    let (sentence, fact) = match is_first {
-        true => (
+    let (sentence, fact) = if is_first {
+        (
             format!("a client polled log {key:?} from offset {before} on, but {name} returned offset {after}"),
             "the reply starts too early",
-        ),
-        false => (format!("{name} returned offset {after} of log {key:?} after offset {before}"), "offsets must rise"),
+        )
+    } else {
+        (format!("{name} returned offset {after} of log {key:?} after offset {before}"), "offsets must rise")
     };
     let points = vec![Point::find(OpRef::Line(line), fact)];
     proof(sentence, points, vec![node], "poll-back")
 }
 
-fn skip(key: &str, skipped: (&i64, &OffsetEntry), after: i64, line: u64, node: Node, end: &Ending<'_>) -> Proof {
-    let ((offset, entry), name) = (skipped, end.name(node));
+/// Explains that the reply of `node` in `line` returned offset `after`, but skipped an earlier message.
+fn skip_proof(key: &str, skipped: (&i64, &OffsetEntry), after: i64, line: u64, node: Node, end: &Ending<'_>) -> Proof {
+    let (offset, entry) = skipped;
+    let name = end.name(node);
     let message = end.ledger.topics.values.text(entry.message);
     let sentence =
         format!("{name} returned offset {after} of log {key:?} but skipped offset {offset}, which holds {message}");
@@ -195,8 +263,10 @@ fn skip(key: &str, skipped: (&i64, &OffsetEntry), after: i64, line: u64, node: N
     proof(sentence, points, vec![node], "poll-skip")
 }
 
-fn lost(key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &Ending<'_>) -> Proof {
-    let (message, name) = (end.ledger.topics.values.text(entry.message), end.name(poll.node));
+/// Explains that a final poll passed over an acknowledged message.
+fn lost_proof(key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &Ending<'_>) -> Proof {
+    let message = end.ledger.topics.values.text(entry.message);
+    let name = end.name(poll.node);
     let by = end.name(entry.node);
     let sentence = format!(
         "{by} acknowledged {message} at offset {offset} of log {key:?}, but {name} does not return it in the end"
@@ -208,11 +278,19 @@ fn lost(key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end: &End
     proof(sentence, points, vec![poll.node, entry.node], "lost-message")
 }
 
-fn never_polled(key: &str, offset: i64, entry: &OffsetEntry, (last, line): (i64, u64), end: &Ending<'_>) -> Proof {
-    let (message, by) = (end.ledger.topics.values.text(entry.message), end.name(entry.node));
+/// Explains that no poll returned a message, though the one in `line` returned the higher offset `last`.
+fn never_polled_proof(
+    key: &str,
+    offset: i64,
+    entry: &OffsetEntry,
+    (last, line): (i64, u64),
+    end: &Ending<'_>,
+) -> Proof {
+    let message = end.ledger.topics.values.text(entry.message);
+    let by = end.name(entry.node);
     let sentence = format!(
-        "{by} acknowledged {message} at offset {offset} of log {key:?}, but no poll ever returned it, though polls reached \
-         offset {last}"
+        "{by} acknowledged {message} at offset {offset} of log {key:?}, but no poll ever returned it, though polls \
+         reached offset {last}"
     );
     let points = vec![
         Point::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
@@ -221,8 +299,10 @@ fn never_polled(key: &str, offset: i64, entry: &OffsetEntry, (last, line): (i64,
     proof(sentence, points, vec![entry.node], "never-polled")
 }
 
-fn unseen(key: &str, offset: i64, entry: &OffsetEntry, (line, node): (u64, Node), end: &Ending<'_>) -> Proof {
-    let (message, by) = (end.ledger.topics.values.text(entry.message), end.name(entry.node));
+/// Explains that no poll returned a message, and that the one in `line` found the end of the log.
+fn unseen_proof(key: &str, offset: i64, entry: &OffsetEntry, (line, node): (u64, Node), end: &Ending<'_>) -> Proof {
+    let message = end.ledger.topics.values.text(entry.message);
+    let by = end.name(entry.node);
     let sentence = format!(
         "{by} acknowledged {message} at offset {offset} of log {key:?}, but no poll ever returned it, and the last one \
          found nothing"

@@ -1,19 +1,27 @@
 //! Reads: compares the content of each node with the acknowledged requests.
 //!
-//! A node that does not report its deliveries is judged by what it returns to reads. These are the broadcast and g-set workloads
-//! of Maelstrom, and Jepsen's set-full checker (lost, never read, duplicated).
+//! A node that does not report its deliveries is judged by what it returns to reads. These are the broadcast and g-set
+//! workloads of Maelstrom, and Jepsen's set-full checker (lost, never read, duplicated).
 //!
-//! - Complete: the final read of every correct node returns every element that a correct node acknowledged before the read began.
-//!   It also returns every element in the final read of another correct node, if any read had returned the element by then: an add
-//!   without a reply may take effect between two final reads. If acknowledgements bind for ever, those of faulty nodes count too.
+//! - Complete: the final read of every correct node returns every element that a correct node acknowledged before the
+//!   read began. It also returns every element in the final read of another correct node, if any read had returned the
+//!   element by then: an add without a reply may take effect between two final reads. If acknowledgements bind for
+//!   ever, those of faulty nodes count too.
 //! - Nothing invented: every read only returns elements that a client had added by then.
 //! - Nothing repeated: no read returns an element twice.
-//! - Nothing lost: a read that returns an element acknowledges it too. Few systems promise that, so it is only judged if one does.
-//! - Nothing refused: no read returns an element whose every add was refused. This too is only judged if it is promised.
+//! - Nothing lost: a read that returns an element acknowledges it too. Few systems promise that, so it is only judged
+//!   if one does.
+//! - Nothing refused: no read returns an element whose every add was refused. This too is only judged if it is
+//!   promised.
 //!
-//! **Why is `broadcast` judged by reads when deliveries are there?** Such a node reports no deliveries, so we judge what its
-//! clients can see: the final read of each node after the drain. A message that one node lacks is lost to the clients of that
-//! node, even if other nodes have it.
+//! **Why is `broadcast` judged by reads when deliveries are there?** Such a node reports no deliveries, so we judge
+//! what its clients can see: the final read of each node once the system has settled. A message that one node lacks is
+//! lost to the clients of that node, even if other nodes have it.
+//!
+//! All are judged at the end, from the *ledger* (the facts of the history). An [`Element`] has the line numbers of its
+//! first request (`asked`), its first `ok` (`acknowledged`) and the first read that returned it (`shown`), each
+//! [`NEVER`] if there is none. A node's last read is *final* unless it is *overtaken* by a later one that got no reply.
+//! An acknowledgement *binds* if it still counts at the end; that of a faulty node may not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +37,9 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// A node has learned nothing from others if its final read lacks all they acknowledged, and that is at least this much.
-const DEAF: u64 = 3;
+/// A node has learned nothing from others if its final read lacks all they acknowledged, and that is at least this
+/// much.
+const ISOLATED_MIN: u64 = 3;
 
 /// Judges that final reads are complete.
 struct Complete;
@@ -47,8 +56,8 @@ struct Kept;
 /// Judges that a refused add has no effect.
 struct Refused;
 
-/// A final read and its elements.
-struct Holding<'a> {
+/// The last read of a node, with its elements as a set.
+struct LastRead<'a> {
     read: &'a Read,
     elements: Bits,
 }
@@ -61,8 +70,30 @@ enum Why<'a> {
     Held(&'a Read),
 }
 
-/// Gets an element, the node that it came from, a final read that has to return it, and why, if it does not.
-type Visitor<'a> = dyn FnMut(Id, Node, &Read, Option<Why<'_>>) + 'a;
+/// An element that a final read has to return.
+struct Obligation<'a> {
+    id: Id,
+    /// The node at which the element was added.
+    source: Node,
+    read: &'a Read,
+    why: Why<'a>,
+    is_met: bool,
+}
+
+/// What the obligations of all final reads follow from. There are too many obligations to store them.
+struct Obligations<'a> {
+    /// The last read of each correct node.
+    reads: Vec<LastRead<'a>>,
+    /// See [`binding_acknowledgements`].
+    later_acknowledgements: BTreeMap<Id, (u64, Node)>,
+}
+
+/// How many elements from other nodes a final read returns, and how many it lacks.
+#[derive(Default)]
+struct Learned {
+    returned: u64,
+    lacked: u64,
+}
 
 /// A checker of complete reads.
 pub fn complete() -> Box<dyn Property> {
@@ -91,15 +122,21 @@ pub(crate) fn refused() -> Box<dyn Property> {
 
 impl Property for Refused {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (elements, mut tally, mut exercised) = (&end.ledger.reads.elements, Tally::new(), 0);
+        let elements = &end.ledger.reads.elements;
+        let mut tally = Tally::new();
+        let mut exercised = 0;
         if !end.promises.contains_key("reads-omit-refused") {
             return Finding::of_safety(tally, 0);
         }
+
         for (id, line) in elements.refused() {
             let shown = elements.get(id).shown;
-            exercised += u64::from(shown != NEVER || elements.sight(id).absent_ns.is_some());
+            // A refusal is tested once any read has returned the element or lacked it.
+            if shown != NEVER || elements.sight(id).absent_ns.is_some() {
+                exercised += 1;
+            }
             if shown != NEVER {
-                tally.add(None, Rank::First, shown, || applied(id, line, end));
+                tally.add(None, Rank::First, shown, || refused_proof(id, line, end));
             }
         }
         Finding::of_safety(tally, exercised).or_unknown(unread("reads-omit-refused", &end.correct(), end))
@@ -108,19 +145,26 @@ impl Property for Refused {
 
 impl Property for Kept {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (elements, mut tally, mut exercised) = (&end.ledger.reads.elements, Tally::new(), 0);
+        let elements = &end.ledger.reads.elements;
+        let mut tally = Tally::new();
+        let mut exercised = 0;
         if !end.promises.contains_key("reads-lose-nothing") {
             return Finding::of_safety(tally, 0);
         }
+
         let correct = end.correct();
         for read in correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken)
         {
             let found = read.found.elements();
-            let is_due = |of: &Element| of.asked != NEVER && of.shown < read.asked && of.acknowledged >= read.asked;
-            for (id, element) in elements.iter().filter(|(_, element)| is_due(element)) {
+            // Only the elements that an earlier read alone vouches for. Invented and acknowledged ones have their own
+            // rules.
+            let only_read = elements.iter().filter(|(_, element)| {
+                element.asked != NEVER && element.shown < read.asked && element.acknowledged >= read.asked
+            });
+            for (id, element) in only_read {
                 exercised += 1;
                 if !found.contains(id.at()) {
-                    tally.add(None, Rank::First, element.shown, || vanished(id, read, end));
+                    tally.add(None, Rank::First, element.shown, || vanished_proof(id, read, end));
                 }
             }
         }
@@ -131,60 +175,97 @@ impl Property for Kept {
 impl Property for Complete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let correct = end.correct();
-        let (elements, mut tally, mut exercised) = (&end.ledger.reads.elements, Tally::new(), 0);
-        let reads = correct.iter().filter_map(|node| end.ledger.reads.last.get(node));
-        let holdings: Vec<Holding<'_>> = reads.map(|read| Holding { read, elements: read.found.elements() }).collect();
-        let others = binding_acknowledgements(end);
-        // Visits each element that a final read has to return. `None`: it does.
-        let visit = |each: &mut Visitor<'_>| {
-            for (id, element) in elements.iter() {
-                let first = Some((element.acknowledged, element.node)).filter(|(_, node)| end.binds(*node));
-                let due = first.into_iter().chain(others.get(&id).copied()).min().unwrap_or((NEVER, element.node));
-                let holder = holdings.iter().find(|holding| holding.elements.contains(id.at()));
-                for Holding { read, elements } in holdings.iter().filter(|holding| !holding.read.is_overtaken) {
-                    let is_known = due.0 < read.asked;
-                    if !is_known && (holder.is_none() || element.asked.max(element.shown) >= read.asked) {
-                        continue;
-                    }
-                    let why = match holder.filter(|_| !is_known) {
-                        Some(holding) => Why::Held(holding.read),
-                        None => Why::Acknowledged(due),
-                    };
-                    each(id, element.node, read, (!elements.contains(id.at())).then_some(why));
+        let obligations = Obligations::new(&correct, end);
+
+        // First count what each node has learned from the others. Only that tests the property, except in a system of a
+        // single node, which can only forget.
+        let mut exercised = 0;
+        let mut learned: BTreeMap<Node, Learned> = BTreeMap::new();
+        obligations.visit(end, |obligation| {
+            let node = obligation.read.answer.node;
+            if node != obligation.source {
+                exercised += 1;
+                let counts = learned.entry(node).or_default();
+                if obligation.is_met {
+                    counts.returned += 1;
+                } else {
+                    counts.lacked += 1;
                 }
-            }
-        };
-        // By node: how many elements of other nodes its final read returns, and how many it lacks.
-        let mut learned: BTreeMap<Node, (u64, u64)> = BTreeMap::new();
-        visit(&mut |_, source, read, gap| {
-            // A single node can only forget.
-            exercised += u64::from(read.answer.node != source || end.group.len() == 1);
-            if read.answer.node != source {
-                let (returned, lacked) = learned.entry(read.answer.node).or_default();
-                *if gap.is_some() { lacked } else { returned } += 1;
+            } else if end.group.len() == 1 {
+                exercised += 1;
             }
         });
-        let mut reported = BTreeSet::new();
-        visit(&mut |id, source, read, gap| {
-            let Some(why) = gap else { return };
-            let node = read.answer.node;
-            let cause = match learned.get(&node) {
-                Some((0, lacked @ DEAF..)) if node != source => Some(deaf(node, *lacked, end)),
-                _ => None,
-            };
-            let is_first = cause.is_none() || reported.insert(node);
-            let rank = if is_first { Rank::First } else { Rank::Consequence };
-            tally.add(Some(source), rank, id.at() as u64, || {
-                let proof = missing(id, why, read, end);
-                match cause {
-                    Some(sentence) if is_first => Proof { sentence, ..proof },
-                    consequence_of => Proof { consequence_of, ..proof },
-                }
-            });
-        });
-        let mut finding = end.finding_of_liveness(tally, exercised);
-        finding = finding.or_unknown(unread("reads-complete", &correct, end));
+
+        let tally = report_unmet(&obligations, &learned, end);
+        let finding = end.finding_of_liveness(tally, exercised).or_unknown(unread("reads-complete", &correct, end));
+
+        // A busy machine puts losses in doubt, except those of elements that were read once and have long been gone.
         despite_lateness(finding, Object::Set, end)
+    }
+}
+
+/// Reports each unmet obligation. A node that has learned nothing from the others is one violation, and all further
+/// elements that it lacks from them are consequences.
+fn report_unmet(obligations: &Obligations<'_>, learned: &BTreeMap<Node, Learned>, end: &Ending<'_>) -> Tally<Proof> {
+    let mut tally = Tally::new();
+    let mut reported = BTreeSet::new();
+    obligations.visit(end, |Obligation { id, source, read, why, is_met }| {
+        if is_met {
+            return;
+        }
+
+        let node = read.answer.node;
+        let isolation = match learned.get(&node) {
+            Some(&Learned { returned: 0, lacked }) if lacked >= ISOLATED_MIN && node != source => {
+                Some(isolation_sentence(node, lacked, end))
+            }
+            _ => None,
+        };
+        let is_first = isolation.is_none() || reported.insert(node);
+        let rank = if is_first { Rank::First } else { Rank::Consequence };
+        tally.add(Some(source), rank, id.at() as u64, || {
+            let proof = missing_proof(id, why, read, end);
+            match isolation {
+                Some(sentence) if is_first => Proof { sentence, ..proof },
+                consequence_of => Proof { consequence_of, ..proof },
+            }
+        });
+    });
+    tally
+}
+
+impl<'a> Obligations<'a> {
+    fn new(correct: &[Node], end: &Ending<'a>) -> Self {
+        let reads = correct.iter().filter_map(|node| end.ledger.reads.last.get(node));
+        Self {
+            reads: reads.map(|read| LastRead { read, elements: read.found.elements() }).collect(),
+            later_acknowledgements: binding_acknowledgements(end),
+        }
+    }
+
+    /// Calls `visitor` for each element and each final read that has to return it.
+    fn visit(&self, end: &Ending<'_>, mut visitor: impl FnMut(Obligation<'a>)) {
+        for (id, element) in end.ledger.reads.elements.iter() {
+            let first = end.binds(element.node).then_some((element.acknowledged, element.node));
+            let earliest_binding = first.into_iter().chain(self.later_acknowledgements.get(&id).copied()).min();
+            let holder = self.reads.iter().find(|last| last.elements.contains(id.at()));
+
+            for LastRead { read, elements } in self.reads.iter().filter(|last| !last.read.is_overtaken) {
+                let why = if let Some((line, node)) = earliest_binding
+                    && line < read.asked
+                {
+                    Why::Acknowledged((line, node))
+                } else if let Some(holder) = holder
+                    && element.asked < read.asked
+                    && element.shown < read.asked
+                {
+                    Why::Held(holder.read)
+                } else {
+                    continue;
+                };
+                visitor(Obligation { id, source: element.node, read, why, is_met: elements.contains(id.at()) });
+            }
+        }
     }
 }
 
@@ -200,9 +281,10 @@ fn binding_acknowledgements(end: &Ending<'_>) -> BTreeMap<Id, (u64, Node)> {
 
 impl Property for Invented {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (elements, mut tally) = (&end.ledger.reads.elements, Tally::new());
+        let elements = &end.ledger.reads.elements;
+        let mut tally = Tally::new();
         for (id, answer) in &elements.invented {
-            tally.add(None, Rank::First, answer.at.index, || invented_element(*id, answer, elements, end));
+            tally.add(None, Rank::First, answer.at.index, || invented_proof(*id, answer, elements, end));
         }
         let unknown = unread("reads-invent-nothing", &end.correct(), end);
         Finding::of_safety(tally, elements.seen).or_unknown(unknown)
@@ -211,10 +293,11 @@ impl Property for Invented {
 
 impl Property for Repeated {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (elements, mut tally) = (&end.ledger.reads.elements, Tally::new());
+        let elements = &end.ledger.reads.elements;
+        let mut tally = Tally::new();
         for (id, repetition) in &elements.repeated {
             let order = repetition.answer.at.index;
-            tally.add(None, Rank::First, order, || repeats(*id, repetition, elements, end));
+            tally.add(None, Rank::First, order, || repeated_proof(*id, repetition, elements, end));
         }
         let unknown = unread("reads-repeat-nothing", &end.correct(), end);
         Finding::of_safety(tally, elements.seen).or_unknown(unknown)
@@ -223,21 +306,24 @@ impl Property for Repeated {
 
 /// Why a promised property is unknown, if a correct node was never read.
 pub fn unread(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<String> {
-    let promised = end.promises.contains_key(property);
-    let is_read = |node| end.ledger.reads.last.get(node).is_some_and(|read| !read.is_overtaken);
-    let unread = correct.iter().find(|node| !is_read(*node));
-    let node = unread.filter(|_| promised)?;
+    if !end.promises.contains_key(property) {
+        return None;
+    }
+    let node = correct.iter().find(|node| end.ledger.reads.last.get(node).is_none_or(|read| read.is_overtaken))?;
     let name = end.name(*node);
-    let has_adapter = end.ledger.guarantees.is_some();
-    Some(if has_adapter && end.ledger.service.read_after_heal.get(node) == Some(&false) {
+
+    // A real system is reached through the user's adapter, which can be changed to make such reads succeed.
+    let is_real_system = end.ledger.guarantees.is_some();
+    let all_reads_failed = end.ledger.service.read_after_heal.get(node) == Some(&false);
+    Some(if is_real_system && all_reads_failed {
         format!("every final read of {name} failed (if only the leader serves reads, have the adapter forward them)")
     } else {
         format!("no client read {name} in the end")
     })
 }
 
-/// The problem of a node that knows only its clients' requests.
-fn deaf(node: Node, lacked: u64, end: &Ending<'_>) -> String {
+/// States that a node has none of the `lacked` elements that other nodes acknowledged.
+fn isolation_sentence(node: Node, lacked: u64, end: &Ending<'_>) -> String {
     let things = if end.ledger.reads.elements.is_set { "elements" } else { "messages" };
     let is_empty = end.ledger.reads.last.get(&node).is_some_and(|read| read.found == ReadValue::Elements(Vec::new()));
     let node = end.name(node);
@@ -249,13 +335,16 @@ fn deaf(node: Node, lacked: u64, end: &Ending<'_>) -> String {
     )
 }
 
-fn missing(id: Id, why: Why<'_>, read: &Read, end: &Ending<'_>) -> Proof {
+/// Explains that a final read lacks an element, with a sentence and the lines of the history (*points*) that show it.
+fn missing_proof(id: Id, why: Why<'_>, read: &Read, end: &Ending<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
-    let (name, node) = (elements.name(id), end.name(read.answer.node));
-    let mut points = begins(id, elements);
+    let name = elements.name(id);
+    let node = end.name(read.answer.node);
+
+    let mut points = request_points(id, elements);
     let (sentence, source) = match why {
         Why::Held(other) => {
-            points.push(point(other, format!("{name} is there"), end));
+            points.push(read_point(other, format!("{name} is there"), end));
             let holder = end.name(other.answer.node);
             (format!("the final read of {holder} holds {name}, but that of {node} does not"), elements.get(id).node)
         }
@@ -265,17 +354,20 @@ fn missing(id: Id, why: Why<'_>, read: &Read, end: &Ending<'_>) -> Proof {
             (format!("{by_name} acknowledged {name}, but the final read of {node} lacks it"), by)
         }
     };
-    points.push(point(read, format!("{name} is missing"), end));
+    points.push(read_point(read, format!("{name} is missing"), end));
+
     let nodes = vec![read.answer.node, source];
     Proof { sentence, points, nodes, messages: messages(id, elements), shape: "missing-in-read", consequence_of: None }
 }
 
-fn vanished(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
+/// Explains that a final read lacks an element which an earlier read returned.
+fn vanished_proof(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
-    let (name, node) = (elements.name(id), read.answer.node);
-    let mut points = begins(id, elements);
+    let name = elements.name(id);
+    let node = read.answer.node;
+    let mut points = request_points(id, elements);
     points.push(Point::find(OpRef::Line(elements.get(id).shown), format!("{name} is there")));
-    points.push(point(read, format!("{name} is missing"), end));
+    points.push(read_point(read, format!("{name} is missing"), end));
     let sentence = format!("a read returned {name}, but the final read of {} lacks it", end.name(node));
     Proof {
         sentence,
@@ -287,23 +379,29 @@ fn vanished(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
     }
 }
 
-fn applied(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
+/// Explains that a read returned an element, though its add was refused in line `refusal`.
+fn refused_proof(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
-    let (name, Element { node, shown, .. }) = (elements.name(id), *elements.get(id));
+    let name = elements.name(id);
+    let Element { node, shown, .. } = *elements.get(id);
+
+    // The read may have come before the refusal.
     let mut facts = [(refusal, format!("so {name} must never be there")), (shown, format!("{name} is there"))];
     facts.sort();
-    let mut points = begins(id, elements);
+    let mut points = request_points(id, elements);
     points.extend(facts.map(|(line, fact)| Point::find(OpRef::Line(line), fact)));
     let sentence = format!("{} refused to add {name}, but a read returned it", end.name(node));
     Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "refused-but-read", consequence_of: None }
 }
 
-fn invented_element(id: Id, answer: &RecordedReply, elements: &Elements, end: &Ending<'_>) -> Proof {
-    let (name, node) = (elements.name(id), end.name(answer.node));
+/// Explains that a read returned an element which no client had added.
+fn invented_proof(id: Id, answer: &RecordedReply, elements: &Elements, end: &Ending<'_>) -> Proof {
+    let name = elements.name(id);
+    let node = end.name(answer.node);
     let asked = if elements.is_set { "added" } else { "asked to broadcast" };
     let asked = if elements.get(id).asked == NEVER { asked.to_owned() } else { format!("had {asked} by then") };
-    let sentence = format!("{} of {node} holds {name}, which no client {asked}", which(answer, end));
-    let points = vec![answered(answer, format!("{name} is there"), end)];
+    let sentence = format!("{} of {node} holds {name}, which no client {asked}", describe_read(answer, end));
+    let points = vec![reply_point(answer, format!("{name} is there"), end)];
     Proof {
         sentence,
         points,
@@ -314,35 +412,39 @@ fn invented_element(id: Id, answer: &RecordedReply, elements: &Elements, end: &E
     }
 }
 
-fn repeats(id: Id, repetition: &Repetition, elements: &Elements, end: &Ending<'_>) -> Proof {
+/// Explains that a read returned an element more than once.
+fn repeated_proof(id: Id, repetition: &Repetition, elements: &Elements, end: &Ending<'_>) -> Proof {
     let Repetition { answer, times } = repetition;
-    let (name, node) = (elements.name(id), end.name(answer.node));
+    let name = elements.name(id);
+    let node = end.name(answer.node);
     let times = if *times == 2 { "twice".to_owned() } else { format!("{times} times") };
-    let sentence = format!("{} of {node} holds {name} {times}", which(answer, end));
-    let mut points = begins(id, elements);
-    points.push(answered(answer, format!("{name} is there {times}"), end));
+    let sentence = format!("{} of {node} holds {name} {times}", describe_read(answer, end));
+    let mut points = request_points(id, elements);
+    points.push(reply_point(answer, format!("{name} is there {times}"), end));
     let nodes = vec![answer.node];
     Proof { sentence, points, nodes, messages: messages(id, elements), shape: "read-twice", consequence_of: None }
 }
 
 /// The line of the first request for an element, if any.
-fn begins(id: Id, elements: &Elements) -> Vec<Point> {
-    let asked = Some(elements.get(id).asked).filter(|asked| *asked != NEVER);
-    let begins = |line| Point::find(OpRef::Line(line), format!("{} begins here", elements.name(id)));
-    asked.map(begins).into_iter().collect()
+fn request_points(id: Id, elements: &Elements) -> Vec<Point> {
+    match elements.get(id).asked {
+        NEVER => Vec::new(),
+        line => vec![Point::find(OpRef::Line(line), format!("{} begins here", elements.name(id)))],
+    }
 }
 
 /// An element as a message number, for the diagram.
 fn messages(id: Id, elements: &Elements) -> Vec<u64> {
-    elements.values.number(id).filter(|_| !elements.is_set).into_iter().collect()
+    if elements.is_set { Vec::new() } else { Vec::from_iter(elements.values.number(id)) }
 }
 
-fn which(answer: &RecordedReply, end: &Ending<'_>) -> &'static str {
+fn describe_read(answer: &RecordedReply, end: &Ending<'_>) -> &'static str {
     let last = end.ledger.reads.last.get(&answer.node);
     if last.is_some_and(|read| read.answer.at == answer.at) { "the final read" } else { "a read" }
 }
 
-fn point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
+/// The point for a node's last read, with the size of its result.
+fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
     let what = match &read.found {
         ReadValue::Elements(list) => {
             let noun = if end.ledger.reads.elements.is_set { "element" } else { "message" };
@@ -356,10 +458,10 @@ fn point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
     Point::known(read.answer.at, &client(read), what, fact)
 }
 
-/// A reply, not necessarily the last one of its node.
-fn answered(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> Point {
+/// The point for any reply to a read. Only the last one of each node has its result recorded.
+fn reply_point(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> Point {
     match end.ledger.reads.last.get(&answer.node).filter(|read| read.answer.at == answer.at) {
-        Some(read) => point(read, fact, end),
+        Some(read) => read_point(read, fact, end),
         None => {
             let what = format!("reads {}", end.name(answer.node));
             Point::known(answer.at, &format!("client {}", answer.client), what, fact)
@@ -367,7 +469,7 @@ fn answered(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> Point {
     }
 }
 
-/// The client that read it.
+/// Names the client of a read.
 pub fn client(read: &Read) -> String {
     format!("client {}", read.answer.client)
 }

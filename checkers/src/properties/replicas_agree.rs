@@ -1,7 +1,12 @@
-//! Replicas agree: once the faults and the load are over, all correct members of a part come to have the same copy of it.
+//! Replicas agree: once the faults and the load are over, all correct members of a part come to have the same copy of
+//! it.
 //!
-//! This is the convergence of eventual consistency (Kleppmann's lectures, section 7.3), checked on each node's own copy.
-//! `copies/rules.rs` says when a difference is final.
+//! This is the convergence of eventual consistency (Kleppmann's lectures, section 7.3), checked on each node's own
+//! copy. `copies/rules.rs` says when a difference is final.
+//!
+//! In each *round* of the comparison, every node reports its *copy* of each *part* (such as a shard) that it holds: a
+//! state with named *fields*, the part's members, and a position in the part's log. The *ledger* has recorded rounds
+//! from the start of the run and from its end. This file judges the latter, and puts each [`Disagreement`] into words.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +20,9 @@ use crate::steps::Details;
 use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, seconds, shortened};
 
-/// How many of a copy's differing fields a step quotes, and how many nodes a witness shows.
+/// How many of a copy's differing fields a step quotes.
 const FIELDS_SHOWN: usize = 4;
+/// How many nodes a witness shows.
 const NODES_SHOWN: usize = 9;
 
 struct ReplicasAgree;
@@ -29,84 +35,97 @@ pub fn replicas_agree() -> Box<dyn Property> {
 impl Property for ReplicasAgree {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let copies = &end.ledger.copies;
-        let undecided = |why: &str| Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
         if copies.has_dropped {
-            return undecided(
-                "a line about the replicas' copies is invalid, or there are more than temblor can compare",
-            );
+            let why = "a line about the replicas' copies is invalid, or there are more than temblor can compare";
+            return Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
         }
         let Some(closed) = copies.end.closed else {
-            let has_begun = [&copies.start, &copies.end].iter().any(|of| !of.comparison.rounds().is_empty());
+            let has_begun =
+                [&copies.start, &copies.end].iter().any(|occasion| !occasion.comparison.rounds().is_empty());
             let why = "the run ended before the replicas had been compared";
             return Finding::of_safety(Tally::new(), 0).or_unknown(has_begun.then_some(why));
         };
-        let is_faulty = |name: &str| end.names.find(name).is_none_or(|node| end.ledger.faulty(node));
-        let comparison = copies.end.comparison.without(is_faulty);
+
+        let comparison =
+            copies.end.comparison.without(|name| end.names.find(name).is_none_or(|node| end.ledger.faulty(node)));
         let last = comparison.rounds().last().expect("a round has closed the comparison");
         let mut found = comparison.disagreements();
-        let busy = copies
-            .end
-            .late_us
-            .map(|us| format!("the harness or a node waited {} ms for a processor", us.div_ceil(1_000)));
-        // A replica that gets no processor does not move either.
-        if busy.is_some() && found.iter().any(|of| of.shape == Shape::Diverged) {
-            found.retain(|of| of.shape == Shape::Diverged);
+
+        // A replica that gets no processor does not move either. So on a busy machine only a divergence is certain.
+        let mut doubt = None;
+        if let Some(late_us) = copies.end.late_us {
+            if found.iter().any(|disagreement| disagreement.shape == Shape::Diverged) {
+                found.retain(|disagreement| disagreement.shape == Shape::Diverged);
+            } else {
+                doubt = Some(format!("the harness or a node waited {} ms for a processor", late_us.div_ceil(1_000)));
+            }
         }
-        let doubt = busy.filter(|_| found.iter().all(|of| of.shape != Shape::Diverged));
+
         let mut tally = Tally::keeping_all();
         for disagreement in &found {
             let witness = Witness { disagreement, round: last, closed, within_ns: comparison.within_ns(), end };
             tally.add(None, Rank::First, closed.index, || witness.proof());
         }
-        let has_changed = |part: &&str| {
-            let holders = last.holders(part);
-            holders.len() >= 2 && holders.iter().any(|(node, copy)| copies.has_changed(node, copy))
-        };
-        let exercised = last.parts().into_iter().filter(has_changed).count() as u64;
-        let obstacle = comparison.obstacle().filter(|_| found.is_empty());
+
+        // Copies that neither agree nor prove a violation make the result unknown.
+        let obstacle = if found.is_empty() { comparison.obstacle() } else { None };
+        let exercised = last.parts().into_iter().filter(|part| is_tested(part, last, end)).count() as u64;
         let finding = Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(obstacle);
         Finding { remark: left_out(last).map(Remark::Excused), ..finding }
     }
 }
 
+/// Whether a part tests the property: it has several copies, and one of them has changed during the run.
+fn is_tested(part: &str, round: &Round, end: &Ending<'_>) -> bool {
+    let holders = round.holders(part);
+    holders.len() >= 2 && holders.iter().any(|(node, copy)| end.ledger.copies.has_changed(node, copy))
+}
+
 /// Names the nodes whose copies a disk fault has kept out of the comparison.
 fn left_out(round: &Round) -> Option<String> {
-    let is_compared = |node: &str, part: &str| round.holders(part).iter().any(|(holder, _)| *holder == node);
-    let is_left_out = |node: &&String| {
-        round
-            .answers
-            .get(*node)
-            .is_none_or(|parts| parts.is_empty() || parts.keys().any(|part| !is_compared(node, part)))
-    };
-    let nodes = Vec::from_iter(round.excused.iter().filter(is_left_out).map(|node| shortened(node)));
+    let nodes =
+        Vec::from_iter(round.excused.iter().filter(|node| !is_fully_compared(node, round)).map(|node| shortened(node)));
     (!nodes.is_empty()).then(|| format!("without {}, which may stay behind after a disk fault", listed(nodes)))
+}
+
+/// Whether a node has reported copies, and all of them were compared.
+fn is_fully_compared(node: &str, round: &Round) -> bool {
+    let Some(parts) = round.answers.get(node) else { return false };
+    !parts.is_empty() && parts.keys().all(|part| round.holders(part).iter().any(|(holder, _)| *holder == node))
 }
 
 /// A violation, with the last round.
 struct Witness<'a> {
     disagreement: &'a Disagreement,
     round: &'a Round,
+    /// The line of the history that ends the last round.
     closed: Moment,
+    /// The time that the replicas had to agree.
     within_ns: u64,
     end: &'a Ending<'a>,
 }
 
 impl Witness<'_> {
+    /// Explains the violation with a sentence and the lines of the history (*points*) that show it.
     fn proof(&self) -> Proof {
         let Disagreement { part, shape, .. } = self.disagreement;
         let [usual, odd] = self.usual_and_odd();
         let pair = [usual, odd].into_iter().filter_map(|node| self.round.copy(node, part));
         let fields = if *shape == Shape::Members { BTreeSet::new() } else { differing_fields(pair) };
+
+        // Show the other nodes' copies first, and end with the two that disagree.
         let others = self.round.answers.keys().map(String::as_str).filter(|node| ![usual, odd].contains(node));
         let mut shown =
             Vec::from_iter(others.filter(|node| self.round.copy(node, part).is_some()).take(NODES_SHOWN - 2));
         shown.extend([usual, odd]);
         let mut points = Vec::from_iter(shown.iter().filter_map(|node| self.point(node, &fields)));
+
         let fact = format!("neither {usual} nor {odd} has come closer for {}", seconds(self.within_ns));
         // Failures with the same shape are told apart by their fields.
         let message = (!fields.is_empty()).then(|| Vec::from_iter(fields.iter().copied()).join(" "));
         let last = Point::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
         points.push(last.with_details(Details { message, ..Details::default() }));
+
         Proof {
             sentence: self.sentence([usual, odd], &fields),
             points,
@@ -117,31 +136,41 @@ impl Witness<'_> {
         }
     }
 
-    /// The two nodes. The second one lacks the part or is stuck, or else has the copy that fewer nodes share.
+    /// The two nodes that disagree. The second, *odd* one is blamed: it lacks the part or is stuck, or else has the
+    /// copy that fewer nodes share.
     fn usual_and_odd(&self) -> [&str; 2] {
         let Disagreement { part, shape, nodes: [one, other] } = self.disagreement;
         let content = |node: &str| self.round.copy(node, part).map(|copy| (&copy.state, &copy.members));
         let sharing = |node: &str| self.round.answers.keys().filter(|peer| content(peer) == content(node)).count();
+
+        // Without numeric positions, we can't tell which of two nodes is the stuck one.
         let has_positions = self.round.copy(other, part).is_some_and(|copy| copy.position.is_number());
-        let is_ordered = content(other).is_none() || *shape == Shape::Stuck && has_positions;
-        if !is_ordered && sharing(one) < sharing(other) { [other, one] } else { [one, other] }
+        let is_other_to_blame = content(other).is_none() || *shape == Shape::Stuck && has_positions;
+        if !is_other_to_blame && sharing(one) < sharing(other) { [other, one] } else { [one, other] }
     }
 
     fn sentence(&self, [usual, odd]: [&str; 2], fields: &BTreeSet<&str>) -> String {
         let Disagreement { part, shape, .. } = self.disagreement;
         let name = shortened(part);
-        let own = self.round.copy(usual, part).expect("the first node holds the part");
-        let Some(its) = self.round.copy(odd, part) else {
+        let usual_copy = self.round.copy(usual, part).expect("the first node holds the part");
+        let Some(odd_copy) = self.round.copy(odd, part) else {
             return format!("{odd} lacks {name}, although {usual} has it and both are members");
         };
+
+        // Name all differing fields, but quote only the first.
         let named = listed(fields.iter().map(|field| shortened(field)).collect());
         let first = fields.first().copied().unwrap_or_default();
         let path = self.path_in(first);
-        let [at_odd, at_usual] = [its, own].map(|copy| value(copy, first, &path));
+        let [at_odd, at_usual] = [odd_copy, usual_copy].map(|copy| value(copy, first, &path));
         let values = format!("{}{path} is {at_odd} on {odd}, but {at_usual} on {usual}", shortened(first));
+
         match shape {
             Shape::Members => {
-                format!("{odd} and {usual} disagree about the members of {name}: {} and {}", members(its), members(own))
+                format!(
+                    "{odd} and {usual} disagree about the members of {name}: {} and {}",
+                    members(odd_copy),
+                    members(usual_copy)
+                )
             }
             Shape::Diverged => format!("{odd} has diverged from {usual} in {named} of {name}: {values}"),
             Shape::Stuck => format!("{odd} is stuck, and differs from {usual} in {named} of {name}: {values}"),
@@ -159,10 +188,12 @@ impl Witness<'_> {
     /// The step with a node's copy; `None` if it has never reported the part.
     fn point(&self, node: &str, fields: &BTreeSet<&str>) -> Option<Point> {
         let part = &self.disagreement.part;
-        let (at, name) = (self.end.ledger.copies.line(node, part)?, shortened(part));
+        let at = self.end.ledger.copies.line(node, part)?;
+        let name = shortened(part);
         let Some(copy) = self.round.copy(node, part) else {
             return Some(Point::known(at, node, format!("no longer holds {name}"), "it is still a member"));
         };
+
         let position = (!copy.position.is_null()).then(|| format!("position {}", excerpt(&copy.position)));
         let values = fields.iter().take(FIELDS_SHOWN).map(|field| {
             let path = self.path_in(field);
@@ -174,6 +205,7 @@ impl Witness<'_> {
     }
 }
 
+/// A field of a copy's state. A state that is not an object counts as a single field.
 fn field_of<'c>(copy: &'c PartCopy, field: &str) -> Option<&'c Value> {
     match &copy.state {
         Value::Object(fields) => fields.get(field),

@@ -1,6 +1,13 @@
-//! Tests pass: no test of the system's own that judges fails, and none fails without a fault after it has passed.
+//! Checks `tests-pass`: the system's own test commands, which temblor runs around its faults, must succeed.
 //!
-//! A test that has never passed and fails before any fault shows a mistake in the set-up; `judge/findings.rs` reports that.
+//! A test either *judges*, so that any failure is a violation, or is only *load*, which may fail under faults. No test
+//! may fail without a fault after it has passed. One that has never passed and fails before any fault shows a mistake
+//! in the set-up; `judge/findings.rs` reports that.
+//!
+//! The *ledger* (the facts of the history) has already collected the violating [`Failure`]s among all [`Executions`].
+//! This file excuses timeouts on a busy machine, decides whether the tests met enough faults to earn an OK, and
+//! explains each failure. The *heal* is the moment at which all faults have ended. *Contacts* record when tests used
+//! which nodes.
 
 use crate::ledger::contact::Met;
 use crate::ledger::executions::{Executions, Failure, Part};
@@ -12,7 +19,7 @@ use crate::tally::{Rank, Tally};
 use crate::text::{interned, on_one_line, quoted, shortened};
 use crate::unknown::{Unknown, UnknownKind};
 
-/// Its name.
+/// The name of the property.
 pub const NAME: &str = "tests-pass";
 
 struct TestsPass;
@@ -24,93 +31,141 @@ pub fn tests_pass() -> Box<dyn Property> {
 
 impl Property for TestsPass {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (all, mut tally) = (&end.ledger.executions, Tally::keeping_all());
-        let is_excused = |of: &&Failure| {
-            // One that outlasts the faults gets its whole limit from the heal.
-            let healed =
-                end.ledger.service.healed.filter(|healed| all.contacts.are_recorded && healed.index < of.ended.index);
-            let since_ns = of.began.time.max(healed.map_or(0, |healed| healed.time));
-            of.is_timeout()
-                && !matches!(of.part, Part::Case(..))
-                && end.ledger.service.late_ns(since_ns, of.ended.time) > 0
-        };
-        let (excused, failures): (Vec<_>, Vec<_>) = all.failures.iter().partition(is_excused);
-        failures.iter().for_each(|failure| tally.add(None, Rank::First, failure.ended.index, || proof(failure, end)));
+        let executions = &end.ledger.executions;
+        let (excused, failures): (Vec<_>, Vec<_>) =
+            executions.failures.iter().partition(|failure| is_timeout_on_busy_machine(failure, end));
+
+        let mut tally = Tally::keeping_all();
+        for failure in &failures {
+            tally.add(None, Rank::First, failure.ended.index, || proof(failure, end));
+        }
         if !failures.is_empty() {
-            tally.count_more(None, all.failure_count - all.failures.len() as u64);
+            // The ledger keeps only the first failures, but counts all of them.
+            tally.count_more(None, executions.failure_count - executions.failures.len() as u64);
         }
+
+        // The first of these reasons for an unknown result is reported.
+        let setup_mistake = executions.mistake.as_ref().map(|_| "a test failed before any fault".to_owned());
+        let busy = excused
+            .first()
+            .map(|failure| format!("{} reached its limit while the machine was busy", shortened(&failure.name)));
+        let undecided = executions.doubt.clone().or(busy);
         let faults = Vec::from_iter(end.ledger.faults.all());
-        // If no fault had an effect, the verdict says that instead.
-        let first_fault = faults.iter().min_by_key(|fault| (!fault.had_effect(), fault.began.index));
-        let first_fault = first_fault.map_or(0, |fault| fault.began.index);
-        let judged = all.judged.iter().filter(|ended| **ended > first_fault).count() as u64;
-        let busy = |of: &&Failure| format!("{} reached its limit while the machine was busy", shortened(&of.name));
-        let is_asked = end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || all.has_judge);
-        let open = all.doubt.clone().or(excused.first().map(busy));
-        let mistake = all.mistake.as_ref().map(|_| "a test failed before any fault".to_owned());
-        let mut finding = Finding::of_safety(tally, judged).or_unknown(mistake).or_unknown(open.clone());
-        if is_asked {
-            finding = finding.or_unknown(unearned(all, judged, &faults, end));
+        let judged = count_judged_after_fault(executions, &faults);
+        let mut finding = Finding::of_safety(tally, judged).or_unknown(setup_mistake).or_unknown(undecided.clone());
+        let needs_evidence =
+            end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || executions.has_judge);
+        if needs_evidence {
+            finding = finding.or_unknown(missing_evidence(executions, judged, &faults, end));
         }
-        let unseen = "temblor can't see what these tests use, so faults counted that overlapped them in time";
-        match open {
-            Some(why) => Finding { remark: Some(Remark::Undecided(why)), ..finding },
-            None => finding.noting([load(all), (met(all, &faults) == Some(Met::InTime)).then(|| unseen.to_owned())]),
+
+        if let Some(why) = undecided {
+            return Finding { remark: Some(Remark::Undecided(why)), ..finding };
         }
+        let overlaps_only_in_time = best_overlap(executions, &faults) == Some(Met::InTime);
+        let note = "temblor can't see what these tests use, so faults counted that overlapped them in time";
+        finding.noting([load_note(executions), overlaps_only_in_time.then(|| note.to_owned())])
     }
 }
 
-/// Why the executions prove nothing. Beside other requests, load needs no test that judges.
-fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Ending<'_>) -> Option<Unknown> {
-    let are_alone = end.requests.asked == 0;
-    if let Some(name) = all.unended().find_map(|(_, name)| name) {
+/// Whether a test reached its time limit while the harness or a node was waiting for a processor.
+fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
+    if !failure.is_timeout() || matches!(failure.part, Part::Case(..)) {
+        return false;
+    }
+
+    // A test that outlasts the faults gets its whole limit from the heal, except in old histories without contacts.
+    let mut since_ns = failure.began.time;
+    if end.ledger.executions.contacts.are_recorded
+        && let Some(healed) = end.ledger.service.healed
+        && healed.index < failure.ended.index
+    {
+        since_ns = since_ns.max(healed.time);
+    }
+    end.ledger.service.late_ns(since_ns, failure.ended.time) > 0
+}
+
+/// How many tests that judge ended after the first effective fault began. If no fault had an effect, the first of all
+/// is used, since the verdict reports that lack by itself.
+fn count_judged_after_fault(executions: &Executions, faults: &[&RecordedFault]) -> u64 {
+    let first_fault = faults.iter().min_by_key(|fault| (!fault.had_effect(), fault.began.index));
+    let first_line = first_fault.map_or(0, |fault| fault.began.index);
+    executions.judged.iter().filter(|ended| **ended > first_line).count() as u64
+}
+
+/// Why the executions earn no OK, if they don't.
+fn missing_evidence(
+    executions: &Executions,
+    judged: u64,
+    faults: &[&RecordedFault],
+    end: &Ending<'_>,
+) -> Option<Unknown> {
+    let has_only_tests = end.requests.asked == 0;
+    // Among the executions that never ended, only those that judge have a name here.
+    if let Some(name) = executions.unended().find_map(|(_, name)| name) {
         return Some(format!("the test {} has not ended", shortened(name)).into());
     }
-    if let Some((name, error)) = all.broken_load() {
+    if let Some((name, error)) = executions.broken_load() {
         let why =
             format!("the test {} never passed, and has an error in its own code: {}", shortened(name), quoted(error));
         return Some(why.into());
     }
-    match &all.undecided {
-        Some(which) if judged == 0 || all.lacks_final => {
+
+    // Some test must have judged the run, unless temblor's own requests did and the tests were only load. A judging
+    // test without an outcome matters if no other ended, or if it had no second chance (`lacks_final`).
+    match &executions.undecided {
+        Some(which) if judged == 0 || executions.lacks_final => {
             return Some(format!("a test that judges {which}").into());
         }
-        _ if judged == 0 && (are_alone || all.has_judge) => {
+        _ if judged == 0 && (has_only_tests || executions.has_judge) => {
             let when = if faults.is_empty() { "" } else { " after a fault had begun" };
             return Some(format!("no test that judges ran to its end{when}").into());
         }
         _ => {}
     }
-    if faults.is_empty() || !are_alone && !all.has_load {
+
+    if faults.is_empty() || (!has_only_tests && !executions.has_load) {
         return None;
     }
-    if all.contacts.are_recorded {
-        let why = if all.contacts.is_empty() {
+    faults_missed_tests(executions, faults)
+}
+
+/// An unknown result if no effective fault hit a running test.
+fn faults_missed_tests(executions: &Executions, faults: &[&RecordedFault]) -> Option<Unknown> {
+    if executions.contacts.are_recorded {
+        let why = if executions.contacts.is_empty() {
             "no test used a server while the faults came and went"
         } else {
             "no fault that had an effect hit a server while a test was using it"
         };
-        return met(all, faults).is_none().then(|| UnknownKind::FaultsMissedTests.because(why));
+        return best_overlap(executions, faults).is_none().then(|| UnknownKind::FaultsMissedTests.because(why));
     }
-    let spans = || all.spans.iter().copied().chain(all.unended().map(|(began, _)| (began, u64::MAX)));
-    let overlaps = |fault: &&RecordedFault| {
-        let (began, ended) = (fault.began.index, fault.ended.map_or(u64::MAX, |ended| ended.index));
-        fault.had_effect() && spans().any(|(first, last)| first < ended && began < last)
-    };
-    let is_missed = !faults.iter().any(overlaps);
-    is_missed.then(|| UnknownKind::FaultsMissedTests.because("no fault that had an effect overlapped a test"))
+
+    // Without contacts, an overlap in time has to do.
+    for fault in faults.iter().filter(|fault| fault.had_effect()) {
+        let ended = fault.ended.map_or(u64::MAX, |ended| ended.index);
+        let mut spans =
+            executions.spans.iter().copied().chain(executions.unended().map(|(began, _)| (began, u64::MAX)));
+        if spans.any(|(first, last)| first < ended && fault.began.index < last) {
+            return None;
+        }
+    }
+    Some(UnknownKind::FaultsMissedTests.because("no fault that had an effect overlapped a test"))
 }
 
-fn met(all: &Executions, faults: &[&RecordedFault]) -> Option<Met> {
-    faults.iter().filter_map(|fault| all.contacts.met(fault)).max()
+/// The best evidence that a fault met a test: it hit a node in use, or at least overlapped the test in time.
+fn best_overlap(executions: &Executions, faults: &[&RecordedFault]) -> Option<Met> {
+    faults.iter().filter_map(|fault| executions.contacts.met(fault)).max()
 }
 
 /// What became of the executions that don't judge.
-fn load(all: &Executions) -> Option<String> {
-    let [passed, failed, unknown] = all.load;
-    let assertion =
-        all.load_assertion.as_ref().map_or(String::new(), |line| format!("; an assertion failed: {}", quoted(line)));
-    (all.has_load && passed + failed + unknown > 0)
+fn load_note(executions: &Executions) -> Option<String> {
+    let [passed, failed, unknown] = executions.load;
+    let assertion = executions
+        .load_assertion
+        .as_ref()
+        .map_or(String::new(), |line| format!("; an assertion failed: {}", quoted(line)));
+    (executions.has_load && passed + failed + unknown > 0)
         .then(|| format!("as load, {passed} passed, {failed} failed, {unknown} had no known outcome{assertion}"))
 }
 
@@ -122,32 +177,50 @@ fn latest_start(failure: &Failure, end: &Ending<'_>) -> Point {
     Point::find(OpRef::Line(started), fact)
 }
 
-fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
-    let Failure { name, node, began, ended, part, passed, .. } = failure;
-    let (test, place) = (shortened(name), end.name(*node));
-    let is_in_force = |fault: &RecordedFault| {
-        fault.began.index < ended.index
-            && fault.ended.is_none_or(|its| its.index > began.index)
+/// Whether a fault that may have done harm was in force while the test ran.
+fn is_under_fault(failure: &Failure, end: &Ending<'_>) -> bool {
+    end.ledger.faults.all().any(|fault| {
+        fault.began.index < failure.ended.index
+            && fault.ended.is_none_or(|ended| ended.index > failure.began.index)
             && fault.may_have_harmed()
-    };
-    let is_under_fault = end.ledger.faults.all().any(is_in_force);
-    let is_healed = end.ledger.service.healed.is_some_and(|healed| healed.index < began.index);
-    let has_outlasted = end.ledger.service.healed.is_some_and(|healed| healed.index < ended.index);
-    let when = match (failure.is_disturbed, is_under_fault, is_healed) {
-        (false, ..) => "without any fault",
-        (_, true, _) if failure.is_timeout() && has_outlasted => "under faults, nor after the heal",
-        (_, true, _) => "under faults",
-        (_, _, true) => "after the heal",
-        _ => "after a fault",
-    };
-    // The witness shows the faults between its first step and its last.
-    let mut points = Vec::from_iter(match passed.filter(|passed| passed.index < began.index) {
-        _ if is_under_fault => None,
-        Some(passed) => Some(Point::known(passed, place, format!("starts {test}"), "this time it passes")),
-        None if failure.is_disturbed => Some(latest_start(failure, end)),
-        None => None,
-    });
-    if let Some(first) = failure.streak.as_ref().filter(|first| first.ended.index < began.index) {
+    })
+}
+
+/// When a test failed relative to the faults, in words.
+fn describe_timing(failure: &Failure, end: &Ending<'_>) -> &'static str {
+    let follows_any_fault = failure.is_disturbed;
+    let healed = end.ledger.service.healed;
+    if !follows_any_fault {
+        "without any fault"
+    } else if is_under_fault(failure, end) {
+        let outlasted_faults = healed.is_some_and(|healed| healed.index < failure.ended.index);
+        if failure.is_timeout() && outlasted_faults { "under faults, nor after the heal" } else { "under faults" }
+    } else if healed.is_some_and(|healed| healed.index < failure.began.index) {
+        "after the heal"
+    } else {
+        "after a fault"
+    }
+}
+
+/// The lines of the history from before the failed execution that help to explain it.
+fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<Point> {
+    let mut points = Vec::new();
+
+    // A witness shows the faults between its first step and its last. If the test met none, begin earlier: at its last
+    // success, or else at the start of its node.
+    if !is_under_fault(failure, end) {
+        if let Some(passed) = failure.passed
+            && passed.index < failure.began.index
+        {
+            let what = format!("starts {}", shortened(&failure.name));
+            points.push(Point::known(passed, end.name(failure.node), what, "this time it passes"));
+        } else if failure.is_disturbed {
+            points.push(latest_start(failure, end));
+        }
+    }
+
+    // A streak of failed load may have left data behind that made this test fail.
+    if let Some(first) = failure.streak.as_ref().filter(|first| first.ended.index < failure.began.index) {
         let later = match first.count {
             ..=1 => "it was the last execution".to_owned(),
             count => format!("so did every later execution, {} in all", count - 1),
@@ -161,7 +234,20 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
             fact,
         ));
     }
+    points
+}
+
+/// Explains a failure with a sentence and the lines of the history (*points*) that show it.
+fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
+    let Failure { name, node, began, ended, part, .. } = failure;
+    let test = shortened(name);
+    let place = end.name(*node);
+    let when = describe_timing(failure, end);
+
+    let mut points = earlier_points(failure, end);
     points.push(Point::known(*began, place, format!("starts {test}"), "it has to end with code 0"));
+
+    // The last point quotes the end of the test's output.
     let message = match part {
         Part::Case(case, message) => Some(format!("{case}: {}", message.replace(['\n', '\r'], " "))),
         _ => None,
@@ -175,6 +261,9 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         ..Details::default()
     };
     points.push(Point::known(*ended, place, format!("{test} {}", failure.how()), output).with_details(details));
+
+    // The shape tells kinds of failure apart. `Rest` stands for cases beyond those kept, and `End` for a kill or
+    // timeout that the failed cases don't explain.
     let (what, shape) = match part {
         Part::Rest => (format!("more cases of the test {test}"), format!("{test}: more cases")),
         Part::Case(case, _) => (format!("{case} of the test {test}"), format!("{test}: {case}")),

@@ -1,13 +1,18 @@
-//! Acknowledgements, watches and listings describe one history of a store.
+//! Checks that the acknowledgements, watches and listings of an etcd-like store all describe one history.
+//!
+//! An [`Effect`] is a key and its new value (`None` for a delete). A [`Change`] is an effect at a revision, and its
+//! [`Sighting`] is the first reply that showed it. A [`Listing`] is a read of all keys at a revision. The *ledger* has
+//! collected these from the history, with the changes sorted by revision. The rules:
 //!
 //! - Each change was requested, not refused, and has one revision.
 //! - One revision of a key has one change.
 //! - A revision is higher than all that were acknowledged before its request; that of a listing is at least as high.
-//! - A listing has the latest known change of each key, unless a request with an unknown outcome explains the difference.
+//! - A listing has the latest known change of each key, unless a request with an unknown outcome explains the
+//!   difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::watch_streams::{delivered, shown, unreadable};
+use super::watch_streams::{change_point, count_delivered, unreadable};
 use crate::ledger::changes::{Change, Effect, LowRevision, Sighting};
 use crate::ledger::messages::Id;
 use crate::ledger::watches::Listing;
@@ -18,7 +23,11 @@ use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
 
 /// A change, and the reply that first showed it.
-type Known<'a> = (&'a Change, &'a Sighting);
+#[derive(Clone, Copy)]
+struct Known<'a> {
+    change: &'a Change,
+    sighting: &'a Sighting,
+}
 
 struct Consistent;
 
@@ -29,91 +38,142 @@ pub fn consistent() -> Box<dyn Property> {
 
 impl Property for Consistent {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (watches, mut tally) = (&end.ledger.watches, Tally::new());
+        let watches = &end.ledger.watches;
+        let mut tally = Tally::new();
         let mut by_key: BTreeMap<Id, Vec<Known<'_>>> = BTreeMap::new();
-        watches.changes.known.iter().for_each(|known| by_key.entry(known.0.effect.0).or_default().push(known));
-        for same in by_key.values().flat_map(|of| of.chunk_by(|one, other| one.0.revision == other.0.revision)) {
-            if let [one, other, ..] = *same {
-                let (first, second) = if one.1.at.index <= other.1.at.index { (one, other) } else { (other, one) };
-                tally.add(None, Rank::First, second.1.at.index, || conflict(first, second, end));
-            }
+        for known in known_changes(end) {
+            let (key, _) = known.change.effect;
+            by_key.entry(key).or_default().push(known);
         }
+
+        for changes in by_key.values() {
+            check_one_change_per_revision(changes, &mut tally, end);
+        }
+
+        // The ledger has already found the replies whose revision is too low.
         for low in &watches.changes.low {
-            tally.add(None, Rank::First, low.line, || fell(low, end));
+            tally.add(None, Rank::First, low.line, || low_revision_proof(low, end));
         }
-        let unseen = match_requests(&mut tally, end);
+
+        let unmatched = match_requests(&mut tally, end);
         for listing in &watches.listings {
-            let keys: BTreeSet<&Id> = by_key.keys().chain(listing.entries.keys()).collect();
-            let wrong = keys.into_iter().find_map(|key| {
-                let changes = by_key.get(key).map_or(&[][..], Vec::as_slice);
-                let before = &changes[..changes.partition_point(|(change, _)| change.revision <= listing.revision)];
-                let (listed, latest) = ((*key, listing.entries.get(key).copied()), before.last().copied());
-                let rivals =
-                    before.iter().rev().take_while(|(of, _)| Some(of.revision) == latest.map(|at| at.0.revision));
-                let fits = rivals.map(|(change, _)| change.effect).any(|effect| effect == listed)
-                    || latest.is_none() && listed.1.is_none()
-                    || unseen.get(&listed).is_some_and(|asked| *asked < listing.line);
-                (!fits).then_some((listed, latest))
-            });
-            if let Some((listed, latest)) = wrong {
-                tally.add(None, Rank::First, listing.line, || mislisted(listing, listed, latest, end));
-            }
+            check_listing(listing, &by_key, &unmatched, &mut tally, end);
         }
-        let exercised = delivered(end) + watches.listings.len() as u64;
+
+        let exercised = count_delivered(end) + watches.listings.len() as u64;
         Finding::of_safety(tally, exercised).or_unknown(unreadable(end).map(Unknown::checker_error))
     }
 }
 
-/// Finds a request with an unknown outcome for each change that was not acknowledged. Returns the effects of which such a request is
-/// left over, with the line of the earliest one.
+/// All changes that any reply has shown, in the order of their revisions.
+fn known_changes<'a>(end: &Ending<'a>) -> impl Iterator<Item = Known<'a>> {
+    end.ledger.watches.changes.known.iter().map(|(change, sighting)| Known { change, sighting })
+}
+
+/// Reports each revision that occurs more than once among the changes of one key.
+fn check_one_change_per_revision(changes: &[Known<'_>], tally: &mut Tally<Proof>, end: &Ending<'_>) {
+    for same in changes.chunk_by(|one, other| one.change.revision == other.change.revision) {
+        let [one, other, ..] = *same else { continue };
+        let (first, second) =
+            if one.sighting.at.index <= other.sighting.at.index { (one, other) } else { (other, one) };
+        tally.add(None, Rank::First, second.sighting.at.index, || conflict_proof(first, second, end));
+    }
+}
+
+/// Reports the first key of a listing that neither its latest change nor an `unmatched` request explains.
+fn check_listing(
+    listing: &Listing,
+    by_key: &BTreeMap<Id, Vec<Known<'_>>>,
+    unmatched: &BTreeMap<Effect, u64>,
+    tally: &mut Tally<Proof>,
+    end: &Ending<'_>,
+) {
+    let keys: BTreeSet<&Id> = by_key.keys().chain(listing.entries.keys()).collect();
+    for key in keys {
+        let value = listing.entries.get(key).copied();
+        let listed = (*key, value);
+        let changes = by_key.get(key).map_or(&[][..], Vec::as_slice);
+        let before = &changes[..changes.partition_point(|known| known.change.revision <= listing.revision)];
+        let latest = before.last().copied();
+
+        let fits_latest = match latest {
+            // Several changes at one revision are a violation already, so any of them will do here.
+            Some(latest) => before
+                .iter()
+                .rev()
+                .take_while(|known| known.change.revision == latest.change.revision)
+                .any(|known| known.change.effect == listed),
+            None => value.is_none(),
+        };
+        let is_explained = fits_latest || unmatched.get(&listed).is_some_and(|asked| *asked < listing.line);
+        if !is_explained {
+            tally.add(None, Rank::First, listing.line, || wrong_listing_proof(listing, listed, latest, end));
+            return;
+        }
+    }
+}
+
+/// Finds a request with an unknown outcome for each change that was not acknowledged. Returns the effects of which such
+/// a request is left over, with the line of the earliest one.
 fn match_requests(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<Effect, u64> {
     let changes = &end.ledger.watches.changes;
     let mut left: BTreeMap<Effect, Vec<u64>> =
         changes.attempts.iter().map(|(effect, attempts)| (*effect, attempts.undecided.clone())).collect();
-    let mut unacknowledged: Vec<Known<'_>> = changes.known.iter().filter(|(_, of)| of.acknowledged.is_none()).collect();
-    unacknowledged.sort_by_key(|(_, sighting)| sighting.at.index);
+    let mut unacknowledged = Vec::from_iter(known_changes(end).filter(|known| known.sighting.acknowledged.is_none()));
+    unacknowledged.sort_by_key(|known| known.sighting.at.index);
+
     for known in unacknowledged {
-        let (asked, line) = (left.entry(known.0.effect).or_default(), known.1.at.index);
+        let asked = left.entry(known.change.effect).or_default();
+        let line = known.sighting.at.index;
         // The latest request that fits leaves the most for listings to explain.
         match asked.partition_point(|asked| *asked < line).checked_sub(1) {
-            Some(at) => drop(asked.remove(at)),
-            None => tally.add(None, Rank::First, line, || unrequested(known, end)),
+            Some(at) => {
+                asked.remove(at);
+            }
+            None => tally.add(None, Rank::First, line, || unrequested_proof(known, end)),
         }
     }
+
     left.into_iter().filter_map(|(effect, asked)| Some((effect, *asked.first()?))).collect()
 }
 
-fn unrequested((change, sighting): Known<'_>, end: &Ending<'_>) -> Proof {
+/// Explains a change for which no request is left: its request was refused, was applied twice, or never existed.
+fn unrequested_proof(Known { change, sighting }: Known<'_>, end: &Ending<'_>) -> Proof {
     let watches = &end.ledger.watches;
-    let (name, what) = (end.name(sighting.node), watches.text(change.effect));
+    let name = end.name(sighting.node);
+    let what = watches.text(change.effect);
     let got = format!("a watcher on {name} got revision {} ({what})", change.revision);
-    let is_same = |(other, _): &Known<'_>| other.effect == change.effect && other != &change;
+
     // Only a put has a value of its own that tells which request is meant.
     let is_put = change.effect.1.is_some();
-    let twin = watches.changes.known.iter().find(is_same).filter(|_| is_put);
-    let refused = watches.changes.attempts.get(&change.effect).and_then(|of| of.refused).filter(|_| is_put);
-    let (why, cause, shape) = match (refused, twin) {
-        (Some(line), _) => {
-            let refusal = Point::find(OpRef::Line(line), "a refused change must not take effect");
-            ("that request was refused".to_owned(), Some(refusal), "refused")
-        }
-        (None, Some((other, of))) => {
-            (format!("that request has revision {}", other.revision), Some(shown(other, of, end)), "applied-twice")
-        }
-        (None, None) => ("no request can have caused it".to_owned(), None, "invented"),
+    let twin = known_changes(end).find(|other| other.change.effect == change.effect && other.change != change);
+    let refused = watches.changes.attempts.get(&change.effect).and_then(|attempts| attempts.refused);
+    let (why, cause, shape) = if is_put && let Some(line) = refused {
+        let refusal = Point::find(OpRef::Line(line), "a refused change must not take effect");
+        ("that request was refused".to_owned(), Some(refusal), "refused")
+    } else if is_put && let Some(twin) = twin {
+        let point = change_point(twin.change, twin.sighting, end);
+        (format!("that request has revision {}", twin.change.revision), Some(point), "applied-twice")
+    } else {
+        ("no request can have caused it".to_owned(), None, "invented")
     };
-    let points = cause.into_iter().chain([shown(change, sighting, end)]).collect();
+
+    let points = cause.into_iter().chain([change_point(change, sighting, end)]).collect();
     proof(format!("{got}, though {why}"), points, sighting.node, shape)
 }
 
-fn conflict(first: Known<'_>, second: Known<'_>, end: &Ending<'_>) -> Proof {
-    let said = |(change, of): Known<'_>| format!("{} on {}", end.ledger.watches.text(change.effect), end.name(of.node));
-    let sentence = format!("revision {} is {}, but {}", first.0.revision, said(first), said(second));
-    let points = vec![shown(first.0, first.1, end), shown(second.0, second.1, end)];
-    proof(sentence, points, second.1.node, "two-changes")
+/// Explains that one revision of a key has two changes.
+fn conflict_proof(first: Known<'_>, second: Known<'_>, end: &Ending<'_>) -> Proof {
+    let [one, other] = [first, second]
+        .map(|known| format!("{} on {}", end.ledger.watches.text(known.change.effect), end.name(known.sighting.node)));
+    let sentence = format!("revision {} is {one}, but {other}", first.change.revision);
+    let points =
+        vec![change_point(first.change, first.sighting, end), change_point(second.change, second.sighting, end)];
+    proof(sentence, points, second.sighting.node, "two-changes")
 }
 
-fn fell(low: &LowRevision, end: &Ending<'_>) -> Proof {
+/// Explains a reply whose revision is too low for what had been acknowledged before its request.
+fn low_revision_proof(low: &LowRevision, end: &Ending<'_>) -> Proof {
     let LowRevision { line, node, revision, earlier: (earlier, acknowledged) } = *low;
     let name = end.name(node);
     let sentence =
@@ -125,17 +185,19 @@ fn fell(low: &LowRevision, end: &Ending<'_>) -> Proof {
     proof(sentence, points, node, "revision-fell")
 }
 
-fn mislisted(listing: &Listing, listed: Effect, latest: Option<Known<'_>>, end: &Ending<'_>) -> Proof {
+/// Explains that a listing differs from the latest change of a key.
+fn wrong_listing_proof(listing: &Listing, listed: Effect, latest: Option<Known<'_>>, end: &Ending<'_>) -> Proof {
     let watches = &end.ledger.watches;
     let what = match listed {
         (key, None) => format!("no key {}", watches.values.text(key)),
         _ => watches.text(listed),
     };
-    let why = latest.map_or("no request can have caused that".to_owned(), |(change, _)| {
+    let why = latest.map_or("no request can have caused that".to_owned(), |Known { change, .. }| {
         format!("its last change was revision {} ({})", change.revision, watches.text(change.effect))
     });
     let sentence = format!("{} listed {what} at revision {}, though {why}", end.name(listing.node), listing.revision);
-    let cause = latest.map(|(change, sighting)| shown(change, sighting, end));
+
+    let cause = latest.map(|Known { change, sighting }| change_point(change, sighting, end));
     let points = cause.into_iter().chain([Point::find(OpRef::Line(listing.line), format!("it has {what}"))]).collect();
     proof(sentence, points, listing.node, "wrong-listing")
 }

@@ -1,13 +1,18 @@
-//! Watches deliver the changes of a store in one total order, without gaps (etcd's API guarantees: ordered, unique, reliable,
-//! resumable).
+//! Watches deliver the changes of a store in one total order, without gaps (etcd's API guarantees: ordered, unique,
+//! reliable, resumable).
 //!
 //! - Order: each revision that a watcher gets is higher than the one before, and not below the one that it asked for.
-//! - Completeness: a watcher skips no change that was acknowledged, or that any watcher got. In the end, watchers on correct nodes
-//!   have all of them. A watcher that is told "compacted" goes on from a later revision, which is no gap.
+//! - Completeness: a watcher skips no change that was acknowledged, or that any watcher got. In the end, watchers on
+//!   correct nodes have all of them. A watcher that is told "compacted" goes on from a later revision, which is no gap.
+//!
+//! Both are judged at the end, from the *ledger* (the facts of the history). A [`Change`] is a put or delete of a key
+//! at a revision, and its [`Sighting`] is the first reply that showed it. A [`Batch`] is one reply to a watcher, which
+//! wanted the changes from revision `from` on. The *heal* is the moment at which all faults have ended.
 
 use std::collections::BTreeSet;
 
 use crate::ledger::changes::{Change, Sighting};
+use crate::ledger::messages::Id;
 use crate::ledger::watches::{Batch, Watcher};
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
@@ -30,49 +35,71 @@ pub fn complete() -> Box<dyn Property> {
 
 impl Property for Order {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (mut tally, mut watchers) = (Tally::new(), BTreeSet::new());
+        let mut tally = Tally::new();
+        let mut reported_watchers = BTreeSet::new();
         for batch in &end.ledger.watches.batches {
-            let revisions = || batch.changes.iter().map(|change| change.revision);
-            let befores = std::iter::once(None).chain(revisions().map(Some));
-            let is_low = |(before, revision): &(Option<u64>, u64)| *revision < batch.from || Some(*revision) <= *before;
-            if let Some((before, revision)) = befores.zip(revisions()).find(is_low) {
-                // A stream that went back in time sends many old changes.
-                let rank = if watchers.insert(batch.watcher) { Rank::First } else { Rank::Consequence };
-                tally.add(None, rank, batch.line, || went_back(batch, before, revision, end));
+            if let Some((before, revision)) = first_out_of_order(batch) {
+                // Only a watcher's first mistake is new, since a stream that went back in time sends many old changes.
+                let rank = if reported_watchers.insert(batch.watcher) { Rank::First } else { Rank::Consequence };
+                tally.add(None, rank, batch.line, || out_of_order_proof(batch, before, revision, end));
             }
         }
-        Finding::of_safety(tally, delivered(end)).or_unknown(unreadable(end).map(Unknown::checker_error))
+        Finding::of_safety(tally, count_delivered(end)).or_unknown(unreadable(end).map(Unknown::checker_error))
     }
 }
 
 impl Property for Complete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (watches, mut tally, mut gaps) = (&end.ledger.watches, Tally::new(), BTreeSet::new());
+        let watches = &end.ledger.watches;
+        let mut tally = Tally::new();
+        let mut reported_revisions = BTreeSet::new();
+
         for batch in &watches.batches {
-            let place = |change: &Change| (change.revision, change.effect.0);
-            let got: BTreeSet<_> = batch.changes.iter().map(place).collect();
+            // A batch must have every known change up to its last revision.
+            let got: BTreeSet<_> = batch.changes.iter().map(revision_and_key).collect();
             let last = got.last().map_or(0, |(revision, _)| *revision);
             let due = watches.changes.since(batch.from).take_while(|(change, _)| change.revision <= last);
-            let mut missing = due.filter(|(change, _)| !got.contains(&place(change)));
+            let mut missing = due.filter(|(change, _)| !got.contains(&revision_and_key(change)));
             if let Some(first) = missing.next() {
-                // Many watchers miss the same change.
-                let rank = if gaps.insert(first.0.revision) { Rank::First } else { Rank::Consequence };
-                tally.add(None, rank, batch.line, || skipped(batch, first, missing.count(), end));
+                // Many watchers may miss the same change; only the first is a new violation.
+                let rank = if reported_revisions.insert(first.0.revision) { Rank::First } else { Rank::Consequence };
+                tally.add(None, rank, batch.line, || skip_proof(batch, first, missing.count(), end));
             }
         }
-        let mut unknown = unreadable(end).or_else(|| behind(end));
+
+        // A stream must also not stop short of the last change.
+        let mut unknown = unreadable(end).or_else(|| unproven_node(end));
         for (number, watcher) in &watches.watchers {
             let Some(owed) = overdue(watcher, end) else { continue };
             // On a busy machine, a stream that stays empty proves neither a violation nor that the property held.
             if let Some(excuse) = end.excuse() {
-                let (name, revision) = (end.name(watcher.node), owed.0.revision);
+                let name = end.name(watcher.node);
+                let revision = owed.0.revision;
                 unknown.get_or_insert(format!("watcher {number} on {name} lacks revision {revision}, but {excuse}"));
             } else {
-                tally.add(None, Rank::First, watcher.replied.index, || stuck(*number, watcher, owed, end));
+                tally.add(None, Rank::First, watcher.replied.index, || stuck_proof(*number, watcher, owed, end));
             }
         }
-        Finding::of_safety(tally, delivered(end)).or_unknown(unknown)
+        Finding::of_safety(tally, count_delivered(end)).or_unknown(unknown)
     }
+}
+
+/// Finds the first revision of a batch that is too low. Returns the revision before it, if any, and that revision.
+fn first_out_of_order(batch: &Batch) -> Option<(Option<u64>, u64)> {
+    let mut previous = None;
+    for change in &batch.changes {
+        if change.revision < batch.from || previous.is_some_and(|previous| change.revision <= previous) {
+            return Some((previous, change.revision));
+        }
+        previous = Some(change.revision);
+    }
+    None
+}
+
+/// Identifies a change without its value, which `watch-consistent` checks.
+fn revision_and_key(change: &Change) -> (u64, Id) {
+    let (key, _) = change.effect;
+    (change.revision, key)
 }
 
 /// Why nothing can be said of watches, if a reply has the wrong form.
@@ -84,63 +111,89 @@ pub(super) fn unreadable(end: &Ending<'_>) -> Option<String> {
 }
 
 /// The number of changes that watchers got.
-pub(super) fn delivered(end: &Ending<'_>) -> u64 {
+pub(super) fn count_delivered(end: &Ending<'_>) -> u64 {
     end.ledger.watches.batches.iter().map(|batch| batch.changes.len() as u64).sum()
 }
 
 /// The reply that proves a change, as a step.
-pub(super) fn shown(change: &Change, sighting: &Sighting, end: &Ending<'_>) -> Point {
+pub(super) fn change_point(change: &Change, sighting: &Sighting, end: &Ending<'_>) -> Point {
     let fact = format!("revision {} is {}", change.revision, end.ledger.watches.text(change.effect));
     Point::find(OpRef::Line(sighting.acknowledged.unwrap_or(sighting.at.index)), fact)
 }
 
-/// A change for which a watcher on a correct node has waited in vain, for half of the time to settle and after the heal.
+/// A change for which a watcher on a correct node has waited in vain, for half of the time to settle and after the
+/// heal.
 fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a Sighting)> {
-    let (healed, next) = (end.ledger.service.last_heal()?, watcher.next.filter(|_| !end.ledger.faulty(watcher.node))?);
-    let latest_ns = watcher.replied.time.checked_sub(end.settle_us?.saturating_mul(500))?;
-    let since_ns = healed.time.max(watcher.quiet_ns);
-    end.ledger.watches.changes.since(next).find(|(_, sighting)| sighting.at.time.max(since_ns) < latest_ns)
+    if end.ledger.faulty(watcher.node) {
+        return None;
+    }
+    let healed = end.ledger.service.last_heal()?;
+    let wanted_revision = watcher.next?;
+
+    // The wait begins once the faults are healed, the stream is open and empty (`quiet_ns`), and the change is known.
+    // It lasts until the watcher's latest reply.
+    let half_settle_ns = end.settle_us?.saturating_mul(500);
+    let latest_start_ns = watcher.replied.time.checked_sub(half_settle_ns)?;
+    let ready_ns = healed.time.max(watcher.quiet_ns);
+    end.ledger
+        .watches
+        .changes
+        .since(wanted_revision)
+        .find(|(_, sighting)| sighting.at.time.max(ready_ns) < latest_start_ns)
 }
 
 /// A correct node whose watchers have not shown that it has all changes from before the heal.
-fn behind(end: &Ending<'_>) -> Option<String> {
-    let (watches, healed) = (&end.ledger.watches, end.ledger.service.healed?);
+fn unproven_node(end: &Ending<'_>) -> Option<String> {
+    let watches = &end.ledger.watches;
+    let healed = end.ledger.service.healed?;
     let (last, _) = watches.changes.known.iter().rfind(|(_, sighting)| sighting.at.index < healed.index)?;
+
+    // `positions` has the line and node of each reply to a watcher, and the revision that the watcher wants next.
     let complete = watches.positions.iter().filter(|(line, _, next)| *line > healed.index && *next > last.revision);
     let served: BTreeSet<_> = complete.map(|(_, node, _)| *node).collect();
     let node = end.correct().into_iter().find(|node| !served.contains(node))?;
-    let (name, revision) = (end.name(node), last.revision);
+
+    let name = end.name(node);
+    let revision = last.revision;
     let why = end.excuse().map_or(" (--settle gives it more time)".to_owned(), |excuse| format!(", but {excuse}"));
     Some(format!("no watcher on {name} reached revision {revision} after the heal{why}"))
 }
 
-fn went_back(batch: &Batch, before: Option<u64>, revision: u64, end: &Ending<'_>) -> Proof {
+/// Explains that a watcher got `revision` though it was too low; `before` precedes it in the batch.
+fn out_of_order_proof(batch: &Batch, before: Option<u64>, revision: u64, end: &Ending<'_>) -> Proof {
     let got = format!("watcher {} got revision {revision} from {}", batch.watcher, end.name(batch.node));
     let (sentence, shape) = match before {
         Some(before) if before == revision => (format!("{got} twice"), "repeated"),
         Some(before) if before > revision => (format!("{got} after revision {before}"), "back-in-time"),
         _ => (format!("{got}, though the next one had to be at least {}", batch.from), "back-in-time"),
     };
-    let points = vec![position(batch), Point::find(OpRef::Line(batch.line), format!("revision {revision} is too old"))];
+    let points =
+        vec![position_point(batch), Point::find(OpRef::Line(batch.line), format!("revision {revision} is too old"))];
     Proof { sentence, points, nodes: vec![batch.node], messages: Vec::new(), shape, consequence_of: None }
 }
 
-fn skipped(batch: &Batch, (change, sighting): (&Change, &Sighting), more: usize, end: &Ending<'_>) -> Proof {
-    let (name, revision) = (end.name(batch.node), change.revision);
+/// Explains that a batch skipped a change, and `more` after it.
+fn skip_proof(batch: &Batch, (change, sighting): (&Change, &Sighting), more: usize, end: &Ending<'_>) -> Proof {
+    let name = end.name(batch.node);
+    let revision = change.revision;
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     let what = end.ledger.watches.text(change.effect);
     let sentence = format!("watcher {} on {name} skipped revision {revision} ({what}){more}", batch.watcher);
+
     let gap = Point::find(OpRef::Line(batch.line), format!("revision {revision} is missing"));
-    let points = vec![shown(change, sighting, end), position(batch), gap];
+    let points = vec![change_point(change, sighting, end), position_point(batch), gap];
     Proof { sentence, points, nodes: vec![batch.node], messages: Vec::new(), shape: "gap", consequence_of: None }
 }
 
-fn stuck(number: u64, watcher: &Watcher, (change, sighting): (&Change, &Sighting), end: &Ending<'_>) -> Proof {
-    let (name, what) = (end.name(watcher.node), end.ledger.watches.text(change.effect));
+/// Explains that a watcher's stream stayed empty, though a change was overdue.
+fn stuck_proof(number: u64, watcher: &Watcher, (change, sighting): (&Change, &Sighting), end: &Ending<'_>) -> Proof {
+    let name = end.name(watcher.node);
+    let what = end.ledger.watches.text(change.effect);
     let sentence = format!("watcher {number} on {name} never got revision {} ({what})", change.revision);
+
     let quiet_s = watcher.replied.time.saturating_sub(watcher.quiet_ns) as f64 / 1e9;
     let points = vec![
-        shown(change, sighting, end),
+        change_point(change, sighting, end),
         Point::find(
             OpRef::Line(watcher.replied.index),
             format!("its stream has been open and empty for {quiet_s:.1} s"),
@@ -150,6 +203,7 @@ fn stuck(number: u64, watcher: &Watcher, (change, sighting): (&Change, &Sighting
     Proof { sentence, points, nodes: vec![watcher.node], messages: Vec::new(), shape: "stuck", consequence_of: None }
 }
 
-fn position(batch: &Batch) -> Point {
+/// The line that shows which revision a batch had to start from: the watch request, or the previous batch.
+fn position_point(batch: &Batch) -> Point {
     Point::find(OpRef::Line(batch.previous), format!("it needs every revision from {} on, and no other", batch.from))
 }

@@ -1,6 +1,12 @@
 //! Explains a violation of linearizability: the few operations without a valid order, in words and as intervals.
 //!
 //! The sentence names the operation that does not fit: the value that it saw, and why that value was impossible.
+//!
+//! A [`Problem`] has the operations on one key, which is a register or a text that clients append to. Values are
+//! numbered, with 0 for the initial one. An operation's `call` and `end` are positions in the order of all calls and
+//! returns, and `call` also identifies it. Its action *needs* the value that it must find, and *makes* the value that
+//! it leaves. A *change* is any operation but a read. The *core* is a small subset of the operations that still has no
+//! valid order; a compare-and-set may be weakened to a read or a write there.
 
 use super::problem::Problem;
 use crate::ledger::registers::{Access, RegisterRequest};
@@ -16,23 +22,24 @@ use crate::text::shortened;
 use crate::verdict::Bar;
 
 /// How many characters of a text to show.
-const SHOWN: usize = 24;
+const CHARS_SHOWN: usize = 24;
 /// How many possible values to name.
-const NAMED: usize = 10;
+const VALUES_NAMED: usize = 10;
 /// How many operations of the core to show.
-const LAST: usize = 100;
+const OPERATIONS_SHOWN: usize = 100;
 
 /// A violation, and the operations that prove it.
 struct Account<'a> {
     problem: &'a Problem<'a>,
     /// The operations without a valid order.
     core: Vec<TimedOperation>,
-    /// The one that does not fit the others: the last to return.
+    /// The operation that does not fit the others: the last of the core to return.
     wrong: TimedOperation,
-    /// The write of the value that it saw, and the change that had replaced it.
+    /// The last write of the value that `wrong` saw.
     written: Option<TimedOperation>,
+    /// A change that had certainly replaced that value before `wrong` began.
     replaced: Option<TimedOperation>,
-    /// The first write of that value, if all of them began after it had returned.
+    /// The first write of that value, if all of them began after `wrong` had returned.
     written_later: Option<TimedOperation>,
     /// The values that were possible instead, in words.
     alternatives: Option<String>,
@@ -40,81 +47,94 @@ struct Account<'a> {
 
 /// The proof that a register is not linearizable, or the reason why we can't show one.
 pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String> {
+    // Cross-check the core by brute force, which returns `None` if there are too many orders to try.
     let (object, core) = core(&problem.object, &problem.operations);
-    let confirmed = has_order(&object, &core);
+    let brute_force_finds_order = has_order(&object, &core);
     let returned = core.iter().filter(|operation| operation.returned());
     let wrong = returned.max_by_key(|operation| operation.end).copied();
-    let (Some(wrong), None | Some(false)) = (wrong, confirmed) else {
+    let (Some(wrong), None | Some(false)) = (wrong, brute_force_finds_order) else {
         let key = problem.key();
         return Err(format!(
             "key {key}: the search finds no order, but brute force finds one; this is a bug in temblor"
         ));
     };
+
+    // A core of one operation does not show why its value was impossible, so look for that in the full history.
     let (written, replaced) = if core.len() == 1 { replacement(problem, &wrong) } else { (None, None) };
     let written_later = if core.len() == 1 { later_write(problem, &wrong) } else { None };
-    let alternatives = if replaced.is_none() { possible(problem, &wrong) } else { None };
+    let alternatives = if replaced.is_none() { describe_alternatives(problem, &wrong) } else { None };
     let account = Account { problem, core, wrong, written, replaced, written_later, alternatives };
+
     let mut sentence = account.sentence();
-    if let Some(fate) = account.fate() {
-        sentence += &fate;
+    if let Some(stale_or_lost) = account.stale_or_lost() {
+        sentence += &stale_or_lost;
     }
-    if confirmed.is_none() {
+    if brute_force_finds_order.is_none() {
         sentence += "; the search shows this, but there are too many orders to confirm it by trying them all";
     }
-    if account.core.len() > LAST {
-        sentence += &format!("; the proof takes {} operations, and here are the last {LAST}", account.core.len());
+    if account.core.len() > OPERATIONS_SHOWN {
+        sentence +=
+            &format!("; the proof takes {} operations, and here are the last {OPERATIONS_SHOWN}", account.core.len());
     }
+
     let mut points: Vec<Point> = account.shown().map(|operation| account.point(operation, end)).collect();
-    let others = account.core.iter().filter(|operation| operation.call != wrong.call);
-    let mut nodes: Vec<Node> = Vec::new();
-    for operation in std::iter::once(&wrong).chain(others) {
-        let node = problem.request(operation).node;
-        if !nodes.contains(&node) {
-            nodes.push(node);
-        }
-    }
     if let Some(refused) = account.refused() {
-        let (by, node) = (format!("client {}", refused.client), end.name(refused.node));
+        let by = format!("client {}", refused.client);
+        let node = end.name(refused.node);
         sentence += &format!("; {node} refused {by}'s request to write it");
         let what = format!("gets a refusal from {node}");
         points.push(Point::known(refused.answered, &by, what, "a refused write must not take effect"));
     }
-    Ok(Proof { sentence, points, nodes, messages: Vec::new(), shape: account.shape(), consequence_of: None })
+    Ok(Proof {
+        sentence,
+        points,
+        nodes: account.nodes(),
+        messages: Vec::new(),
+        shape: account.shape(),
+        consequence_of: None,
+    })
 }
 
 /// The last write of the value that an operation saw, and a later change that had certainly replaced it.
 fn replacement(problem: &Problem<'_>, seen: &TimedOperation) -> (Option<TimedOperation>, Option<TimedOperation>) {
-    let changes = || problem.operations.iter().filter(|one| !one.action.is_read());
-    let value = seen.action.needs();
-    let written = changes().rev().find(|one| value.is_some() && one.action.makes() == value && one.call < seen.end);
-    if written.is_none() && value != Some(0) {
+    let Some(value) = seen.action.needs() else { return (None, None) };
+    let written = problem.writes_of(value).rfind(|write| write.call < seen.end);
+    // Only the initial value is there without a write, and it precedes every change.
+    if written.is_none() && value != 0 {
         return (None, None);
     }
-    // The initial value was there before everything else.
-    let behind = |one: &&TimedOperation| written.is_none_or(|written| one.call > written.end);
-    let between = changes().rev().filter(|one| one.returned() && one.end < seen.call).find(behind);
-    (written.copied(), between.copied())
+
+    let replaced = problem.changes().rfind(|change| {
+        change.returned() && change.end < seen.call && written.is_none_or(|written| change.call > written.end)
+    });
+    (written.copied(), replaced.copied())
 }
 
 /// The first write of the value that an operation saw, if none began before it returned.
 fn later_write(problem: &Problem<'_>, seen: &TimedOperation) -> Option<TimedOperation> {
     let value = problem.original(seen).action.needs()?;
-    let first = problem.operations.iter().find(|one| !one.action.is_read() && one.action.makes() == Some(value))?;
+    let first = problem.writes_of(value).next()?;
     (first.call > seen.end).then_some(*first)
 }
 
 /// The values that an operation could have found instead, in words. The core can't tell, since it lacks writes.
-fn possible(problem: &Problem<'_>, wrong: &TimedOperation) -> Option<String> {
-    let wrong = problem.original(wrong);
-    let values = (problem.object == Object::Register).then(|| alternatives(&problem.operations, wrong))??;
-    let is_fine = |value: &u32| match wrong.action {
-        Action::Differs(from) => *value != from,
-        action => action.needs() == Some(*value),
-    };
-    if values.iter().any(is_fine) {
+fn describe_alternatives(problem: &Problem<'_>, wrong: &TimedOperation) -> Option<String> {
+    if problem.object != Object::Register {
         return None;
     }
-    if values.len() > NAMED {
+    let wrong = problem.original(wrong);
+    let values = alternatives(&problem.operations, wrong)?;
+
+    // The list explains nothing if it has a value that would have satisfied the operation.
+    let is_satisfiable = values.iter().any(|value| match wrong.action {
+        Action::Differs(from) => *value != from,
+        action => action.needs() == Some(*value),
+    });
+    if is_satisfiable {
+        return None;
+    }
+
+    if values.len() > VALUES_NAMED {
         return Some(format!("one of {} other values", values.len()));
     }
     let mut words = Vec::from_iter(values.into_iter().map(|value| problem.value(value)));
@@ -123,6 +143,7 @@ fn possible(problem: &Problem<'_>, wrong: &TimedOperation) -> Option<String> {
 }
 
 impl Account<'_> {
+    /// The name of this kind of violation in a verdict.
     fn shape(&self) -> &'static str {
         match (self.replaced, self.core.len()) {
             (Some(_), _) => "stale",
@@ -131,16 +152,29 @@ impl Account<'_> {
         }
     }
 
+    /// The nodes that served the core, beginning with that of the wrong operation.
+    fn nodes(&self) -> Vec<Node> {
+        let mut nodes = Vec::new();
+        for operation in std::iter::once(&self.wrong).chain(&self.core) {
+            let node = self.problem.request(operation).node;
+            if !nodes.contains(&node) {
+                nodes.push(node);
+            }
+        }
+        nodes
+    }
+
     /// The operations to show, in the order of their calls. These are the original ones, which the core may have
     /// weakened.
     fn shown(&self) -> impl Iterator<Item = &TimedOperation> {
-        let last = &self.core[self.core.len().saturating_sub(LAST)..];
+        let last = &self.core[self.core.len().saturating_sub(OPERATIONS_SHOWN)..];
         let all =
             last.iter().chain([&self.wrong]).chain(&self.written).chain(&self.replaced).chain(&self.written_later);
         let calls: Vec<u32> = all.map(|operation| operation.call).collect();
         self.problem.operations.iter().filter(move |operation| calls.contains(&operation.call))
     }
 
+    /// States what the wrong operation did, and the most specific reason that we have for why it is impossible.
     fn sentence(&self) -> String {
         let key = self.problem.key();
         let wrong = self.problem.original(&self.wrong);
@@ -154,7 +188,8 @@ impl Account<'_> {
             Action::Differs(from) => (format!("client {client} did not find {} in key {key}", value(from)), from),
             Action::Write(number) | Action::Append(number) => (format!("client {client} wrote to key {key}"), number),
         };
-        if let Some(missing) = self.missing() {
+
+        if let Some(missing) = self.missing_append() {
             return format!("{did}, but {missing}");
         }
         let began = if matches!(wrong.action, Action::Read(_)) { "the read" } else { "that" };
@@ -176,113 +211,128 @@ impl Account<'_> {
 
     /// The refused request to write the value that was read, if nothing else could have written it.
     fn refused(&self) -> Option<&RegisterRequest> {
-        let seen = self.wrong.action.needs().filter(|_| self.shape() == "unwritten")?;
-        if self.is_written(seen) {
+        let seen = self.wrong.action.needs()?;
+        if self.shape() != "unwritten" || self.is_written(seen) {
             return None;
         }
-        // Of texts there are more than those that somebody wrote.
+
+        // The core may number further texts, which no request wrote and which are not in `values`.
         let value = *self.problem.values.get(seen as usize)?;
         self.problem.register.requests.iter().find(|request| request.access == Access::Refused(value))
     }
 
-    /// What became of the write that a read missed: later reads return its value if the read was only stale, and don't if the
-    /// write is lost.
-    fn fate(&self) -> Option<String> {
+    /// What became of the write that a read missed: later reads return its value if the read was only stale, and don't
+    /// if the write is lost.
+    fn stale_or_lost(&self) -> Option<String> {
         let wrong = self.problem.original(&self.wrong);
         let (Action::Read(seen), Object::Register) = (wrong.action, &self.problem.object) else { return None };
-        let changes = || self.problem.operations.iter().filter(|one| !one.action.is_read());
-        let missed = changes().filter(|one| one.end < wrong.call).max_by_key(|one| one.call)?;
-        let makes = |value: u32| changes().filter(move |one| one.action.makes() == Some(value));
-        let value = missed.action.makes().filter(|value| makes(*value).count() == 1)?;
-        let was_there = seen == 0 || makes(seen).next().is_some();
-        if !was_there || makes(seen).any(|one| one.end > missed.call) {
-            return None;
-        }
-        // Once another change may have replaced the value, its absence proves nothing.
-        let others = changes().filter(|one| one.end > missed.call && one.call != missed.call);
-        let replaced = others.map(|one| one.call).min().unwrap_or(NEVER);
-        let later = self.problem.operations.iter().filter(|one| one.call > wrong.end && one.returned());
-        let reads = |one: &&TimedOperation| matches!(one.action, Action::Read(_));
-        let (later, shown) = (later.filter(reads), self.problem.value(value));
-        if later.clone().any(|one| one.action.needs() == Some(value)) {
+        let (missed, value) = self.missed_write(wrong, seen)?;
+        let shown = self.problem.value(value);
+
+        let mut later_reads = self.problem.operations.iter().filter(|operation| {
+            operation.call > wrong.end && operation.returned() && matches!(operation.action, Action::Read(_))
+        });
+        if later_reads.clone().any(|read| read.action.needs() == Some(value)) {
             return Some(format!("; a later read returned {shown}, so this one was stale"));
         }
-        // A concurrent read or a cas may still have found it.
-        let is_found =
-            |one: &TimedOperation| one.returned() && one.end > wrong.call && one.action.needs() == Some(value);
-        let is_lost = later.clone().any(|one| one.end < replaced) && !self.problem.operations.iter().any(is_found);
-        is_lost.then(|| format!("; no later read returned {shown} either, so that write is probably lost"))
+
+        // Once another change may have replaced the value, its absence proves nothing.
+        let others = self.problem.changes().filter(|change| change.end > missed.call && change.call != missed.call);
+        let replaced = others.map(|change| change.call).min().unwrap_or(NEVER);
+        let is_missed_again = later_reads.any(|read| read.end < replaced);
+
+        // A concurrent read or a cas may still have found the value.
+        let is_found = self.problem.operations.iter().any(|operation| {
+            operation.returned() && operation.end > wrong.call && operation.action.needs() == Some(value)
+        });
+        (is_missed_again && !is_found)
+            .then(|| format!("; no later read returned {shown} either, so that write is probably lost"))
+    }
+
+    /// The last write that returned before `read` began, and its value. `None` unless no other write has that value,
+    /// and the value `seen` by the read is certainly older.
+    fn missed_write(&self, read: &TimedOperation, seen: u32) -> Option<(&TimedOperation, u32)> {
+        let missed = self.problem.changes().filter(|change| change.end < read.call).max_by_key(|change| change.call)?;
+        let value = missed.action.makes()?;
+
+        let is_unique = self.problem.writes_of(value).count() == 1;
+        let seen_existed = seen == 0 || self.is_written(seen);
+        let seen_is_older = self.problem.writes_of(seen).all(|write| write.end <= missed.call);
+        (is_unique && seen_existed && seen_is_older).then_some((missed, value))
     }
 
     fn is_written(&self, value: u32) -> bool {
-        self.problem.operations.iter().any(|one| !one.action.is_read() && one.action.makes() == Some(value))
+        self.problem.writes_of(value).next().is_some()
     }
 
     /// An append that the text lacks, though it was acknowledged or read earlier.
-    fn missing(&self) -> Option<String> {
+    fn missing_append(&self) -> Option<String> {
         let Object::Text(texts) = &self.problem.object else { return None };
-        let read = |operation: &TimedOperation| match self.problem.original(operation).action {
-            Action::Read(text) => Some(texts[text as usize].as_slice()),
-            _ => None,
-        };
-        let holds = |text: &[u8], part: u32| memchr::memmem::find(text, &texts[part as usize]).is_some();
-        let seen = read(&self.wrong)?;
-        let before = || self.core.iter().filter(|one| one.end < self.wrong.call);
-        self.core.iter().rev().find_map(|one| {
-            let text = match one.action {
-                Action::Append(text) => text,
-                // Another write would be part of the core.
-                Action::Write(text) if self.core.len() == 2 => text,
-                _ => return None,
+        let seen = self.text_read_by(&self.wrong, texts)?;
+
+        for operation in self.core.iter().rev() {
+            let part = match operation.action {
+                Action::Append(text) => &texts[text as usize],
+                // A write counts only if it is the sole other operation. One that had replaced it would be in the core.
+                Action::Write(text) if self.core.len() == 2 => &texts[text as usize],
+                _ => continue,
             };
-            let missing =
-                || format!("client {}'s {} is missing", self.problem.request(one).client, self.problem.label(one));
-            if holds(seen, text) {
-                None
-            } else if one.end < self.wrong.call {
-                Some(format!("{}, though it was acknowledged earlier", missing()))
-            } else {
-                let reader = before().find(|other| read(other).is_some_and(|seen| holds(seen, text)))?;
-                Some(format!(
-                    "{}, though client {} had read it earlier",
-                    missing(),
-                    self.problem.request(reader).client
-                ))
+            if contains(seen, part) {
+                continue;
             }
-        })
+
+            let why = if operation.end < self.wrong.call {
+                "it was acknowledged earlier".to_owned()
+            } else if let Some(reader) = self.earlier_reader(part, texts) {
+                format!("client {reader} had read it earlier")
+            } else {
+                continue;
+            };
+            let writer = self.problem.request(operation).client;
+            return Some(format!("client {writer}'s {} is missing, though {why}", self.problem.label(operation)));
+        }
+        None
+    }
+
+    /// A client that had read a text with this part before the wrong operation began.
+    fn earlier_reader(&self, part: &[u8], texts: &[Vec<u8>]) -> Option<u32> {
+        let mut earlier = self.core.iter().filter(|operation| operation.end < self.wrong.call);
+        let read =
+            earlier.find(|operation| self.text_read_by(operation, texts).is_some_and(|text| contains(text, part)))?;
+        Some(self.problem.request(read).client)
+    }
+
+    /// The text that an operation returned, if it is a read.
+    fn text_read_by<'t>(&self, operation: &TimedOperation, texts: &'t [Vec<u8>]) -> Option<&'t [u8]> {
+        let Action::Read(text) = self.problem.original(operation).action else { return None };
+        Some(&texts[text as usize])
     }
 
     /// The client that replaced the same value, which had been there only once.
     fn rival(&self, value: u32) -> Option<u32> {
-        let replaces = |operation: &&TimedOperation| matches!(operation.action, Action::Cas(from, _) if from == value);
-        let makes = self.problem.operations.iter().filter(|one| one.action.makes() == Some(value)).count();
-        // The first value was there without being written.
-        if !replaces(&&self.wrong) || makes > usize::from(value != 0) {
+        let writes = self.problem.operations.iter().filter(|operation| operation.action.makes() == Some(value)).count();
+        // The initial value was there once without being written.
+        let occurrences = if value == 0 { writes + 1 } else { writes };
+        if !is_cas_from(&self.wrong, value) || occurrences > 1 {
             return None;
         }
-        let rival = self.core.iter().filter(|one| one.call != self.wrong.call).find(replaces)?;
+
+        let rival =
+            self.core.iter().find(|operation| operation.call != self.wrong.call && is_cas_from(operation, value))?;
         Some(self.problem.request(rival).client)
     }
 
+    /// An operation as a step of the proof, with its interval (a [`Bar`]) for the diagram.
     fn point(&self, operation: &TimedOperation, end: &Ending<'_>) -> Point {
         let request = self.problem.request(operation);
-        let (node, what) = (end.name(request.node), self.problem.label(operation));
+        let node = end.name(request.node);
+        let what = self.problem.label(operation);
         let has_answer = request.end != NEVER;
         let mut lines = vec![request.asked.index];
-        lines.extend(has_answer.then_some(request.answered.index));
-        let is_wrong = operation.call == self.wrong.call;
-        let is = |other: Option<TimedOperation>| other.is_some_and(|other| other.call == operation.call);
-        let fact = match (is_wrong, has_answer) {
-            (true, _) if self.replaced.is_some() => "no client can have written it again since".to_owned(),
-            (true, _) => self
-                .alternatives
-                .as_ref()
-                .map_or("this is impossible".to_owned(), |others| format!("only {others} was possible")),
-            _ if is(self.replaced) => "the old value is gone from here on".to_owned(),
-            _ if is(self.written_later) => "this began only after that had ended".to_owned(),
-            (_, false) => "it may or may not have taken effect".to_owned(),
-            _ => String::new(),
-        };
+        if has_answer {
+            lines.push(request.answered.index);
+        }
+
         let bar = Bar {
             client: request.client,
             node: node.to_owned(),
@@ -290,20 +340,58 @@ impl Account<'_> {
             begin_ns: request.asked.time,
             end_ns: has_answer.then_some(request.answered.time),
             lines,
-            is_wrong,
+            is_wrong: operation.call == self.wrong.call,
         };
+
         let at = if has_answer { request.answered } else { request.asked };
         let process = format!("client {}", request.client);
-        let point = Point::known(at, &process, format!("{} at {node}", self.problem.step_text(operation)), fact);
+        let point = Point::known(
+            at,
+            &process,
+            format!("{} at {node}", self.problem.step_text(operation)),
+            self.fact(operation),
+        );
         self.problem.typed(operation, point.with_bar(bar))
+    }
+
+    /// The remark beside an operation in the proof; empty if there is nothing to add.
+    fn fact(&self, operation: &TimedOperation) -> String {
+        if operation.call == self.wrong.call {
+            return match &self.alternatives {
+                _ if self.replaced.is_some() => "no client can have written it again since".to_owned(),
+                Some(others) => format!("only {others} was possible"),
+                None => "this is impossible".to_owned(),
+            };
+        }
+
+        if self.replaced.is_some_and(|change| change.call == operation.call) {
+            "the old value is gone from here on".to_owned()
+        } else if self.written_later.is_some_and(|write| write.call == operation.call) {
+            "this began only after that had ended".to_owned()
+        } else if self.problem.request(operation).end == NEVER {
+            "it may or may not have taken effect".to_owned()
+        } else {
+            String::new()
+        }
     }
 }
 
 impl Problem<'_> {
+    /// The operations that can change the value, in the order of their calls.
+    fn changes(&self) -> impl DoubleEndedIterator<Item = &TimedOperation> {
+        self.operations.iter().filter(|operation| !operation.action.is_read())
+    }
+
+    /// The changes that leave this value.
+    fn writes_of(&self, value: u32) -> impl DoubleEndedIterator<Item = &TimedOperation> {
+        self.changes().filter(move |change| change.action.makes() == Some(value))
+    }
+
     fn key(&self) -> String {
         self.registers.value(self.register.key).to_string()
     }
 
+    /// The value with this number, shortened for a sentence.
     fn value(&self, number: u32) -> String {
         let text = self.registers.value(self.values[number as usize]).to_string();
         if self.object == Object::Register { shortened(&text) } else { abridged(&text) }
@@ -311,7 +399,7 @@ impl Problem<'_> {
 
     /// The original of an operation in the core.
     fn original(&self, operation: &TimedOperation) -> &TimedOperation {
-        let at = self.operations.binary_search_by_key(&operation.call, |one| one.call);
+        let at = self.operations.binary_search_by_key(&operation.call, |operation| operation.call);
         &self.operations[at.expect("a core consists of operations of the history")]
     }
 
@@ -327,6 +415,7 @@ impl Problem<'_> {
         }
     }
 
+    /// Describes an operation as a short label for its interval.
     fn label(&self, operation: &TimedOperation) -> String {
         match self.original(operation).action {
             Action::Read(value) => format!("read {}", self.value(value)),
@@ -353,9 +442,17 @@ impl Problem<'_> {
 /// The end of a long text, where the last appends are.
 fn abridged(text: &str) -> String {
     let count = text.chars().count();
-    if count <= SHOWN {
+    if count <= CHARS_SHOWN {
         text.to_owned()
     } else {
-        text.chars().skip(count - SHOWN).fold("...".to_owned(), |a, c| a + &c.to_string())
+        "...".chars().chain(text.chars().skip(count - CHARS_SHOWN)).collect()
     }
+}
+
+fn contains(text: &[u8], part: &[u8]) -> bool {
+    memchr::memmem::find(text, part).is_some()
+}
+
+fn is_cas_from(operation: &TimedOperation, value: u32) -> bool {
+    matches!(operation.action, Action::Cas(from, _) if from == value)
 }
