@@ -1,11 +1,16 @@
-//! The analysis of a history: whether each level holds.
+//! Decides which isolation levels a history of transactions satisfies.
 //!
-//! Each rule is decided once, and not at all if that follows from another one. The strongest comes first, so that a correct history
-//! usually costs one graph. A violation is explained by the weakest rules that it breaks.
+//! A [`Level`] forbids some *direct* anomalies, such as aborted reads, and has a [`Rule`]: the kinds of dependency
+//! [`Cycles`] that it forbids, and the [`Timing`] edges (none, session or real time) that count. [`Versions`] traces
+//! each read to its write and finds the direct anomalies. An [`Account`] is an anomaly in words, and its *shape* is its
+//! name.
+//!
+//! Each rule is decided once, and not at all if that follows from another one. The strongest comes first, so that a
+//! correct history usually costs one graph. A violation is explained by the weakest rules that it breaks.
 
 use std::rc::Rc;
 
-use super::anomalies::{LOST_UPDATE, severity};
+use super::anomalies::{Anomaly, LOST_UPDATE, severity};
 use super::cycles::{Components, Effort};
 use super::graph::Graph;
 use super::levels::{Cycles, LEVELS, Level, Rule, Timing};
@@ -18,10 +23,13 @@ use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, History};
 use crate::text::shortened;
 
-/// The effort for a rule, plus [`EFFORT_PER_OP`]: if it is promised (a few seconds), if verdicts name it, and otherwise.
+/// The search budget, in edges visited, for the rule of a level that the system promises: a few seconds.
 const EFFORT_PROMISED: u64 = 300_000_000;
+/// The budget for the rule of a common level, which verdicts name even if it is not promised.
 const EFFORT_COMMON: u64 = 10_000_000;
+/// The budget for any other rule.
 const EFFORT_OTHER: u64 = 500_000;
+/// Each read or write of the history adds this much to a budget.
 const EFFORT_PER_OP: u64 = 40;
 
 /// The rules that are decided first, because each settles many others.
@@ -46,12 +54,19 @@ pub struct Analysis {
 /// What a history shows about a level.
 #[derive(Debug)]
 pub enum Status {
-    /// It holds.
+    /// The level holds.
     Holds,
-    /// It is broken: one account for each kind of anomaly, the worst first, with the number of cases.
+    /// The level is broken: one account for each kind of anomaly, the worst first, with the number of cases.
     Broken(Vec<(Rc<Account>, u64)>),
-    /// It can't be decided, for this reason.
+    /// The level can't be decided, for this reason.
     Unknown(String),
+}
+
+/// An account of `count` cases of a direct anomaly, or of the cycles that break a rule.
+struct Explained<Cause> {
+    cause: Cause,
+    account: Rc<Account>,
+    count: u64,
 }
 
 /// The rules that have been decided.
@@ -60,37 +75,53 @@ struct Decisions(Vec<(Rule, Decision)>);
 impl Analysis {
     /// Analyses a history, with more effort for the levels that are promised.
     pub fn of(history: &History, is_promised: &dyn Fn(&Level) -> bool) -> Analysis {
+        // First assume nothing where the history is ambiguous, so that every violation is certain.
         let versions = Versions::of(history, Reading::Cautious);
         let mut levels = statuses(&versions, is_promised);
-        let doubts: Vec<Option<String>> = LEVELS.iter().map(|level| open_fact(&versions, level)).collect();
+        let doubts: Vec<Option<String>> = LEVELS.iter().map(|level| ambiguity(&versions, level)).collect();
         drop(versions);
+
+        // A level that depends on an ambiguity must also hold under the likeliest interpretation.
         if levels.iter().zip(&doubts).any(|(status, doubt)| matches!(status, Status::Holds) && doubt.is_some()) {
             let likeliest = statuses(&Versions::of(history, Reading::Likeliest), is_promised);
             for ((status, likeliest), doubt) in levels.iter_mut().zip(likeliest).zip(doubts) {
-                if let (Status::Holds, Some(doubt), false) = (&status, doubt, matches!(likeliest, Status::Holds)) {
+                if let Some(doubt) = doubt
+                    && matches!(status, Status::Holds)
+                    && !matches!(likeliest, Status::Holds)
+                {
                     *status = Status::Unknown(doubt);
                 }
             }
         }
+
+        // If a part of the history was not understood, violations stand, but no level is known to hold.
         if let Some(why) = not_understood(history) {
-            let unbroken = levels.iter_mut().filter(|status| !matches!(status, Status::Broken(_)));
-            unbroken.for_each(|status| *status = Status::Unknown(why.clone()));
+            for status in levels.iter_mut().filter(|status| !matches!(status, Status::Broken(_))) {
+                *status = Status::Unknown(why.clone());
+            }
         }
-        let returns_a_write = |access: Access| match access {
-            Access::Write(_) | Access::Prefix(0) => false,
-            Access::Read(value) => value != Scalar::NULL && Some(value) != history.initially,
-            Access::Prefix(_) | Access::Divergent(_) => true,
-        };
-        Analysis { levels, exercised: history.ops.iter().filter(|op| returns_a_write(op.access)).count() as u64 }
+
+        let exercised = history.ops.iter().filter(|op| reads_written_value(op.access, history)).count() as u64;
+        Analysis { levels, exercised }
+    }
+}
+
+/// Whether an access is a read of anything but the initial state. `Prefix(n)` and `Divergent` are reads of lists.
+fn reads_written_value(access: Access, history: &History) -> bool {
+    match access {
+        Access::Write(_) | Access::Prefix(0) => false,
+        Access::Read(value) => value != Scalar::NULL && Some(value) != history.initially,
+        Access::Prefix(_) | Access::Divergent(_) => true,
     }
 }
 
 /// What the history does not say, though a level depends on it.
-fn open_fact(versions: &Versions<'_>, level: &Level) -> Option<String> {
+fn ambiguity(versions: &Versions<'_>, level: &Level) -> Option<String> {
     let history = versions.history;
     let text = |scalar| shortened(&history.scalars.text(scalar));
     if let Some((key, value)) = versions.repeated {
-        let (key, value) = (text(history.keys[key as usize].name), text(value));
+        let key = text(history.keys[key as usize].name);
+        let value = text(value);
         return Some(format!("key {key} got the value {value} more than once, so it is not known which one was read"));
     }
     (level.rule.timing == Timing::RealTime && history.is_untimed)
@@ -106,39 +137,58 @@ fn not_understood(history: &History) -> Option<String> {
     Some(format!("key {} is used both as a list and as a register", shortened(&history.scalars.text(key.name))))
 }
 
+/// The status of each of [`LEVELS`], under one interpretation of the history.
 fn statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Vec<Status> {
-    let decisions = Decisions::of(versions, is_promised);
-    let anomalies = versions.anomalies.0.iter();
-    let anomalies: Vec<_> = anomalies
-        .map(|(anomaly, count)| (*anomaly, Rc::new(witness::of_anomaly(versions, *anomaly)), *count))
-        .collect();
+    let decisions = Decisions::decide_all(versions, is_promised);
+    let anomalies = Vec::from_iter(versions.anomalies.0.iter().map(|&(cause, count)| Explained {
+        cause,
+        account: Rc::new(witness::of_anomaly(versions, cause)),
+        count,
+    }));
     let cycles = decisions.accounts(versions);
-    let status = |level: &Level| {
-        let direct = anomalies.iter().filter(|(anomaly, ..)| anomaly.breaks(level));
-        let direct = direct.map(|(_, account, count)| (Rc::clone(account), *count));
-        let cyclic = cycles.iter().filter(|(rule, ..)| level.rule.implies(*rule));
-        let mut found: Vec<_> = direct.chain(cyclic.map(|(_, account, count)| (Rc::clone(account), *count))).collect();
-        found.sort_by_key(|(account, _)| (severity(account.shape), account.size()));
-        found.dedup_by(|(longer, count), (kept, most)| {
-            // A lost update is a cycle too.
-            let is_same = longer.shape == kept.shape || kept.shape == LOST_UPDATE && longer.involves_the_same(kept);
-            *most = if is_same { *count.max(most) } else { *most };
-            is_same
-        });
-        match (found.is_empty(), decisions.holds(level.rule)) {
-            (false, _) => Status::Broken(found),
-            (true, true) => Status::Holds,
-            (true, false) => Status::Unknown(
+
+    let mut statuses = Vec::new();
+    for level in LEVELS.iter() {
+        let found = violations(level, &anomalies, &cycles);
+        statuses.push(if !found.is_empty() {
+            Status::Broken(found)
+        } else if decisions.holds(level.rule) {
+            Status::Holds
+        } else {
+            Status::Unknown(
                 "no read shows the order of some writes, and the search found neither a valid order nor a violation"
                     .to_owned(),
-            ),
+            )
+        });
+    }
+    statuses
+}
+
+/// The smallest account of each kind of anomaly that breaks a level, the worst kind first, with the number of cases.
+fn violations(level: &Level, anomalies: &[Explained<Anomaly>], cycles: &[Explained<Rule>]) -> Vec<(Rc<Account>, u64)> {
+    let mut found = Vec::new();
+    for anomaly in anomalies.iter().filter(|anomaly| anomaly.cause.breaks(level)) {
+        found.push((Rc::clone(&anomaly.account), anomaly.count));
+    }
+    for cycle in cycles.iter().filter(|cycle| level.rule.implies(cycle.cause)) {
+        found.push((Rc::clone(&cycle.account), cycle.count));
+    }
+
+    found.sort_by_key(|(account, _)| (severity(account.shape), account.size()));
+    found.dedup_by(|(longer, count), (kept, kept_count)| {
+        // A lost update is found twice: directly, and as a cycle of the same transactions.
+        let is_same = longer.shape == kept.shape || (kept.shape == LOST_UPDATE && longer.involves_the_same(kept));
+        if is_same {
+            *kept_count = (*kept_count).max(*count);
         }
-    };
-    LEVELS.iter().map(status).collect()
+        is_same
+    });
+    found
 }
 
 impl Decisions {
-    fn of(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Decisions {
+    /// Decides each rule, unless a stronger one holds or a weaker one is broken.
+    fn decide_all(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Decisions {
         let mut decisions = Decisions(Vec::new());
         let first = FIRST.into_iter().map(|(cycles, timing)| Rule { cycles, timing });
         for rule in first.chain(LEVELS.iter().map(|level| level.rule)) {
@@ -146,19 +196,14 @@ impl Decisions {
             if is_tried || decisions.holds(rule) || decisions.broken().any(|(weaker, _)| rule.implies(weaker)) {
                 continue;
             }
-            let is_unbroken = |level: &&Level| !versions.anomalies.0.iter().any(|(anomaly, _)| anomaly.breaks(level));
-            let levels = || LEVELS.iter().filter(|level| level.rule == rule).filter(is_unbroken);
-            let effort = match (levels().any(is_promised), levels().any(|level| level.is_common)) {
-                (true, _) => EFFORT_PROMISED,
-                (_, true) => EFFORT_COMMON,
-                _ => EFFORT_OTHER,
-            };
-            let effort = Effort(effort + EFFORT_PER_OP * versions.history.ops.len() as u64);
+
+            let effort = effort_for(rule, versions, is_promised);
             decisions.0.push((rule, decide(versions, rule, effort)));
         }
         decisions
     }
 
+    /// Whether this rule or a stronger one is known to hold.
     fn holds(&self, rule: Rule) -> bool {
         self.0.iter().any(|(stronger, decision)| matches!(decision, Decision::Holds) && stronger.implies(rule))
     }
@@ -170,19 +215,51 @@ impl Decisions {
         })
     }
 
-    /// The cycles of the weakest broken rules. A stronger rule may have come across a shorter one of the same kind.
-    fn accounts(&self, versions: &Versions<'_>) -> Vec<(Rule, Rc<Account>, u64)> {
-        let is_weakest = |rule: Rule| !self.broken().any(|(other, _)| other != rule && rule.implies(other));
-        let shown = self.broken().filter(|(rule, found)| is_weakest(*rule) || found.grounds.evidence.is_empty());
-        let account = |(rule, found)| (rule, Rc::new(witness::of_cycle(versions, rule, found)), found.count);
-        let mut accounts: Vec<_> = shown.map(account).collect();
-        let weakest = accounts.iter().filter(|(rule, ..)| is_weakest(*rule));
-        let shapes: Vec<&str> = weakest.map(|(_, account, _)| account.shape).collect();
-        accounts.retain(|(_, account, _)| shapes.contains(&account.shape));
-        accounts
+    /// Whether no weaker rule than this one is known to be broken.
+    fn is_weakest_broken(&self, rule: Rule) -> bool {
+        !self.broken().any(|(other, _)| other != rule && rule.implies(other))
+    }
+
+    /// Explains the cycles of the weakest broken rules. A stronger rule may have come across a shorter cycle of the
+    /// same kind, so that is included too, unless its proof needs further cycles as evidence.
+    fn accounts(&self, versions: &Versions<'_>) -> Vec<Explained<Rule>> {
+        let mut cycles = Vec::new();
+        let mut weakest_shapes = Vec::new();
+        for (rule, refutation) in self.broken() {
+            let is_weakest = self.is_weakest_broken(rule);
+            if !is_weakest && !refutation.grounds.evidence.is_empty() {
+                continue;
+            }
+
+            let account = Rc::new(witness::of_cycle(versions, rule, refutation));
+            if is_weakest {
+                weakest_shapes.push(account.shape);
+            }
+            cycles.push(Explained { cause: rule, account, count: refutation.count });
+        }
+
+        cycles.retain(|cycle| weakest_shapes.contains(&cycle.account.shape));
+        cycles
     }
 }
 
+/// The search budget for a rule. Levels that a direct anomaly has already broken don't raise it.
+fn effort_for(rule: Rule, versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Effort {
+    let mut undecided = LEVELS
+        .iter()
+        .filter(|level| level.rule == rule && !versions.anomalies.0.iter().any(|(anomaly, _)| anomaly.breaks(level)));
+    let base = if undecided.clone().any(is_promised) {
+        EFFORT_PROMISED
+    } else if undecided.any(|level| level.is_common) {
+        EFFORT_COMMON
+    } else {
+        EFFORT_OTHER
+    };
+    Effort(base + EFFORT_PER_OP * versions.history.ops.len() as u64)
+}
+
+/// Decides one rule: first on the dependencies that are certain, then, if need be, by searching for an order of the
+/// writes.
 fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
     let graph = Graph::of(versions, rule);
     let components = Components::of(&graph);
@@ -191,16 +268,21 @@ fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
         let cycle = components.shortest_cycle(&graph, Effort(EFFORT_COMMON));
         return Decision::Broken(Refutation { cycle, grounds: Grounds::default(), count: components.cyclic });
     }
+
+    // A key is *open* if the reads don't fix the order of its writes.
     let order = || Order::new(versions, &graph, components.order, effort);
-    let open_keys = || versions.history.keys.iter().zip(&versions.is_open).filter(|(_, is)| **is).map(|(key, _)| key);
+    let mut open_keys =
+        versions.history.keys.iter().zip(&versions.is_open).filter(|(_, is_open)| **is_open).map(|(key, _)| key);
     match rule.cycles {
         // Without rw edges, any topological order gives the writes a valid order.
         Cycles::Writes | Cycles::Flow => Decision::Holds,
+        // These forbid a transaction to miss a write of one that it has seen.
         Cycles::Vanishing | Cycles::Fractured | Cycles::Causal | Cycles::Single => {
             visibility::decide(&mut order(), rule)
         }
-        // Nobody has read the appends whose order is open, so that order only matters if it must keep writers apart.
-        _ if open_keys().any(|key| key.is_written || rule.cycles == Cycles::Nonadjacent) => search(&mut order()),
+        // An open register (`is_written`) needs a search. Nobody has read the appends whose order is open, so that
+        // order only matters to snapshot isolation (`Nonadjacent`), which must keep writers apart.
+        _ if open_keys.any(|key| key.is_written || rule.cycles == Cycles::Nonadjacent) => search(&mut order()),
         _ => Decision::Holds,
     }
 }

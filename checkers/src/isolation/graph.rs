@@ -1,10 +1,19 @@
-//! The graph of the dependencies that are certain, in a form in which a rule forbids every cycle.
+//! Builds the graph of the certain dependencies between transactions, in a form in which every cycle breaks a given
+//! isolation [`Rule`].
 //!
-//! A transaction is one vertex, or two if it may read from an earlier snapshot: its start and its commit. An rw edge leads from a
-//! start to a commit and all others from a commit, so no cycle has two rw in a row (Cerone and Gotsman 2016).
+//! A transaction is one vertex, or two if it may read from an earlier snapshot: its start and its commit. An rw edge
+//! leads from a start to a commit and all others from a commit, so no cycle has two rw in a row (Cerone and Gotsman
+//! 2016).
 //!
-//! Helper vertices keep the graph linear in the history. One after each transaction stands for "this and all earlier ones have
-//! returned", and one for a version with many readers stands for all of them.
+//! Helper vertices keep the graph linear in the history. One after each transaction stands for "this and all earlier
+//! ones have returned", and one for a version with many readers stands for all of them.
+//!
+//! Transactions are numbered in the order in which they ended, and their reads and writes (*micro-operations*) in one
+//! sequence. A *version* is a committed write or a key's initial state. [`Versions`] gives the *base* of a
+//! micro-operation: the version that a read returned, or that a write follows.
+//!
+//! A rule's [`Cycles`] selects the edges: ww only (`Writes`), also wr (all others), and also rw (see [`counts_rw`]).
+//! `Nonadjacent` is snapshot isolation, and `Prefix` is the same without its ban on concurrent writes to a key.
 
 use super::groups::Groups;
 use super::levels::{Cycles, Rule, Timing};
@@ -66,7 +75,7 @@ pub struct Layout {
 
 /// A graph.
 pub struct Graph {
-    /// Its vertices.
+    /// How transactions map to vertices.
     pub layout: Layout,
     /// By vertex: the edges that lead to it.
     pub links: Groups<Link>,
@@ -74,7 +83,8 @@ pub struct Graph {
     pub readers: Groups<u32>,
 }
 
-/// A graph in the making.
+/// A graph in the making. Vertices are built strictly in order: `link` adds an edge into the current vertex, and
+/// `close_vertex` moves on to the next.
 struct Builder<'a> {
     versions: &'a Versions<'a>,
     graph: Graph,
@@ -82,8 +92,9 @@ struct Builder<'a> {
     to_start: Vec<Link>,
     /// By client: its last transaction that counts.
     last_of_client: NumberMap<u32>,
-    /// The versions that have a helper vertex, in the order of those, and the vertex of each.
+    /// The versions that have a helper vertex, in the order of those vertices.
     helped: Vec<u32>,
+    /// By version: its helper vertex.
     helpers: NumberMap<u32>,
     /// By version with many readers: the first of them that overwrote it.
     updaters: NumberMap<u32>,
@@ -95,7 +106,7 @@ impl Layout {
         transaction * self.width
     }
 
-    /// The vertex at which it reads.
+    /// The vertex at which a transaction reads.
     pub fn start(self, transaction: u32) -> u32 {
         self.commit(transaction) + u32::from(self.has_snapshots())
     }
@@ -119,91 +130,143 @@ impl Layout {
         }
     }
 
+    /// The vertex that stands for "this transaction and all earlier ones have returned".
     fn helper(self, transaction: u32) -> u32 {
         self.start(transaction) + 1
     }
 
+    /// Whether a transaction's start is a vertex of its own.
     fn has_snapshots(self) -> bool {
         matches!(self.rule.cycles, Cycles::Prefix | Cycles::Nonadjacent)
     }
 }
 
 impl Graph {
-    /// The graph for a rule. For rules that depend on what a transaction has seen, it has only the edges that they share with
-    /// weaker ones.
+    /// The graph for a rule. For rules that depend on what a transaction has seen, it has only the edges that they
+    /// share with weaker ones.
     pub fn of(versions: &Versions<'_>, rule: Rule) -> Graph {
         let history = versions.history;
         let mut layout = Layout { rule, width: 1, transactions: history.transactions.len() as u32 };
-        layout.width += u32::from(layout.has_snapshots()) + u32::from(rule.timing != Timing::Free);
-        let counts = |read: u32| match rule.cycles {
-            Cycles::Prefix | Cycles::Nonadjacent | Cycles::Any => true,
-            Cycles::Cursor | Cycles::Single => versions.is_cursor(read),
-            _ => false,
-        };
-        let reads = (0..history.ops.len() as u32).filter(|op| !history.op(*op).is_write() && counts(*op));
+        if layout.has_snapshots() {
+            layout.width += 1;
+        }
+        if rule.timing != Timing::Free {
+            layout.width += 1;
+        }
+
+        let reads =
+            (0..history.ops.len() as u32).filter(|op| !history.op(*op).is_write() && counts_rw(rule, versions, *op));
         let readers = Groups::sorted(versions.len(), reads.filter_map(|read| Some((versions.base(read)?, read))));
-        let graph = Graph { layout, links: Groups::new(), readers };
-        let (to_start, last_of_client, helpers, updaters) = Default::default();
-        let mut builder = Builder { versions, graph, to_start, last_of_client, helped: Vec::new(), helpers, updaters };
-        (0..layout.transactions).for_each(|transaction| builder.add(transaction));
+
+        let mut builder = Builder {
+            versions,
+            graph: Graph { layout, links: Groups::new(), readers },
+            to_start: Vec::new(),
+            last_of_client: NumberMap::default(),
+            helped: Vec::new(),
+            helpers: NumberMap::default(),
+            updaters: NumberMap::default(),
+        };
+        for transaction in 0..layout.transactions {
+            builder.add_transaction(transaction);
+        }
+
+        // The helpers of versions come after the vertices of all transactions.
         for version in std::mem::take(&mut builder.helped) {
             builder.link_readers(version, NONE);
-            builder.graph.links.close();
+            builder.close_vertex();
         }
         builder.graph
     }
 }
 
+/// Whether a rule counts the rw edges of a read. A *cursor* read is one whose transaction goes on to write the key.
+#[inline]
+fn counts_rw(rule: Rule, versions: &Versions<'_>, read: u32) -> bool {
+    match rule.cycles {
+        Cycles::Prefix | Cycles::Nonadjacent | Cycles::Any => true,
+        Cycles::Cursor | Cycles::Single => versions.is_cursor(read),
+        _ => false,
+    }
+}
+
 impl Builder<'_> {
     /// Adds the vertices of a transaction.
-    fn add(&mut self, transaction: u32) {
-        let (versions, layout) = (self.versions, self.graph.layout);
+    fn add_transaction(&mut self, transaction: u32) {
+        let versions = self.versions;
+        let layout = self.graph.layout;
         let Rule { cycles, timing } = layout.rule;
+
+        // The commit vertex comes first. The edges into the start wait in `to_start`.
         let mut to_start = std::mem::take(&mut self.to_start);
         for op in versions.history.ops_of(transaction) {
             let Some(base) = versions.base(op) else { continue };
-            let writer = versions.writer(base).filter(|writer| *writer != transaction);
-            let link =
-                |dependency| writer.map(|writer| Link { from: layout.commit(writer), dependency: Some(dependency) });
-            if !versions.history.op(op).is_write() {
-                to_start.extend(link(Dependency::Wr).filter(|_| cycles != Cycles::Writes));
-                continue;
+            let is_write = versions.history.op(op).is_write();
+            if is_write {
+                self.link_rw(base, transaction);
             }
-            self.miss(base, transaction);
-            match link(Dependency::Ww) {
-                Some(link) if cycles == Cycles::Prefix => self.graph.links.push(link),
-                link => to_start.extend(link),
+
+            let Some(writer) = versions.writer(base).filter(|writer| *writer != transaction) else { continue };
+            let from = layout.commit(writer);
+            if is_write && cycles == Cycles::Prefix {
+                self.link(from, Some(Dependency::Ww));
+            } else if is_write {
+                to_start.push(Link { from, dependency: Some(Dependency::Ww) });
+            } else if cycles != Cycles::Writes {
+                to_start.push(Link { from, dependency: Some(Dependency::Wr) });
             }
         }
+
+        // Without snapshots, the start is the same vertex as the commit.
         if layout.has_snapshots() {
             self.link(layout.start(transaction), None);
-            self.graph.links.close();
+            self.close_vertex();
         }
-        to_start.drain(..).for_each(|link| self.graph.links.push(link));
+        for link in to_start.drain(..) {
+            self.graph.links.push(link);
+        }
         self.to_start = to_start;
+
         if timing != Timing::Free {
             self.link_in_time(transaction);
         }
-        self.graph.links.close();
+        self.close_vertex();
     }
 
-    /// Ends the start of a transaction with its order in time, and begins its helper.
+    /// Adds the session or real-time edge into a transaction's start, closes that vertex, and adds the edges into its
+    /// helper.
     fn link_in_time(&mut self, number: u32) {
-        let (transaction, layout) = (self.versions.history.transaction(number), self.graph.layout);
-        let (is_session, has_returned) = (layout.rule.timing == Timing::Session, transaction.outcome == Kind::Ok);
+        let transaction = self.versions.history.transaction(number);
+        let layout = self.graph.layout;
+        let is_session = layout.rule.timing == Timing::Session;
+        let has_returned = transaction.outcome == Kind::Ok;
         let is_untimed = transaction.sent_after == NONE;
         let needs_clients = is_session || self.versions.history.is_untimed;
-        let of_client = needs_clients.then(|| self.last_of_client.insert(transaction.client, number)).flatten();
-        let follows = match (is_session, is_untimed, self.versions.reading) {
-            (true, ..) | (_, true, Reading::Cautious) => of_client,
-            (_, true, Reading::Likeliest) => number.checked_sub(1),
-            (_, false, _) => transaction.sent_after.checked_sub(1),
+        let previous_of_client =
+            if needs_clients { self.last_of_client.insert(transaction.client, number) } else { None };
+
+        // Find the last transaction that had ended when this one was sent; `sent_after` counts those. If the history
+        // lacks the invocation, only the client's own order is certain.
+        let predecessor = if is_session {
+            previous_of_client
+        } else if is_untimed {
+            match self.versions.reading {
+                Reading::Cautious => previous_of_client,
+                Reading::Likeliest => number.checked_sub(1),
+            }
+        } else {
+            transaction.sent_after.checked_sub(1)
         };
-        if let Some(earlier) = follows.filter(|_| self.versions.is_committed(number)) {
+        if let Some(earlier) = predecessor
+            && self.versions.is_committed(number)
+        {
             self.link(layout.helper(earlier), None);
         }
-        self.graph.links.close();
-        if let Some(earlier) = if is_session { of_client } else { number.checked_sub(1) } {
+        self.close_vertex();
+
+        // Helpers form a chain. A transaction joins it only if it was acknowledged; otherwise it may take effect later.
+        let previous_in_chain = if is_session { previous_of_client } else { number.checked_sub(1) };
+        if let Some(earlier) = previous_in_chain {
             self.link(layout.helper(earlier), None);
         }
         if has_returned {
@@ -212,21 +275,26 @@ impl Builder<'_> {
     }
 
     /// Adds the rw edges from the readers of a version to a transaction that overwrites it.
-    fn miss(&mut self, version: u32, writer: u32) {
-        let (history, layout) = (self.versions.history, self.graph.layout);
+    fn link_rw(&mut self, version: u32, writer: u32) {
+        let history = self.versions.history;
+        let layout = self.graph.layout;
         let readers = self.graph.readers.get(version);
         if readers.len() <= FEW_READERS {
             return self.link_readers(version, writer);
         }
-        // Through the helper, a writer that is one of the readers would come before itself.
-        let is_reader = || readers.binary_search_by_key(&writer, |read| history.op(*read).transaction).is_ok();
-        if !layout.has_snapshots() && is_reader() {
+
+        // A writer that is one of the readers gets direct edges, because through the helper it would come before
+        // itself.
+        if !layout.has_snapshots()
+            && readers.binary_search_by_key(&writer, |read| history.op(*read).transaction).is_ok()
+        {
             return match *self.updaters.entry(version).or_insert(writer) {
                 first if first == writer => self.link_readers(version, writer),
-                // These two already form a cycle.
+                // Two readers that both overwrite the version form a cycle, so one edge is enough.
                 first => self.link(layout.start(first), Some(Dependency::Rw)),
             };
         }
+
         let helper = *self.helpers.entry(version).or_insert_with(|| {
             self.helped.push(version);
             layout.commit(layout.transactions) + self.helped.len() as u32 - 1
@@ -234,6 +302,7 @@ impl Builder<'_> {
         self.link(helper, None);
     }
 
+    /// Adds an rw edge into the current vertex from each transaction that read a version, other than `except`.
     fn link_readers(&mut self, version: u32, except: u32) {
         let Graph { layout, links, readers } = &mut self.graph;
         let readers = readers.get(version).iter().map(|read| self.versions.history.op(*read).transaction);
@@ -244,5 +313,10 @@ impl Builder<'_> {
 
     fn link(&mut self, from: u32, dependency: Option<Dependency>) {
         self.graph.links.push(Link { from, dependency });
+    }
+
+    #[inline]
+    fn close_vertex(&mut self) {
+        self.graph.links.close();
     }
 }

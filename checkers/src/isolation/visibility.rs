@@ -1,8 +1,19 @@
-//! The rules that forbid a transaction to miss a write of one that it has seen. They differ in what counts as seen.
-//! With sessions, that includes the earlier transactions of its client.
+//! Decides the isolation rules that forbid a transaction to miss a write of one that it has seen. They differ in what
+//! counts as seen:
+//! - `Vanishing`: the writers that its earlier reads returned;
+//! - `Fractured`: the writers that any of its reads returned;
+//! - `Causal`: all transactions with a path of wr edges to it;
+//! - `Single`: all transactions with a path of wr and ww edges to it.
 //!
-//! If a transaction reads one version of a key and has seen the writer of another one, that other one must come first (Biswas and
-//! Enea 2019). The sweep adds these edges where the order disagrees with them; a cycle is a violation.
+//! With sessions, the earlier transactions of its client count too.
+//!
+//! If a transaction reads one version of a key and has seen the writer of another one, that other one must come first
+//! (Biswas and Enea 2019). The sweep adds these edges where the order disagrees with them; a cycle is a violation.
+//!
+//! An [`Order`] is a topological order of the transactions, which proposes an order of each key's *versions* (its
+//! committed writes). A *sweep* visits the transactions in that order: `next` returns the current one, and `pass` moves
+//! on. An added edge may reorder them, which moves the sweep back. [`Grounds`] are the guesses and cycles that such an
+//! edge rests on. Reads, writes and versions are identified by their numbers in the history.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +28,7 @@ use crate::ledger::transactions::NONE;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct StaleRead {
     key: u32,
-    /// The position at which it was overwritten.
+    /// The position in the order at which the version was overwritten.
     since: u32,
     read: u32,
     version: u32,
@@ -32,17 +43,20 @@ struct Miss {
     grounds: Grounds,
 }
 
-/// Decides one of these rules.
+/// Decides whether one of the visibility rules holds.
 pub fn decide(order: &mut Order<'_>, rule: Rule) -> Decision {
     let decision = sweep(order, rule);
-    if !matches!(decision, Decision::Holds) || rule.cycles != Cycles::Single || !order.versions.is_open.contains(&true)
-    {
+
+    // A key is open if the reads don't fix the order of its writes.
+    let depends_on_write_order = rule.cycles == Cycles::Single && order.versions.is_open.contains(&true);
+    if !matches!(decision, Decision::Holds) || !depends_on_write_order {
         return decision;
     }
     order_all_writes(order, rule).err().unwrap_or(Decision::Holds)
 }
 
-/// Here a writer sees those that it overwrites, so the rule only holds once all writes have an order. Each is a guess at first.
+/// Searches for an order of all writes that satisfies `Single`. There a writer sees those that it overwrites, so the
+/// rule only holds once all writes have an order. Each pair's order is a guess at first.
 fn order_all_writes(order: &mut Order<'_>, rule: Rule) -> Result<(), Decision> {
     loop {
         let assumptions = order.next_number();
@@ -51,17 +65,25 @@ fn order_all_writes(order: &mut Order<'_>, rule: Rule) -> Result<(), Decision> {
             if order.effort.is_spent() {
                 return Err(Decision::Unknown);
             }
+
+            // First fix the order of two writes, if this transaction overwrites a version that others have yet to read,
+            // or one that no edge puts before it.
             if let Some((earlier, later)) = misplaced(order, transaction).or_else(|| unordered(order, transaction)) {
                 settle(order, earlier, later)?;
                 continue;
             }
-            match miss(order, transaction, rule).map(|miss| put_first(order, miss)) {
-                Some(Ok(())) => {}
-                Some(Err(found)) => backtrack(order, found)?,
-                None => order.pass(transaction),
+
+            let Some(miss) = find_miss(order, transaction, rule) else {
+                order.pass(transaction);
+                continue;
+            };
+            if let Err(refutation) = put_first(order, miss) {
+                backtrack(order, refutation)?;
             }
         }
-        // A guess that is taken back may take edges with it that the sweep has passed.
+
+        // Repeat until a sweep assumes nothing new, because a retracted guess may take edges with it that the sweep has
+        // passed.
         if order.next_number() == assumptions {
             return Ok(());
         }
@@ -73,38 +95,45 @@ fn unordered(order: &Order<'_>, transaction: u32) -> Option<(u32, u32)> {
     let versions = order.versions;
     versions.written_by(transaction).find_map(|later| {
         let key = versions.history.op(later).key;
+        if !versions.is_open[key as usize] {
+            return None;
+        }
         let earlier = order.current(key);
-        let writer = versions.writer(earlier).filter(|_| versions.is_open[key as usize])?;
+        let writer = versions.writer(earlier)?;
         (writer != transaction && !order.overwrites(writer, transaction)).then_some((earlier, later))
     })
 }
 
+/// Repairs every miss that reordering writes can repair. The others are violations, of which the shortest is kept.
 fn sweep(order: &mut Order<'_>, rule: Rule) -> Decision {
-    let (mut shortest, mut guilty): (Option<Refutation>, _) = (None, BTreeSet::new());
+    let mut shortest: Option<Refutation> = None;
+    let mut violators = BTreeSet::new();
+
     order.rewind(0);
     while let Some(transaction) = order.next() {
         if order.effort.is_spent() {
             break;
         }
-        match miss(order, transaction, rule).map(|miss| put_first(order, miss)) {
-            Some(Ok(())) => continue,
-            Some(Err(found)) => {
-                guilty.insert(transaction);
-                shortest = shortest.filter(|shortest| shortest.cycle.len() <= found.cycle.len()).or(Some(found));
+        if let Some(miss) = find_miss(order, transaction, rule) {
+            // After a repair, the order has changed, so look at the current transaction anew.
+            let Err(found) = put_first(order, miss) else { continue };
+            violators.insert(transaction);
+            if shortest.as_ref().is_none_or(|shortest| found.cycle.len() < shortest.cycle.len()) {
+                shortest = Some(found);
             }
-            None => {}
         }
         order.pass(transaction);
     }
+
     match shortest {
-        Some(shortest) => Decision::Broken(Refutation { count: guilty.len() as u64, ..shortest }),
+        Some(shortest) => Decision::Broken(Refutation { count: violators.len() as u64, ..shortest }),
         None if order.next().is_some() => Decision::Unknown,
         None => Decision::Holds,
     }
 }
 
 /// The nearest write that a transaction misses in the present order.
-fn miss(order: &mut Order<'_>, transaction: u32, Rule { cycles, timing }: Rule) -> Option<Miss> {
+fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss> {
     let versions = order.versions;
     let stale = versions.read_by(transaction).filter_map(|(read, version)| {
         Some(StaleRead { key: versions.history.op(read).key, since: order.overwritten(version)?, read, version })
@@ -112,56 +141,89 @@ fn miss(order: &mut Order<'_>, transaction: u32, Rule { cycles, timing }: Rule) 
     let mut stale: Vec<StaleRead> = stale.collect();
     stale.sort_unstable();
     let earliest = stale.iter().map(|read| read.since).min()?;
-    // A write of `writer` that a read from `first_read` on misses.
-    let missed = |order: &Order<'_>, writer: u32, first_read: u32| {
-        versions.written_by(writer).find_map(|write| {
-            let key = versions.history.op(write).key;
-            let of_key = stale[stale.partition_point(|read| read.key < key)..].iter();
-            let mut older = of_key.take_while(|read| read.key == key && read.since <= order.position(writer));
-            let read = older.find(|read| read.read >= first_read && versions.writer(read.version) != Some(writer))?;
-            Some((*read, write))
-        })
-    };
-    if matches!(cycles, Cycles::Vanishing | Cycles::Fractured) {
-        let mut tried = BTreeSet::new();
-        let direct = versions.read_by(transaction).find_map(|(source, version)| {
-            let from = versions.writer(version).filter(|writer| tried.insert(*writer))?;
-            order.effort.spend(versions.history.ops_of(from).len());
-            let (read, write) = missed(order, from, if cycles == Cycles::Vanishing { source } else { 0 })?;
-            let ops = Some((version, source));
-            let path = vec![Edge { from, to: transaction, dependency: Dependency::Wr, ops, is_inferred: false }];
-            Some(Miss { read, write, path, grounds: Grounds::default() })
-        });
-        if direct.is_some() || timing == Timing::Free {
+
+    if matches!(rule.cycles, Cycles::Vanishing | Cycles::Fractured) {
+        let direct = find_direct_miss(order, transaction, rule, &stale);
+        if direct.is_some() || rule.timing == Timing::Free {
             return direct;
         }
     }
-    let shows = |link: &Link| match link.dependency {
-        Some(Dependency::Wr) => cycles != Cycles::Fractured,
-        Some(Dependency::Ww) => cycles == Cycles::Single,
-        Some(Dependency::Session) | None => timing == Timing::Session,
-        Some(Dependency::Rw | Dependency::RealTime) => false,
-    };
+
+    // Collect all transactions that this one has seen, nearest first. Those before the earliest overwrite can't be
+    // missed.
     let layout = order.graph.layout;
     let end = layout.commit(transaction);
-    order.search(Goal { end, origin: NONE, length_max: NONE }, earliest, shows);
+    order.search(Goal { end, origin: NONE, length_max: NONE }, earliest, |link| makes_visible(link, rule));
     let seen = Vec::from_iter(order.paths.reached.iter().filter_map(|vertex| layout.committing(*vertex)));
     order.effort.spend(seen.iter().map(|seen| versions.history.ops_of(*seen).len()).sum());
-    let (writer, (read, write)) = seen.into_iter().find_map(|seen| Some((seen, missed(order, seen, 0)?)))?;
+
+    let (writer, (read, write)) =
+        seen.into_iter().find_map(|seen| Some((seen, missed_write(order, &stale, seen, 0)?)))?;
     let (path, grounds) = order.path(layout.commit(writer), end);
     Some(Miss { read, write, path, grounds })
+}
+
+/// A missed write of a transaction from which this one has read.
+fn find_direct_miss(order: &mut Order<'_>, transaction: u32, rule: Rule, stale: &[StaleRead]) -> Option<Miss> {
+    let versions = order.versions;
+    let mut tried = BTreeSet::new();
+    for (seeing_read, version) in versions.read_by(transaction) {
+        let Some(from) = versions.writer(version) else { continue };
+        if !tried.insert(from) {
+            continue;
+        }
+        order.effort.spend(versions.history.ops_of(from).len());
+
+        let first_read = if rule.cycles == Cycles::Vanishing { seeing_read } else { 0 };
+        if let Some((read, write)) = missed_write(order, stale, from, first_read) {
+            let ops = Some((version, seeing_read));
+            let path = vec![Edge { from, to: transaction, dependency: Dependency::Wr, ops, is_inferred: false }];
+            return Some(Miss { read, write, path, grounds: Grounds::default() });
+        }
+    }
+    None
+}
+
+/// One of the sorted `stale` reads, from `first_read` on, and the write of `writer` that it misses.
+fn missed_write(order: &Order<'_>, stale: &[StaleRead], writer: u32, first_read: u32) -> Option<(StaleRead, u32)> {
+    let versions = order.versions;
+    versions.written_by(writer).find_map(|write| {
+        let key = versions.history.op(write).key;
+        let from_key = stale[stale.partition_point(|stale| stale.key < key)..].iter();
+        let mut older = from_key.take_while(|stale| stale.key == key && stale.since <= order.position(writer));
+        let read = older.find(|stale| stale.read >= first_read && versions.writer(stale.version) != Some(writer))?;
+        Some((*read, write))
+    })
+}
+
+/// Whether the target of an edge has seen its source. Edges without a dependency chain a client's transactions.
+fn makes_visible(link: &Link, rule: Rule) -> bool {
+    match link.dependency {
+        Some(Dependency::Wr) => rule.cycles != Cycles::Fractured,
+        Some(Dependency::Ww) => rule.cycles == Cycles::Single,
+        Some(Dependency::Session) | None => rule.timing == Timing::Session,
+        Some(Dependency::Rw | Dependency::RealTime) => false,
+    }
 }
 
 /// Puts the missed write before the version that was read. If that is impossible, the rule is broken.
 fn put_first(order: &mut Order<'_>, miss: Miss) -> Result<(), Refutation> {
     let Miss { read: StaleRead { key, read, version, .. }, write, path: mut cycle, mut grounds } = miss;
-    let (versions, history) = (order.versions, order.versions.history);
-    let (reader, writer) = (history.op(read).transaction, history.op(write).transaction);
-    // Nothing comes before the initial state, or into the part of a list that was read.
-    let movable = versions.writer(version).filter(|_| history.keys[key as usize].is_written);
-    let (ops, is_inferred) = (Some((read, write)), movable.is_some());
+    let versions = order.versions;
+    let history = order.versions.history;
+    let reader = history.op(read).transaction;
+    let writer = history.op(write).transaction;
+
+    // Only a written version of a register can move. Nothing comes before the initial state, or into the part of a list
+    // that was read.
+    let is_register = history.keys[key as usize].is_written;
+    let movable = if is_register { versions.writer(version) } else { None };
+    let ops = Some((read, write));
+    let is_inferred = movable.is_some();
     cycle.insert(0, Edge { from: reader, to: writer, dependency: Dependency::Rw, ops, is_inferred });
     let Some(to) = movable else { return Err(Refutation { cycle, grounds, count: 1 }) };
+
+    // The cycle rules out the present order of the two writes. If the opposite order closes a cycle too, none is left.
     let edge = Edge { from: writer, to, dependency: Dependency::Ww, ops: Some((write, version)), is_inferred };
     let mut cited = grounds.clone();
     cited.cite(&cycle);

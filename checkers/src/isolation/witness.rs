@@ -1,7 +1,10 @@
-//! Witnesses: the few transactions that prove an anomaly, each with one sentence.
+//! Puts an isolation anomaly into words: the few transactions that prove it, each with one sentence (its *fact*).
 //!
-//! The transactions of a cycle come first, in its order, each with the edge to the next one. After them come those that the edges
-//! rely on, such as a read that shows the order of two appends.
+//! The transactions of a cycle come first, in its order, each with the edge to the next one. After them come those that
+//! the edges rely on, such as a read that shows the order of two appends.
+//!
+//! The submodules use a [`Narrator`] to build an [`Account`], which then becomes a [`Proof`] for the verdict.
+//! Transactions and their reads and writes (*micro-operations*) are identified by their numbers in the history.
 
 mod cases;
 mod cycle;
@@ -27,75 +30,64 @@ const ELEMENTS_SHOWN: usize = 6;
 /// An anomaly in words.
 #[derive(Debug)]
 pub struct Account {
-    /// Its name.
+    /// The name of the anomaly, such as `G1c`.
     pub shape: &'static str,
     sentence: String,
-    parts: Vec<Part>,
+    parts: Vec<Participant>,
 }
 
 /// A transaction in a witness.
 #[derive(Debug)]
-struct Part {
+struct Participant {
     number: u32,
     transaction: Transaction,
-    /// Its name and its micro-operations.
+    /// The transaction's name and its micro-operations.
     what: String,
     fact: String,
     role: Role,
 }
 
+/// Why a transaction is in a witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    /// It is part of the anomaly.
+    /// The transaction is part of the anomaly.
     Involved,
-    /// It is part of the anomaly, and it read what it should not have.
+    /// The transaction is part of the anomaly, and it read what it should not have.
     Misreading,
-    /// It only shows something about the others.
+    /// The transaction only shows something about the others.
     Evidence,
 }
 
 /// Writes an account. Transactions are called T1, T2, ... in the order in which they are added.
 struct Narrator<'a> {
     versions: &'a Versions<'a>,
-    parts: Vec<Part>,
+    parts: Vec<Participant>,
     /// The micro-operations that the sentences mention.
     mentioned: Vec<u32>,
 }
 
 impl Account {
-    /// How many transactions are involved, and how many it shows.
+    /// How many transactions are involved, and how many are shown in all.
     pub fn size(&self) -> (usize, usize) {
-        (self.parts.iter().filter(|part| part.role != Role::Evidence).count(), self.parts.len())
+        (self.involved().count(), self.parts.len())
     }
 
-    /// Whether the same transactions are involved in another one.
+    /// Whether the same transactions are involved in another account.
     pub fn involves_the_same(&self, other: &Account) -> bool {
-        let involved = |account: &Account| -> BTreeSet<u32> {
-            account.parts.iter().filter(|part| part.role != Role::Evidence).map(|part| part.number).collect()
-        };
-        involved(self) == involved(other)
+        let [own, others] =
+            [self, other].map(|account| BTreeSet::from_iter(account.involved().map(|part| part.number)));
+        own == others
+    }
+
+    /// The transactions that are part of the anomaly.
+    fn involved(&self) -> impl Iterator<Item = &Participant> {
+        self.parts.iter().filter(|part| part.role != Role::Evidence)
     }
 
     /// The account as a proof.
     pub fn proof(&self, names: &Names) -> Proof {
-        let point = |(at, part): (usize, &Part)| {
-            let Transaction { called, ended, client, node, outcome, .. } = part.transaction;
-            let point = Point::known(ended, &format!("client {client}"), part.what.clone(), part.fact.clone());
-            let mut lines = vec![called.index, ended.index];
-            lines.dedup();
-            let bar = Bar {
-                client,
-                node: names.name(node).to_owned(),
-                what: name(at),
-                begin_ns: called.time,
-                end_ns: (outcome != Kind::Info).then_some(ended.time),
-                lines,
-                is_wrong: part.role == Role::Misreading,
-            };
-            if part.role == Role::Evidence { point } else { point.with_bar(bar) }
-        };
         // The node that served a wrong read comes first.
-        let mut involved: Vec<&Part> = self.parts.iter().filter(|part| part.role != Role::Evidence).collect();
+        let mut involved: Vec<&Participant> = self.involved().collect();
         involved.sort_by_key(|part| part.role != Role::Misreading);
         let mut nodes: Vec<Node> = Vec::new();
         for node in involved.iter().map(|part| part.transaction.node) {
@@ -103,8 +95,34 @@ impl Account {
                 nodes.push(node);
             }
         }
-        let (sentence, points) = (self.sentence.clone(), self.parts.iter().enumerate().map(point).collect());
+
+        let sentence = self.sentence.clone();
+        let points = self.parts.iter().enumerate().map(|(at, part)| part.point(at, names)).collect();
         Proof { sentence, points, nodes, messages: Vec::new(), shape: self.shape, consequence_of: None }
+    }
+}
+
+impl Participant {
+    /// The transaction as step number `at` of a proof. Unless it is only evidence, it gets an interval in the diagram.
+    fn point(&self, at: usize, names: &Names) -> Point {
+        let Transaction { called, ended, client, node, outcome, .. } = self.transaction;
+        let point = Point::known(ended, &format!("client {client}"), self.what.clone(), self.fact.clone());
+        if self.role == Role::Evidence {
+            return point;
+        }
+
+        // The two lines are the same if the history lacks the invocation or the completion.
+        let mut lines = vec![called.index, ended.index];
+        lines.dedup();
+        point.with_bar(Bar {
+            client,
+            node: names.name(node).to_owned(),
+            what: name(at),
+            begin_ns: called.time,
+            end_ns: (outcome != Kind::Info).then_some(ended.time),
+            lines,
+            is_wrong: self.role == Role::Misreading,
+        })
     }
 }
 
@@ -121,7 +139,7 @@ impl<'a> Narrator<'a> {
     /// Adds a transaction.
     fn add(&mut self, number: u32, role: Role, fact: String) {
         let transaction = *self.versions.history.transaction(number);
-        self.parts.push(Part { number, transaction, what: String::new(), fact, role });
+        self.parts.push(Participant { number, transaction, what: String::new(), fact, role });
     }
 
     /// Adds the transaction of a micro-operation as evidence, unless it is there already.
@@ -156,6 +174,7 @@ impl<'a> Narrator<'a> {
         self.scalar(history.keys[history.op(op).key as usize].name)
     }
 
+    /// Whether the key of a micro-operation is a list, rather than a register.
     fn is_list(&self, op: u32) -> bool {
         !self.versions.history.keys[self.versions.history.op(op).key as usize].is_written
     }
@@ -174,7 +193,7 @@ impl<'a> Narrator<'a> {
         self.value_around(op, usize::MAX)
     }
 
-    /// The same, with the elements around a position.
+    /// What a micro-operation wrote or read. Of a long list, the elements up to the one after `position`.
     fn value_around(&self, op: u32, position: usize) -> String {
         let history = self.versions.history;
         let list = match history.op(op).access {
@@ -182,54 +201,70 @@ impl<'a> Narrator<'a> {
             Access::Write(value) | Access::Read(value) => return self.scalar(value),
             Access::Prefix(_) | Access::Divergent(_) => history.list(op).unwrap_or_default(),
         };
+
         let end = list.len().min(position.saturating_add(2).max(ELEMENTS_SHOWN));
         let begin = end.saturating_sub(ELEMENTS_SHOWN);
-        let dots = |is_cut: bool| is_cut.then(|| "...".to_owned());
-        let shown = list[begin..end].iter().map(|element| self.scalar(*element));
-        let words: Vec<String> = dots(begin > 0).into_iter().chain(shown).chain(dots(end < list.len())).collect();
+        let mut words = Vec::from_iter(list[begin..end].iter().map(|element| self.scalar(*element)));
+        if begin > 0 {
+            words.insert(0, "...".to_owned());
+        }
+        if end < list.len() {
+            words.push("...".to_owned());
+        }
         format!("[{}]", words.join(" "))
     }
 
-    /// `T1 read key 5 as [1 4]`.
+    /// Describes a read, as in `T1 read key 5 as [1 4]`.
     fn reading(&self, read: u32) -> String {
         format!("{} read {} as {}", self.who(read), self.key(read), self.value(read))
     }
 
     /// Ends the account.
     fn finish(mut self, shape: &'static str, sentence: String) -> Account {
+        // A transaction with an unknown outcome counts only because some read shows it, so cite that read.
         for at in 0..self.parts.len() {
             let number = self.parts[at].number;
             if let Some(read) = self.versions.shown_by.get(&number) {
                 self.cite(*read, &format!("this shows that {} took effect", self.name(number)));
             }
         }
+
+        // Summaries come last, when all mentioned micro-operations are known.
         for at in 0..self.parts.len() {
             self.parts[at].what = self.summary(self.parts[at].number);
         }
         Account { shape, sentence, parts: self.parts }
     }
 
-    /// `T1: append 4 2, r 1 [1 4]`. Of a long transaction, the micro-operations that matter.
+    /// Summarises a transaction, as in `T1: append 4 2, r 1 [1 4]`. Of a long transaction, the micro-operations that
+    /// matter.
     fn summary(&self, number: u32) -> String {
         let history = self.versions.history;
         let ops = history.ops_of(number);
         let is_short = ops.len() <= OPS_SHOWN;
-        let word = |op: u32| {
-            let f = match (history.op(op).is_write(), self.is_list(op)) {
-                (false, _) => "r",
-                (true, true) => "append",
-                (true, false) => "w",
-            };
-            let is_shown = is_short || self.mentioned.contains(&op);
-            if is_shown { format!("{f} {} {}", self.key_name(op), self.value(op)) } else { "...".to_owned() }
-        };
-        let mut words: Vec<String> = ops.map(word).collect();
+        let mut words =
+            Vec::from_iter(ops.map(|op| {
+                if is_short || self.mentioned.contains(&op) { self.describe_op(op) } else { "...".to_owned() }
+            }));
         words.dedup_by(|a, b| a == "..." && b == "...");
+
         let outcome = match history.transaction(number).outcome {
             Kind::Fail => " (failed)",
             Kind::Info => " (outcome unknown)",
             _ => "",
         };
         format!("{}{outcome}: {}", self.name(number), words.join(", "))
+    }
+
+    /// A micro-operation in Elle's notation, such as `append 4 2`.
+    fn describe_op(&self, op: u32) -> String {
+        let function = if !self.versions.history.op(op).is_write() {
+            "r"
+        } else if self.is_list(op) {
+            "append"
+        } else {
+            "w"
+        };
+        format!("{function} {} {}", self.key_name(op), self.value(op))
     }
 }

@@ -1,4 +1,13 @@
-//! The versions of a list. The longest read gives the order of its appends; those that no read shows come after all of them.
+//! Orders the appends to a list and finds the anomalies that its reads show directly, as Elle's list-append checker
+//! does.
+//!
+//! The longest read gives the order of the appends; those that no read shows come after all of them. Reads and appends
+//! are *micro-operations*, identified by number. A read is stored as [`Access::Prefix`], a length of the longest read,
+//! or else as [`Access::Divergent`].
+//!
+//! There are two passes, because only the first, over all keys, shows which transactions committed. `trace_list` finds
+//! the append of each element. `order_list` then gives each append its *rank* (its position in the list), and each
+//! micro-operation its *base*: the append that it follows or, for a read, ends with.
 
 use super::{Reading, Versions, Writes, by_transaction};
 use crate::isolation::anomalies::Anomaly;
@@ -7,17 +16,18 @@ use crate::ledger::transactions::{Access, NONE};
 
 /// A list whose elements have been traced to their appends.
 pub struct List {
-    /// Its key.
+    /// The key of the list.
     pub key: u32,
     /// By position, as far as that is certain: the append, or [`NONE`] if there is none that may have taken effect.
     appends: Vec<u32>,
 }
 
 impl Versions<'_> {
-    /// Finds the append of each element.
+    /// Finds the append of each element. `ops` are the micro-operations on the key, and `writes` its appends by value.
     pub(super) fn trace_list(&mut self, key: u32, ops: &[u32], writes: &Writes) -> List {
         let history = self.history;
         let longest = &history.keys[key as usize].longest;
+
         // By position: the first read that has it.
         let mut readers = Vec::with_capacity(longest.len());
         for &op in ops {
@@ -28,6 +38,8 @@ impl Versions<'_> {
             }
         }
         let mut appends = self.trace_elements(longest, |position| readers[position], writes);
+
+        // A read that is no prefix of the longest one leaves the order uncertain from where the two differ.
         for &read in ops.iter().filter(|op| matches!(history.op(**op).access, Access::Divergent(_))) {
             let list = history.list(read).unwrap_or_default();
             let position = list.iter().zip(longest).take_while(|(a, b)| a == b).count();
@@ -35,9 +47,16 @@ impl Versions<'_> {
             self.trace_elements(list, |_| read, writes);
             appends.truncate(position);
         }
-        by_transaction(history, ops).for_each(|own| self.check_own_list(own));
-        let has_equal = writes.0.windows(2).any(|pair| pair[0].0 == pair[1].0);
-        if let Some(position) = longest.iter().position(|element| has_equal && writes.possible(*element).len() > 1) {
+
+        for transaction_ops in by_transaction(history, ops) {
+            self.check_internal_consistency(transaction_ops);
+        }
+
+        // If an element was appended twice, we can't tell which append was read. A cautious analysis stops there.
+        let has_repeated_value = writes.0.windows(2).any(|pair| pair[0].0 == pair[1].0);
+        if has_repeated_value
+            && let Some(position) = longest.iter().position(|element| writes.possible(*element).len() > 1)
+        {
             self.repeated.get_or_insert((key, longest[position]));
             if self.reading == Reading::Cautious {
                 appends.truncate(position);
@@ -46,22 +65,33 @@ impl Versions<'_> {
         List { key, appends }
     }
 
-    /// The append of each element of a list. Equal elements are given to their appends in order.
+    /// The append of each element of a list. Equal elements are given to their appends in order. `reader` returns the
+    /// read to blame for a position.
     fn trace_elements(&mut self, list: &[Scalar], reader: impl Fn(usize) -> u32, writes: &Writes) -> Vec<u32> {
         let mut sorted: Vec<(Scalar, usize)> = list.iter().copied().zip(0..).collect();
         sorted.sort_unstable();
+
         let mut appends = vec![NONE; list.len()];
         for equal in sorted.chunk_by(|a, b| a.0 == b.0) {
-            let (element, possible) = (equal[0].0, writes.possible(equal[0].0));
+            let (element, first_position) = equal[0];
+
+            // Without an append that may have taken effect, this is an aborted read or garbage.
+            let possible = writes.possible(element);
             if possible.is_empty() {
-                self.unexplained(reader(equal[0].1), element, writes);
+                self.unexplained(reader(first_position), element, writes);
             }
-            if let Some((_, position)) = equal.get(possible.len().max(1)).filter(|_| self.history.malformed.is_none()) {
+
+            // More occurrences than appends are duplicates, unless a transaction that we couldn't parse appended them.
+            if self.history.malformed.is_none()
+                && let Some((_, position)) = equal.get(possible.len().max(1))
+            {
                 self.anomalies.add(Anomaly::Duplicate { read: reader(*position), element });
             }
+
             if possible.len() == 1 || self.reading == Reading::Likeliest {
                 for ((_, position), (.., append)) in equal.iter().zip(possible) {
                     appends[*position] = *append;
+                    // The read proves that the append's transaction committed, even if it got no reply.
                     self.show(*append, reader(*position));
                 }
             }
@@ -70,9 +100,14 @@ impl Versions<'_> {
     }
 
     /// Checks that each read of a transaction is its previous read plus its appends since then.
-    fn check_own_list(&mut self, own: &[u32]) {
-        let (mut previous, mut appended): (Option<&[Scalar]>, Vec<Scalar>) = (None, Vec::new());
-        for &op in own.iter().filter(|_| own.len() > 1) {
+    fn check_internal_consistency(&mut self, transaction_ops: &[u32]) {
+        if transaction_ops.len() <= 1 {
+            return;
+        }
+
+        let mut previous: Option<&[Scalar]> = None;
+        let mut appended: Vec<Scalar> = Vec::new();
+        for &op in transaction_ops {
             if let Access::Write(element) = self.history.op(op).access {
                 appended.push(element);
             } else if let Some(list) = self.history.list(op) {
@@ -89,23 +124,31 @@ impl Versions<'_> {
     pub(super) fn order_list(&mut self, list: &List, ops: &[u32]) {
         let mut last = self.initial(list.key);
         for (&append, rank) in list.appends.iter().zip(0..).filter(|(append, _)| **append != NONE) {
-            (self.bases[append as usize], self.ranks[append as usize]) = (last, rank);
+            self.bases[append as usize] = last;
+            self.ranks[append as usize] = rank;
             last = append;
         }
-        let mut unseen = 0;
-        for own in by_transaction(self.history, ops) {
-            if self.is_committed(self.history.op(own[0]).transaction) {
-                unseen += usize::from(self.order_appends(own, last));
-                self.order_reads(list, own);
+
+        let mut unseen_writers = 0;
+        for transaction_ops in by_transaction(self.history, ops) {
+            if self.is_committed(self.history.op(transaction_ops[0]).transaction) {
+                if self.order_appends(transaction_ops, last) {
+                    unseen_writers += 1;
+                }
+                self.order_reads(list, transaction_ops);
             }
         }
-        self.is_open[list.key as usize] = unseen > 1;
+
+        // Nothing orders the unseen appends of different transactions.
+        self.is_open[list.key as usize] = unseen_writers > 1;
     }
 
-    /// Puts the unseen appends of a transaction after the last version that was seen. Returns whether it has any.
-    fn order_appends(&mut self, own: &[u32], last: u32) -> bool {
-        let (mut base, mut previous) = (last, None);
-        for &append in own.iter().filter(|op| self.history.op(**op).is_write()) {
+    /// Puts the unseen appends of a transaction after the last version that was seen. Returns whether there are any.
+    /// Also checks that the seen ones are in the transaction's order.
+    fn order_appends(&mut self, transaction_ops: &[u32], last: u32) -> bool {
+        let mut base = last;
+        let mut previous = None;
+        for &append in transaction_ops.iter().filter(|op| self.history.op(**op).is_write()) {
             if self.ranks[append as usize] == NONE {
                 self.bases[append as usize] = std::mem::replace(&mut base, append);
             } else if let Some(first) = previous.filter(|first| self.rank(*first) > self.rank(append)) {
@@ -116,13 +159,17 @@ impl Versions<'_> {
         base != last
     }
 
-    fn order_reads(&mut self, list: &List, own: &[u32]) {
-        // Of the appends after a read: the one that comes first in the list.
+    /// Gives the reads of one transaction their bases, and reports those that show too much.
+    fn order_reads(&mut self, list: &List, transaction_ops: &[u32]) {
+        // Go backwards, and track which of the transaction's later appends comes first in the list. No read may contain
+        // it.
         let mut later: Option<u32> = None;
-        for &op in own.iter().rev() {
+        for &op in transaction_ops.iter().rev() {
             let length = match self.history.op(op).access {
                 Access::Write(_) => {
-                    later = later.filter(|later| self.rank(*later) < self.rank(op)).or(Some(op));
+                    if later.is_none_or(|later| self.rank(op) <= self.rank(later)) {
+                        later = Some(op);
+                    }
                     continue;
                 }
                 Access::Prefix(length) => length,
@@ -132,14 +179,17 @@ impl Versions<'_> {
             if let Some(write) = later.filter(|later| self.rank(*later) < length) {
                 self.anomalies.add(Anomaly::Future { read: op, write });
             }
+
             let Some(last) = length.checked_sub(1) else {
                 self.bases[op as usize] = self.initial(list.key);
                 continue;
             };
             let Some(&write) = list.appends.get(last as usize).filter(|append| **append != NONE) else { continue };
-            // After an append of its own, the order of the appends says all that the read does.
+
+            // A read that ends with its own transaction's append needs no base: the order of the appends says as much.
             if self.writer(write) != self.writer(op) {
                 self.bases[op as usize] = write;
+                // Others may only see a transaction's last append to the key.
                 if !self.is_final[write as usize] {
                     self.anomalies.add(Anomaly::Intermediate { read: op, write });
                 }

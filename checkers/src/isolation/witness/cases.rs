@@ -1,6 +1,13 @@
-//! Proofs by cases: where no read shows the order of some writes, each order has a cycle of its own.
+//! Explains an isolation anomaly by cases: where no read shows the order of some writes, each order has a cycle of its
+//! own.
 //!
-//! The mildest of these cycles names the anomaly, since only that much is certain. The witness draws it, and spells out the others.
+//! The mildest of these cycles names the anomaly, since only that much is certain. The witness draws it, and spells out
+//! the others.
+//!
+//! A [`Refutation`] has one dependency cycle, and further ones as its `evidence`; `is_cut` says that not all were kept.
+//! An [`Edge`] is *inferred* if it assumes an order of two writes, and its `ops` are the read or write at each end, by
+//! number. A *miss* is an rw edge. The [`Narrator`] collects the transactions of the witness (`parts`), each with a
+//! sentence (`fact`).
 
 use super::Narrator;
 use super::cycle::with_ops;
@@ -16,42 +23,56 @@ type WriteOrder = (u32, u32);
 
 /// The cycles of a proof, and the anomaly that they show together.
 pub(super) struct Cases {
+    /// The mildest cycle.
     pub cycle: Vec<Edge>,
     pub others: Vec<Vec<Edge>>,
     pub phenomenon: Phenomenon,
+    /// The order in time (session or real time) that the cycles rely on, if any.
     pub timing: Timing,
 }
 
 impl Cases {
+    /// Chooses the cycle to draw, and names the anomaly.
     pub(super) fn of(versions: &Versions<'_>, rule: Rule, Refutation { cycle, grounds, .. }: &Refutation) -> Cases {
-        let (mut all, mut opposites): (Vec<Vec<Edge>>, _) = (Vec::new(), Vec::new());
+        let mut all: Vec<Vec<Edge>> = Vec::new();
+        let mut opposites = Vec::new();
         for cycle in grounds.evidence.iter().map(|cycle| &cycle[..]).chain([&cycle[..]]) {
             let mut cycle = Vec::from_iter(cycle.iter().map(|edge| with_ops(versions, *edge)));
+            // These rules only forbid cycles with one rw edge, so the witness must have that form.
             if matches!(rule.cycles, Cycles::Cursor | Cycles::Single) {
                 opposites.extend(keep_one_miss(versions, &mut cycle));
             }
             all.push(cycle);
         }
+
+        // Phenomena are ordered from the worst to the mildest. Among equals, prefer a short cycle.
         let mildest = (0..all.len()).max_by_key(|at| (phenomenon(&all[*at]), std::cmp::Reverse(all[*at].len())));
         let cycle = all.remove(mildest.expect("there is a cycle"));
         let mut others: Vec<Vec<Edge>> = Vec::new();
         for other in opposites.into_iter().chain(all) {
             let is_new = others.iter().chain([&cycle]).all(|known| !is_same(known, &other));
-            others.extend(is_new.then_some(other));
+            if is_new {
+                others.push(other);
+            }
         }
-        // Without all cycles, the name comes from the rule.
+
+        // If cycles were dropped, one may be milder, so claim only the mildest phenomenon that the rule forbids. A
+        // proof with several cases claims G-single at worst.
         let phenomenon = match (rule.cycles, grounds.is_cut) {
             (Cycles::Any, true) => Phenomenon::G2,
             (Cycles::Prefix | Cycles::Nonadjacent, true) => Phenomenon::Nonadjacent,
             _ if others.is_empty() => phenomenon(&cycle),
             _ => phenomenon(&cycle).max(Phenomenon::Single),
         };
-        let is_in_time = |edge: &Edge| matches!(edge.dependency, Dependency::Session | Dependency::RealTime);
-        let is_timed = grounds.is_cut || others.iter().flatten().chain(&cycle).any(is_in_time);
+
+        let mut edges = others.iter().flatten().chain(&cycle);
+        let is_timed =
+            grounds.is_cut || edges.any(|edge| matches!(edge.dependency, Dependency::Session | Dependency::RealTime));
         Cases { cycle, others, phenomenon, timing: if is_timed { rule.timing } else { Timing::Free } }
     }
 }
 
+/// Classifies a cycle by its edges, with the names of Adya and Elle.
 fn phenomenon(cycle: &[Edge]) -> Phenomenon {
     let count = |dependency| cycle.iter().filter(|edge| edge.dependency == dependency).count();
     let is_miss = |at: usize| cycle[at % cycle.len()].dependency == Dependency::Rw;
@@ -64,40 +85,52 @@ fn phenomenon(cycle: &[Edge]) -> Phenomenon {
     }
 }
 
-/// Turns all rw edges but one into ww edges. Each of them leads from a transaction that writes the key too, and whose write must be
-/// the earlier one. Returns the cycles of the other orders.
+/// Turns all rw edges but one into ww edges. Each of them leads from a transaction that writes the key too, and whose
+/// write must be the earlier one. Returns the cycles of the other orders.
 fn keep_one_miss(versions: &Versions<'_>, cycle: &mut [Edge]) -> Vec<Vec<Edge>> {
-    let history = versions.history;
+    // Cursor reads, whose transactions go on to write the key, sort last. The first miss is the one to keep.
     let mut misses = Vec::from_iter(cycle.iter_mut().filter(|edge| edge.dependency == Dependency::Rw));
     misses.sort_by_key(|edge| edge.ops.is_some_and(|(read, _)| versions.is_cursor(read)));
-    let overwrite = |edge: &mut Edge| {
-        let (miss, (read, write)) = (*edge, edge.ops?);
-        let own = versions.written_by(miss.from).find(|own| history.op(*own).key == history.op(read).key)?;
-        // A read of a list may show the order.
-        let is_inferred = versions.rank(own) >= versions.rank(write);
-        *edge = Edge { dependency: Dependency::Ww, ops: Some((own, write)), is_inferred, ..miss };
-        is_inferred.then(|| vec![Edge { from: miss.to, to: miss.from, ops: Some((write, own)), ..*edge }, miss])
-    };
-    misses.into_iter().skip(1).filter_map(overwrite).collect()
+    misses.into_iter().skip(1).filter_map(|edge| turn_into_ww(versions, edge)).collect()
+}
+
+/// Replaces an rw edge with a ww edge from the reader's own write of the key, if it has one. If no read shows the order
+/// of the two writes, returns the cycle that the opposite order would close.
+fn turn_into_ww(versions: &Versions<'_>, edge: &mut Edge) -> Option<Vec<Edge>> {
+    let history = versions.history;
+    let miss = *edge;
+    let (read, write) = miss.ops?;
+    let own_write = versions.written_by(miss.from).find(|op| history.op(*op).key == history.op(read).key)?;
+
+    // A rank is a position in the longest read of a list. Writes that no such read shows share the highest rank.
+    let is_inferred = versions.rank(own_write) >= versions.rank(write);
+    *edge = Edge { dependency: Dependency::Ww, ops: Some((own_write, write)), is_inferred, ..miss };
+    is_inferred.then(|| vec![Edge { from: miss.to, to: miss.from, ops: Some((write, own_write)), ..*edge }, miss])
 }
 
 impl Narrator<'_> {
     /// Adds the cycles of the other orders of the writes to the account of a cycle.
     pub(super) fn rule_out(&mut self, cycle: &[Edge], mut others: Vec<Vec<Edge>>, is_cut: bool) {
+        // Add all transactions first, since the sentences name them.
         for edge in others.iter().flatten() {
             self.cite_transaction(edge.from, "it rules out another order of these writes");
-            self.support(edge);
+            self.cite_evidence_for(edge);
         }
+
+        // Justify each inferred edge by the cycle of the opposite order that assumes least.
         for (at, edge) in cycle.iter().enumerate() {
             let Some((earlier, later)) = self.write_order(edge) else { continue };
             let opposites = (0..others.len()).filter(|at| self.write_orders(&others[*at]).contains(&(later, earlier)));
             if let Some(simplest) = opposites.min_by_key(|at| self.write_orders(&others[*at]).len()) {
-                let why = self.why_not((later, earlier), others.remove(simplest));
+                let why = self.refute_order((later, earlier), others.remove(simplest));
                 self.parts[at].fact.push_str(&why);
             }
         }
+
+        // Each remaining case is added to the sentence of its first transaction.
         for other in others {
-            let (orders, reasons) = (self.in_words(&self.write_orders(&other)), self.reasons(&other));
+            let orders = self.describe_orders(&self.write_orders(&other));
+            let reasons = self.reasons(&other);
             let first = self.parts.iter_mut().find(|part| part.number == other[0].from).expect("it was added");
             first.fact.push_str(&format!("; if {orders}, there is a cycle: {reasons}"));
         }
@@ -108,10 +141,17 @@ impl Narrator<'_> {
 
     /// The order of writes that an edge assumes, if any.
     fn write_order(&self, edge: &Edge) -> Option<WriteOrder> {
-        let (first, later) = edge.ops.filter(|_| edge.is_inferred)?;
-        Some((if edge.dependency == Dependency::Rw { self.versions.base(first)? } else { first }, later))
+        if !edge.is_inferred {
+            return None;
+        }
+
+        // An rw edge begins at a read, so the earlier write is the one that this read returned.
+        let (first, later) = edge.ops?;
+        let earlier = if edge.dependency == Dependency::Rw { self.versions.base(first)? } else { first };
+        Some((earlier, later))
     }
 
+    /// The distinct orders of writes that a cycle assumes.
     fn write_orders(&self, cycle: &[Edge]) -> Vec<WriteOrder> {
         let mut orders = Vec::from_iter(cycle.iter().filter_map(|edge| self.write_order(edge)));
         orders.sort_unstable();
@@ -119,29 +159,38 @@ impl Narrator<'_> {
         orders
     }
 
-    fn in_words(&self, orders: &[WriteOrder]) -> String {
-        let order = |&(earlier, later): &WriteOrder| {
+    fn describe_orders(&self, orders: &[WriteOrder]) -> String {
+        let clauses = orders.iter().map(|&(earlier, later)| {
             format!("{} came before {} in {}", self.value(earlier), self.value(later), self.key(earlier))
-        };
-        Vec::from_iter(orders.iter().map(order)).join(" and ")
+        });
+        Vec::from_iter(clauses).join(" and ")
     }
 
     fn reasons(&self, edges: &[Edge]) -> String {
         Vec::from_iter(edges.iter().map(|edge| self.reason(edge))).join(", and ")
     }
 
-    /// The end of the sentence of an inferred edge: this cycle comes with the other order of its writes.
-    fn why_not(&self, order: WriteOrder, mut cycle: Vec<Edge>) -> String {
-        let (first, mut further) = (self.value(order.0), self.write_orders(&cycle));
+    /// A clause that rules out an order of two writes, because it would close `cycle`.
+    fn refute_order(&self, order: WriteOrder, mut cycle: Vec<Edge>) -> String {
+        let first = self.value(order.0);
+        let mut further = self.write_orders(&cycle);
+
+        // Begin the cycle at the edge that assumes the order.
         let assumed = cycle.iter().position(|edge| self.write_order(edge) == Some(order));
         cycle.rotate_left(assumed.expect("the cycle has that order"));
+
         further.retain(|other| *other != order);
         if !further.is_empty() {
-            let (further, reasons) = (self.in_words(&further), self.reasons(&cycle));
+            let further = self.describe_orders(&further);
+            let reasons = self.reasons(&cycle);
             return format!("; if {first} came first and {further}, there is another cycle: {reasons}");
         }
-        let read = cycle[0].ops.filter(|_| cycle[0].dependency == Dependency::Rw);
-        let read = read.map_or(String::new(), |(read, _)| format!(", and {}", self.reading(read)));
+
+        // The first edge is the assumption itself. Only its read, if it has one, needs mentioning.
+        let read = match cycle[0].ops {
+            Some((read, _)) if cycle[0].dependency == Dependency::Rw => format!(", and {}", self.reading(read)),
+            _ => String::new(),
+        };
         format!("; {first} can't have come first, because {}{read}", self.reasons(&cycle[1..]))
     }
 }

@@ -1,4 +1,10 @@
-//! Accounts of cycles: one sentence for each edge.
+//! Puts a dependency cycle between transactions into words, with one sentence for each edge.
+//!
+//! Reads and writes are *micro-operations*, identified by number; an [`Edge`]'s `ops` are the one at each end. An edge
+//! is *inferred* if it assumes an order of writes that no read shows. [`Versions`] gives the *base* of a
+//! micro-operation (the write that a read returned, or that a write follows), and the *rank* of an append (its position
+//! in the longest read of the list, or [`NONE`]). The [`Narrator`] collects the transactions of the witness and names
+//! them T1, T2 and so on.
 
 use super::cases::Cases;
 use super::{Account, Narrator, Role};
@@ -12,9 +18,12 @@ use crate::ledger::transactions::{Access, NONE};
 pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) -> Account {
     let Cases { cycle, others, phenomenon, timing } = Cases::of(versions, rule, refutation);
     let cycle = contracted(versions, cycle);
+
+    // If the cycle has inferred edges, `others` are the cycles that the other orders of those writes would close.
     let mut narrator = Narrator::new(versions);
-    narrator.follow(&cycle);
+    narrator.add_cycle(&cycle);
     narrator.rule_out(&cycle, others, refutation.grounds.is_cut);
+
     let sentence = match &cycle[..] {
         [first, second] => {
             let [one, other] = [first, second].map(|edge| versions.history.transaction(edge.from).client);
@@ -28,49 +37,48 @@ pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) ->
 
 /// Finds the micro-operations that show an edge.
 pub(super) fn with_ops(versions: &Versions<'_>, edge: Edge) -> Edge {
+    if edge.ops.is_some() {
+        return edge;
+    }
+
     let Edge { from, to, dependency, .. } = edge;
-    let mut bases = versions.written_by(to).filter_map(|write| Some((versions.base(write)?, write)));
-    let ops = edge.ops.or_else(|| match dependency {
-        Dependency::Ww => bases.find(|(base, _)| versions.writer(*base) == Some(from)),
+    let ops = match dependency {
+        Dependency::Ww => overwrites(versions, to).find(|(base, _)| versions.writer(*base) == Some(from)),
         Dependency::Wr => versions
             .read_by(to)
             .map(|(read, write)| (write, read))
             .find(|(write, _)| versions.writer(*write) == Some(from)),
-        Dependency::Rw => {
-            let mut reads: Vec<(u32, u32)> = versions.read_by(from).map(|(read, version)| (version, read)).collect();
-            reads.sort_unstable();
-            let read = |base| reads.get(reads.partition_point(|read| read.0 < base)).filter(|read| read.0 == base);
-            // Cursor stability only counts some reads, and all other levels count those too.
-            let misses = bases.filter_map(|(base, write)| Some((read(base)?.1, write)));
-            misses.min_by_key(|(read, _)| !versions.is_cursor(*read))
-        }
+        Dependency::Rw => missed_write(versions, from, to),
         Dependency::Session | Dependency::RealTime => None,
-    });
+    };
     Edge { ops, ..edge }
 }
 
-/// Leaves out the transactions that only append between two others: a read of a list shows all appends before its end, and misses
-/// all after it.
+/// The writes of a transaction, each as its base and the write itself.
+fn overwrites(versions: &Versions<'_>, transaction: u32) -> impl Iterator<Item = (u32, u32)> {
+    versions.written_by(transaction).filter_map(|write| Some((versions.base(write)?, write)))
+}
+
+/// A read of `reader`, and the write of `writer` that replaces the version which it returned.
+fn missed_write(versions: &Versions<'_>, reader: u32, writer: u32) -> Option<(u32, u32)> {
+    let mut reads: Vec<(u32, u32)> = versions.read_by(reader).map(|(read, version)| (version, read)).collect();
+    reads.sort_unstable();
+    let misses = overwrites(versions, writer).filter_map(|(base, write)| {
+        let &(version, read) = reads.get(reads.partition_point(|(version, _)| *version < base))?;
+        (version == base).then_some((read, write))
+    });
+
+    // Prefer a read whose transaction goes on to write the key. Cursor stability counts only those, and all other
+    // levels count them too.
+    misses.min_by_key(|(read, _)| !versions.is_cursor(*read))
+}
+
+/// Leaves out the transactions that only append between two others: a read of a list shows all appends before its end,
+/// and misses all after it.
 fn contracted(versions: &Versions<'_>, mut cycle: Vec<Edge>) -> Vec<Edge> {
-    let history = versions.history;
-    let joined = |[first, second, third]: [Edge; 3]| {
-        let ((from, arrival), (departure, to)) = (first.ops?, second.ops?);
-        let key = history.op(from).key;
-        let is_in_order = key == history.op(to).key
-            && history.keys[key as usize].is_appended
-            && (arrival == departure || versions.rank(arrival) < versions.rank(departure));
-        let dependency = match (first.dependency, second.dependency) {
-            (Dependency::Ww, Dependency::Ww | Dependency::Wr) => second.dependency,
-            // Two rw in a row would be another anomaly.
-            (Dependency::Rw, Dependency::Ww) if third.dependency != Dependency::Rw => Dependency::Rw,
-            _ => return None,
-        };
-        let is_plain = !first.is_inferred && !second.is_inferred && first.from != second.to;
-        (is_in_order && is_plain).then_some(Edge { to: second.to, dependency, ops: Some((from, to)), ..first })
-    };
     let mut at = 0;
     while at < cycle.len() && cycle.len() > 2 {
-        match joined([0, 1, 2].map(|next| cycle[(at + next) % cycle.len()])) {
+        match joined(versions, [0, 1, 2].map(|next| cycle[(at + next) % cycle.len()])) {
             Some(edge) => {
                 cycle[at] = edge;
                 cycle.remove((at + 1) % cycle.len());
@@ -81,14 +89,44 @@ fn contracted(versions: &Versions<'_>, mut cycle: Vec<Edge>) -> Vec<Edge> {
     cycle
 }
 
+/// One edge that can replace the first two of three consecutive edges, if there is one.
+fn joined(versions: &Versions<'_>, [first, second, third]: [Edge; 3]) -> Option<Edge> {
+    if first.is_inferred || second.is_inferred || first.from == second.to {
+        return None;
+    }
+
+    // Both edges must be about the same list, and pass forwards through the transaction in the middle.
+    let history = versions.history;
+    let (from, arrival) = first.ops?;
+    let (departure, to) = second.ops?;
+    let key = history.op(from).key;
+    let is_same_list = key == history.op(to).key && history.keys[key as usize].is_appended;
+    let goes_forwards = arrival == departure || versions.rank(arrival) < versions.rank(departure);
+    if !is_same_list || !goes_forwards {
+        return None;
+    }
+
+    let dependency = match (first.dependency, second.dependency) {
+        (Dependency::Ww, Dependency::Ww | Dependency::Wr) => second.dependency,
+        // Two rw in a row would be another anomaly.
+        (Dependency::Rw, Dependency::Ww) if third.dependency != Dependency::Rw => Dependency::Rw,
+        _ => return None,
+    };
+    Some(Edge { to: second.to, dependency, ops: Some((from, to)), ..first })
+}
+
 impl Narrator<'_> {
     /// Adds the transactions of a cycle, and those that its edges rely on.
-    pub(super) fn follow(&mut self, cycle: &[Edge]) {
+    pub(super) fn add_cycle(&mut self, cycle: &[Edge]) {
         for edge in cycle {
             let role = if edge.dependency == Dependency::Rw { Role::Misreading } else { Role::Involved };
             self.add(edge.from, role, String::new());
         }
-        cycle.iter().for_each(|edge| self.support(edge));
+        for edge in cycle {
+            self.cite_evidence_for(edge);
+        }
+
+        // Only now do all transactions have the names that the sentences use.
         for (at, edge) in cycle.iter().enumerate() {
             let label = match edge.dependency {
                 Dependency::Ww => "ww",
@@ -104,34 +142,46 @@ impl Narrator<'_> {
     /// The first read of the list of a micro-operation that reaches a position.
     pub(super) fn first_reader(&self, op: u32, position: u32) -> u32 {
         let history = self.versions.history;
-        let reaches = |op: &u32| matches!(history.op(*op).access, Access::Prefix(length) if length > position);
-        self.versions.by_key.get(history.op(op).key).iter().copied().find(reaches).expect("a read gave it its rank")
+        let mut ops = self.versions.by_key.get(history.op(op).key).iter().copied();
+        ops.find(|op| matches!(history.op(*op).access, Access::Prefix(length) if length > position))
+            .expect("a read gave it its rank")
     }
 
     /// The read that shows the order of two appends.
     fn order_shown_by(&self, edge: &Edge) -> Option<u32> {
-        let (first, second) = edge.ops.filter(|_| edge.dependency == Dependency::Ww && !edge.is_inferred)?;
+        if edge.dependency != Dependency::Ww || edge.is_inferred {
+            return None;
+        }
+
+        // Take a read with both appends or, if nobody read the second, one with only the first.
+        let (first, second) = edge.ops?;
         let ranks = [second, first].map(|append| self.versions.rank(append));
         Some(self.first_reader(first, ranks.into_iter().find(|rank| *rank != NONE)?))
     }
 
     /// Adds the transactions that an edge relies on.
-    pub(super) fn support(&mut self, edge: &Edge) {
+    pub(super) fn cite_evidence_for(&mut self, edge: &Edge) {
         let Some((first, second)) = edge.ops else { return };
         self.mentioned.extend([first, second]);
         if let Some(read) = self.order_shown_by(edge) {
             let fact = format!("this shows that {} comes before {}", self.value(first), self.value(second));
             self.cite(read, &format!("{fact} in {}", self.key(read)));
         }
-        let version = self.versions.base(first).filter(|version| self.versions.writer(*version).is_some());
-        if let Some(write) = version.filter(|_| edge.dependency == Dependency::Rw && !self.is_list(first)) {
+
+        // For a read of a register that missed a write, show where its value came from, unless that is the initial one.
+        if edge.dependency == Dependency::Rw
+            && !self.is_list(first)
+            && let Some(write) = self.versions.base(first)
+            && self.versions.writer(write).is_some()
+        {
             self.cite(write, &format!("it wrote {} to {}", self.value(write), self.key(write)));
         }
     }
 
     /// Why one transaction comes before the other one.
     pub(super) fn reason(&self, edge: &Edge) -> String {
-        let (from, to) = (self.name(edge.from), self.name(edge.to));
+        let from = self.name(edge.from);
+        let to = self.name(edge.to);
         let Some((first, second)) = edge.ops else {
             return match edge.dependency {
                 Dependency::Session => {
@@ -140,18 +190,24 @@ impl Narrator<'_> {
                 _ => format!("{from} returned before {to} was sent"),
             };
         };
-        let (key, old, new, verb) = (self.key(first), self.value(first), self.value(second), self.verb(first));
+
+        let key = self.key(first);
+        let old = self.value(first);
+        let new = self.value(second);
+        let verb = self.verb(first);
         let is_initial = self.versions.base(first).is_some_and(|version| self.versions.writer(version).is_none());
-        match (edge.dependency, self.is_list(first), self.order_shown_by(edge)) {
-            (_, _, Some(read)) => {
-                format!("{}, so {from} appended {old} before {to} appended {new}", self.reading(read))
-            }
-            (Dependency::Wr, true, _) => format!("{}, with {from}'s {old}", self.reading(second)),
-            (Dependency::Wr, false, _) => format!("{}, which {from} wrote", self.reading(second)),
-            (Dependency::Rw, true, _) => format!("{}, without {to}'s {new}", self.reading(first)),
-            (Dependency::Rw, false, _) if is_initial => format!("{}, before {to} wrote {new}", self.reading(first)),
-            (Dependency::Rw, false, _) => format!("{}, which {to} overwrote with {new}", self.reading(first)),
-            (_, false, _) if !edge.is_inferred => {
+        if let Some(read) = self.order_shown_by(edge) {
+            return format!("{}, so {from} appended {old} before {to} appended {new}", self.reading(read));
+        }
+
+        let is_list = self.is_list(first);
+        match edge.dependency {
+            Dependency::Wr if is_list => format!("{}, with {from}'s {old}", self.reading(second)),
+            Dependency::Wr => format!("{}, which {from} wrote", self.reading(second)),
+            Dependency::Rw if is_list => format!("{}, without {to}'s {new}", self.reading(first)),
+            Dependency::Rw if is_initial => format!("{}, before {to} wrote {new}", self.reading(first)),
+            Dependency::Rw => format!("{}, which {to} overwrote with {new}", self.reading(first)),
+            _ if !is_list && !edge.is_inferred => {
                 format!("{to} read {from}'s {old} in {key} and overwrote it with {new}")
             }
             _ => format!("{from} and {to} both {verb} to {key}, {old} before {new}"),
