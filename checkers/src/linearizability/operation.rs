@@ -1,32 +1,35 @@
-//! The operations on one object, each with the interval in which it took effect.
+//! The input of the linearizability search: the operations on one object, each with the interval in which it took
+//! effect.
+//!
+//! Values and times are reduced to small integers. Only the order of calls and returns matters to the search.
 
 /// The end of an operation that never returned: it may take effect at any time after its call, or never.
 pub const NEVER: u32 = u32::MAX;
 
-/// The effect of an operation, as its client saw it. Operands are numbers: register values, numbered without gaps, or positions
-/// in the list of texts of an [`Object`]. Number 0 is the initial content.
+/// The effect of an operation, as its client saw it. Operands are numbers: register values, numbered without gaps, or
+/// positions in the list of texts of an [`Object`]. Number 0 is the initial content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
-    /// It read this value.
+    /// A read that returned this value.
     Read(u32),
-    /// It found a different value: a refused compare-and-set.
+    /// A compare-and-set that was refused, because the register did not hold this value.
     Differs(u32),
-    /// It wrote this value.
+    /// A write of this value.
     Write(u32),
-    /// It found the first value and wrote the second.
+    /// A compare-and-set that found the first value and wrote the second.
     Cas(u32, u32),
-    /// It appended this text.
+    /// An append of this text.
     Append(u32),
 }
 
 /// An operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimedOperation {
-    /// Its effect.
+    /// The operation's effect.
     pub action: Action,
-    /// Its call, as a position in the order of all calls and returns of the object.
+    /// The operation's call, as a position in the order of all calls and returns of the object.
     pub call: u32,
-    /// Its return, in the same order; [`NEVER`] if there was none.
+    /// The operation's return, in the same order; [`NEVER`] if there was none.
     pub end: u32,
 }
 
@@ -40,7 +43,7 @@ pub enum Object {
 }
 
 impl Action {
-    /// Whether it never changes the state.
+    /// Whether the action never changes the state.
     pub fn is_read(self) -> bool {
         match self {
             Action::Read(_) | Action::Differs(_) => true,
@@ -49,7 +52,7 @@ impl Action {
         }
     }
 
-    /// The value that it must find, if any.
+    /// The value that the action must find, if any.
     pub fn needs(self) -> Option<u32> {
         match self {
             Action::Read(value) | Action::Cas(value, _) => Some(value),
@@ -57,7 +60,7 @@ impl Action {
         }
     }
 
-    /// The value after it, unless that depends on the value before.
+    /// The value after the action, unless that depends on the value before.
     pub fn makes(self) -> Option<u32> {
         match self {
             Action::Write(value) | Action::Cas(_, value) => Some(value),
@@ -67,7 +70,7 @@ impl Action {
 }
 
 impl TimedOperation {
-    /// Whether it returned.
+    /// Whether the operation returned.
     pub fn returned(&self) -> bool {
         self.end != NEVER
     }
@@ -75,10 +78,11 @@ impl TimedOperation {
 
 /// Renumbers calls and returns without gaps, in the same order.
 pub fn renumber(operations: &mut [TimedOperation]) {
-    let ends = |operation: &TimedOperation| [operation.call, operation.end];
-    let mut places: Vec<u32> = operations.iter().flat_map(ends).filter(|place| *place != NEVER).collect();
-    places.sort_unstable();
-    let rank = |place: u32| places.partition_point(|other| *other < place) as u32;
+    let mut times: Vec<u32> =
+        operations.iter().flat_map(|operation| [operation.call, operation.end]).filter(|time| *time != NEVER).collect();
+    times.sort_unstable();
+
+    let rank = |time: u32| times.partition_point(|other| *other < time) as u32;
     for operation in operations {
         operation.call = rank(operation.call);
         operation.end = if operation.returned() { rank(operation.end) } else { NEVER };

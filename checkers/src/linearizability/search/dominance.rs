@@ -24,7 +24,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
             true => a.duties.is_within(&b.duties, &b.duties),
             // From there only a write leads on, and a write hides earlier writes and appends.
             false if b.state == INDIFFERENT && self.states.indifferent_is_worst() => {
-                a.duties.is_within(&b.duties, &self.everywhere)
+                a.duties.is_within(&b.duties, &self.unconditional)
             }
             false => false,
         };
@@ -40,7 +40,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
     }
 
     /// Removes lost operations that every configuration has used.
-    pub(super) fn forgive(&mut self) {
+    pub(super) fn retire_spent(&mut self) {
         let Some(first) = self.configurations.first() else { return };
         for kind in first.spent.kinds().to_vec() {
             if self.configurations.iter().all(|configuration| configuration.spent.count(kind) > 0) {
