@@ -1,7 +1,9 @@
-//! A proof is an unfinished witness: some of its ops are known, others must still be found in the file.
+//! Turns a checker's argument for a violation into a *witness*: a sentence, and the ops of the history that prove it.
 //!
-//! The judge keeps no lines of the history. When it finds a violation, it knows the op that completes it and describes
-//! the earlier ones ("the broadcast of m17"). A second reading finds those, and stops as soon as it can.
+//! The checking pass keeps no lines of the history. When a checker finds a violation, it knows the op that completes it
+//! and can only describe the earlier ones ("the broadcast of m17"). It returns a [`Proof`], with a [`Point`] for each
+//! op. [`PointSearch`] finds the described ops in a second reading, and stops as soon as it can. Each point then
+//! becomes a step of the witness, both as text ([`Step`]) and as data for reports ([`TypedStep`]).
 
 mod context;
 
@@ -28,26 +30,26 @@ pub struct Proof {
     pub nodes: Vec<Node>,
     /// The messages in the argument.
     pub messages: Vec<Message>,
-    /// The shape of the violation.
+    /// A short name for the kind of violation, such as `gap` or `swap`.
     pub shape: &'static str,
     /// The earlier violation that caused it, if any.
     pub consequence_of: Option<String>,
 }
 
 impl Proof {
-    /// What violations with one cause share: their shape, their messages, and the op that their argument begins with, such as
-    /// the write that all of them miss.
+    /// What violations with one cause share: their shape, their messages, and the op that their argument begins with,
+    /// such as the write that all of them miss.
     pub(crate) fn cause(&self) -> (&'static str, Vec<Message>, Option<OpRef>) {
-        let op = |point: &Point| point.found.as_ref().map_or(point.op, |(step, _)| OpRef::Line(step.index));
-        (self.shape, self.messages.clone(), self.points.first().map(op))
+        let first_op = self.points.first().map(|point| point.line().map_or(point.op, OpRef::Line));
+        (self.shape, self.messages.clone(), first_op)
     }
 }
 
 /// One op of the argument.
 pub struct Point {
-    /// Which op it is.
+    /// Identifies the op.
     pub op: OpRef,
-    /// Why it matters.
+    /// Why the op matters to the argument.
     pub fact: String,
     /// The interval of the operation that it completes, for a proof by intervals.
     pub bar: Option<Bar>,
@@ -57,11 +59,12 @@ pub struct Point {
     details: Option<Box<Details>>,
     /// The op as a step, once found.
     found: Option<(Step, TypedStep)>,
-    /// Whether a checker program named it. Then its `f` means nothing, and its node joins the argument.
+    /// Whether a user's own checker program named the op. Then we can't interpret its `f`, and its node joins the
+    /// argument.
     is_of_program: bool,
     /// The node of that op, once found.
     node: Option<Node>,
-    /// Whether the search for it is over.
+    /// Whether the search for the op is over.
     settled: bool,
 }
 
@@ -82,6 +85,14 @@ pub enum OpRef {
     DeliveryAt(Message, Node),
     /// The last delivery of a message at a node before the op with this index.
     DeliveryBefore(Message, Node, u64),
+}
+
+/// How well an op matches an [`OpRef`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Match {
+    /// A later op may match better.
+    Provisional,
+    Final,
 }
 
 impl Point {
@@ -119,7 +130,9 @@ impl Point {
 
     /// Says what a known op did, for reports. An op that must still be found says so itself.
     pub fn doing(mut self, action: Action) -> Point {
-        self.found.iter_mut().for_each(|(_, typed)| typed.action = action);
+        if let Some((_, typed)) = &mut self.found {
+            typed.action = action;
+        }
         self
     }
 
@@ -144,12 +157,14 @@ impl Point {
         Point { bar: Some(bar), ..self }
     }
 
+    /// Makes `op` the step of this point if it matches, unless the point has its final match already.
     fn offer(&mut self, op: &Op, names: &Names) {
-        let Some((fits, settles)) = self.op.fits(op) else { return };
-        if self.settled || !fits {
+        if self.settled {
             return;
         }
-        self.settled = settles;
+        let Some(found) = self.op.matches(op) else { return };
+        self.settled = found == Match::Final;
+
         let (process, mut what) = describe(op, names);
         match (op.process, &op.event) {
             _ if !self.is_of_program => {}
@@ -160,6 +175,7 @@ impl Point {
             (Process::Node(node), _) => self.node = Some(node),
             _ => {}
         }
+
         let fact = self.fact.clone();
         self.found = Some((Step { index: op.index, time: op.time, process, what, fact }, TypedStep::of(op)));
     }
@@ -174,30 +190,35 @@ impl OpRef {
         }
     }
 
-    /// Whether an op matches, and whether the match is final; `None` for unrelated ops.
-    fn fits(self, op: &Op) -> Option<(bool, bool)> {
-        let requested = matches!(op.event, Event::Request { .. });
-        Some(match (self, &op.process, &op.event) {
-            (OpRef::Line(index), ..) => (op.index == index, true),
-            (OpRef::Broadcast(_), Process::Node(_), Event::Broadcast(_)) => (true, true),
-            (OpRef::Broadcast(_), ..) => (requested && op.kind == Kind::Invoke, false),
-            (OpRef::Request(_), ..) => (requested && op.kind == Kind::Invoke, true),
-            (OpRef::Acknowledgement(_), ..) => (requested && op.kind == Kind::Ok, true),
-            (OpRef::DeliveryAt(_, node), Process::Node(p), Event::Deliver { .. }) => (*p == node, *p == node),
-            (OpRef::DeliveryBefore(_, node, before), Process::Node(p), Event::Deliver { .. }) => {
-                (*p == node && op.index < before, false)
+    /// How well an op matches, if at all. The caller has checked that it is about the right message.
+    fn matches(self, op: &Op) -> Option<Match> {
+        match (self, &op.process, &op.event) {
+            (OpRef::Line(index), ..) if op.index == index => Some(Match::Final),
+            (OpRef::Broadcast(_), Process::Node(_), Event::Broadcast(_)) => Some(Match::Final),
+            (OpRef::Broadcast(_), _, Event::Request { .. }) if op.kind == Kind::Invoke => Some(Match::Provisional),
+            (OpRef::Request(_), _, Event::Request { .. }) if op.kind == Kind::Invoke => Some(Match::Final),
+            (OpRef::Acknowledgement(_), _, Event::Request { .. }) if op.kind == Kind::Ok => Some(Match::Final),
+            (OpRef::DeliveryAt(_, node), Process::Node(actor), Event::Deliver { .. }) if *actor == node => {
+                Some(Match::Final)
             }
-            _ => return None,
-        })
+            (OpRef::DeliveryBefore(_, node, before), Process::Node(actor), Event::Deliver { .. })
+                if *actor == node && op.index < before =>
+            {
+                Some(Match::Provisional)
+            }
+            _ => None,
+        }
     }
 }
 
+/// Puts an op into words: who acted, and what they did.
 fn describe(op: &Op, names: &Names) -> (String, String) {
     let process = match op.process {
         Process::Client(client) => format!("client {client}"),
         Process::Node(node) => names.name(node).to_owned(),
         Process::Nemesis => "nemesis".to_owned(),
     };
+
     let what = match &op.event {
         Event::Request { node, message } if op.kind == Kind::Invoke => {
             format!("asks {} to broadcast m{message}", names.name(*node))
@@ -220,7 +241,8 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
         Event::Other(other) if matches!(op.process, Process::Client(_)) => wording::of_client(op.kind, other),
         Event::Other(other) => other.f.clone(),
         Event::Read { node, key, .. } | Event::Write { node, key, .. } | Event::Cas { node, key, .. } => {
-            let (node, is_read) = (names.name(*node), matches!(op.event, Event::Read { .. }));
+            let node = names.name(*node);
+            let is_read = matches!(op.event, Event::Read { .. });
             match (op.kind, is_read) {
                 (Kind::Invoke, true) => format!("asks {node} to read key {key}"),
                 (Kind::Invoke, false) => format!("asks {node} to write key {key}"),
@@ -233,7 +255,7 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
     (process, what)
 }
 
-/// A node may be called `client2`. Then "client 2 asks node client2" tells the two apart.
+/// Inserts "node" before a node's name that looks like a client's, as in "client 2 asks node client2".
 fn mark_node(step: &mut Step, names: &Names) {
     let words = step.what.split(' ').map(|word| word.trim_end_matches([':', ',']));
     let node = words.filter(|word| word.starts_with("client")).find(|word| names.find(word).is_some());
@@ -244,41 +266,51 @@ fn mark_node(step: &mut Step, names: &Names) {
 
 /// The points that a second reading must find.
 pub struct PointSearch {
-    wanted: BTreeMap<Message, Vec<(usize, usize)>>,
-    /// By line: proof and point.
-    lines: BTreeMap<u64, Vec<(usize, usize)>>,
-    /// How many of them may be anywhere in the file.
+    /// The points that describe an op about a message, each as the index of its proof and its index in that proof.
+    by_message: BTreeMap<Message, Vec<(usize, usize)>>,
+    /// The points that name a line, in the same form.
+    by_line: BTreeMap<u64, Vec<(usize, usize)>>,
+    /// How many points without a final match may be anywhere in the file.
     anywhere: usize,
-    /// Searches by index end here.
-    past: u64,
-    /// All searches end here.
-    end: u64,
+    /// The last line that a point names. The search goes at least this far.
+    last_named_line: u64,
+    /// The line at which we give up on the points that may be anywhere.
+    give_up_line: u64,
     done: bool,
 }
 
 impl PointSearch {
     /// The points that these proofs still lack. A delivery came at most `waited` lines before its broadcast.
     pub fn of(proofs: &[Proof], waited: u64) -> PointSearch {
-        let (wanted, lines) = (BTreeMap::new(), BTreeMap::new());
-        let mut search = PointSearch { wanted, lines, anywhere: 0, past: 0, end: 0, done: false };
-        for (p, proof) in proofs.iter().enumerate() {
-            for (q, point) in proof.points.iter().enumerate() {
+        let mut search = PointSearch {
+            by_message: BTreeMap::new(),
+            by_line: BTreeMap::new(),
+            anywhere: 0,
+            last_named_line: 0,
+            give_up_line: 0,
+            done: false,
+        };
+        for (proof_index, proof) in proofs.iter().enumerate() {
+            for (point_index, point) in proof.points.iter().enumerate() {
                 if let OpRef::Line(index) = point.op {
-                    search.lines.entry(index).or_default().push((p, q));
-                    search.past = search.past.max(index);
+                    search.by_line.entry(index).or_default().push((proof_index, point_index));
+                    search.last_named_line = search.last_named_line.max(index);
                 }
+
                 let Some(message) = point.op.message() else { continue };
-                search.wanted.entry(message).or_default().push((p, q));
+                search.by_message.entry(message).or_default().push((proof_index, point_index));
                 match point.op {
-                    OpRef::DeliveryBefore(.., index) => search.past = search.past.max(index),
+                    OpRef::DeliveryBefore(.., index) => search.last_named_line = search.last_named_line.max(index),
                     _ => {
                         search.anywhere += 1;
-                        search.end = search.end.max(proof.completed_at().saturating_add(SLACK).saturating_add(waited));
+                        search.give_up_line =
+                            search.give_up_line.max(proof.completed_at().saturating_add(SLACK).saturating_add(waited));
                     }
                 }
             }
         }
-        search.done = search.wanted.is_empty() && search.lines.is_empty();
+
+        search.done = search.by_message.is_empty() && search.by_line.is_empty();
         search
     }
 
@@ -287,33 +319,36 @@ impl PointSearch {
         !self.done
     }
 
-    /// Takes the next op of the second reading.
+    /// Offers the next op of the second reading to the points that may describe it.
     pub fn take(&mut self, op: &Op, proofs: &mut [Proof], names: &Names) {
         if let Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } = op.event
-            && let Some(points) = self.wanted.get_mut(&message)
+            && let Some(points) = self.by_message.get_mut(&message)
         {
-            for (p, q) in points {
-                let point = &mut proofs[*p].points[*q];
-                let open = !point.settled;
+            for (proof_index, point_index) in points {
+                let point = &mut proofs[*proof_index].points[*point_index];
+                let was_open = !point.settled;
                 point.offer(op, names);
-                self.anywhere -= usize::from(open && point.settled);
+                if was_open && point.settled {
+                    self.anywhere -= 1;
+                }
             }
         }
-        for (p, q) in self.lines.get(&op.index).into_iter().flatten() {
-            proofs[*p].points[*q].offer(op, names);
+        for (proof_index, point_index) in self.by_line.get(&op.index).into_iter().flatten() {
+            proofs[*proof_index].points[*point_index].offer(op, names);
         }
-        self.done = op.index >= self.past && (self.anywhere == 0 || op.index >= self.end);
+
+        self.done = op.index >= self.last_named_line && (self.anywhere == 0 || op.index >= self.give_up_line);
     }
 }
 
 impl Proof {
     /// The index of the last known op, or the end of the file if none is known.
     fn completed_at(&self) -> u64 {
-        let index = |point: &Point| match point.op {
+        let lines = self.points.iter().filter_map(|point| match point.op {
             OpRef::Line(index) => Some(index),
-            _ => point.found.as_ref().map(|(step, _)| step.index),
-        };
-        self.points.iter().filter_map(index).max().unwrap_or(u64::MAX)
+            _ => point.line(),
+        });
+        lines.max().unwrap_or(u64::MAX)
     }
 
     /// The witness: the ops that were found, and the faults at the same nodes and links in that time.
@@ -322,18 +357,26 @@ impl Proof {
         let mut bars: Vec<Bar> = self.points.iter().filter_map(|point| point.bar.clone()).collect();
         bars.sort_by_key(|bar| bar.lines.first().copied());
         let details = self.points.iter_mut().find_map(|point| point.details.take());
-        let found = |Point { found, subjects, .. }| {
-            let (step, mut typed) = found?;
-            typed.subjects.extend(subjects);
-            Some((step, typed))
-        };
-        let (mut steps, mut typed): (Vec<Step>, Vec<TypedStep>) = self.points.into_iter().filter_map(found).unzip();
-        steps.iter_mut().for_each(|step| mark_node(step, names));
+
+        // Points that the second reading did not find are left out.
+        let mut steps = Vec::new();
+        let mut typed = Vec::new();
+        for point in self.points {
+            let Some((mut step, mut typed_step)) = point.found else { continue };
+            mark_node(&mut step, names);
+            typed_step.subjects.extend(point.subjects);
+            steps.push(step);
+            typed.push(typed_step);
+        }
+
+        // Each relevant fault goes before the first step that happened after it began.
         for step in context::steps(faults, &self.nodes, &steps, members, names) {
             let at = steps.iter().position(|s| s.index > step.index).unwrap_or(steps.len());
             typed.insert(at, TypedStep::at(step.index));
             steps.insert(at, step);
         }
+
+        // If the system has its own ids for the messages, the sentence lists them.
         let ids =
             self.messages.iter().filter_map(|number| Some(format!("m{number} is \"{}\"", names.message(*number)?)));
         let ids = ids.collect::<Vec<_>>().join(", ");
@@ -346,6 +389,7 @@ impl Proof {
             consequence_of: self.consequence_of,
             bars,
         };
+
         let mut typed: TypedSteps = typed.into_iter().collect();
         typed.details = details.map(|details| *details).unwrap_or_default();
         for number in &witness.messages {

@@ -1,4 +1,8 @@
-//! The faults that a witness shows besides its own ops.
+//! Chooses the faults to show in a *witness*, the steps of a history that prove a violation, and puts them into words.
+//!
+//! A run has many faults, so we guess the few that are most likely the cause. A *change* is a fault that adds, removes,
+//! replaces, upgrades or downgrades a node. A *call fault* tampers with one call between processes; its `hit` records
+//! that call. A *backend* is a node that serves no clients, such as the storage behind a gateway.
 
 use crate::faults::{CallHit, FaultKind};
 use crate::ledger::faults::{Moment, RecordedFault};
@@ -10,7 +14,8 @@ use crate::verdict::Step;
 /// How many faults a witness shows, besides one change of members or versions.
 const SHOWN: usize = 2;
 
-/// The faults at these nodes between the first of these steps and the last, and the change that most likely matters, in their order.
+/// The faults at these nodes between the first of these steps and the last, and the change that most likely matters, in
+/// their order.
 pub(super) fn steps(
     faults: &[RecordedFault],
     nodes: &[Node],
@@ -20,46 +25,95 @@ pub(super) fn steps(
 ) -> Vec<Step> {
     let lines = steps.iter().map(|step| step.index);
     let Some((first, last)) = lines.clone().min().zip(lines.max()) else { return Vec::new() };
-    let is_named = |node: Node| nodes.iter().any(|named| members.first(*named) == members.first(node));
-    // No witness names the nodes behind those that serve, but any of them may be the cause.
-    let is_near = |node: Node| is_named(node) || !members.serves(node);
-    let begun = || faults.iter().filter(|fault| fault.began.index <= last);
-    let lasts = |fault: &&RecordedFault| fault.ended.is_none_or(|ended| ended.index >= first);
-    let matters = |fault: &RecordedFault| match &fault.hit {
-        // A witness rarely names both the caller and the server.
-        Some(hit) => steps.iter().any(|step| hit.at_ns <= step.time),
-        None => fault.concerns(is_near) && (fault.kind != FaultKind::Call || fault.may_have_harmed()),
-    };
-    let others = begun().filter(|fault| !fault.kind.is_change() && matters(fault)).filter(lasts);
-    let mut shown: Vec<&RecordedFault> = others.collect();
-    let is_at_step = |fault: &RecordedFault| {
-        // Two steps of one process in a row are usually a request and its reply.
-        steps.iter().any(|step| fault.meets(step, step))
-            || steps.windows(2).any(|two| two[0].process == two[1].process && fault.meets(&two[0], &two[1]))
-    };
-    if members.roles.iter().any(|role| !role.serves) {
-        // Then most faults are near. Prefer those in force at a step, and then those among the nodes that keep the data.
-        shown.sort_by_key(|fault| (!is_at_step(fault), !fault.concerns(|node| !members.serves(node))));
-    }
-    shown.sort_by_key(|fault| !(fault.hit.is_some() && is_at_step(fault)));
-    shown.truncate(SHOWN);
-    let changes = || begun().filter(|fault| fault.kind.is_change());
-    let here = || changes().filter(|fault| fault.concerns(is_named));
-    // A node keeps its new disk or version after the change.
-    let latest = || here().next_back().or_else(|| changes().find(lasts)).or_else(|| changes().next_back());
-    shown.extend(here().find(lasts).or_else(latest));
+
+    let scope = Scope { nodes, steps, members, first, last };
+    let mut shown = scope.likely_faults(faults);
+    shown.extend(scope.likely_change(faults));
     shown.sort_by_key(|fault| fault.began.index);
     shown.into_iter().map(|fault| fault.step(names)).collect()
 }
 
-impl RecordedFault {
-    /// Whether it hit one of these nodes, or a link between two of them.
-    fn concerns(&self, is_one: impl Fn(Node) -> bool) -> bool {
-        let hit = self.node.iter().chain(&self.nodes).any(|node| is_one(*node));
-        hit || self.links.iter().any(|(from, to)| is_one(*from) && is_one(*to))
+/// The nodes and the part of the history that a witness is about.
+struct Scope<'a> {
+    nodes: &'a [Node],
+    steps: &'a [Step],
+    members: &'a Members,
+    /// The line of the earliest step.
+    first: u64,
+    /// The line of the latest step.
+    last: u64,
+}
+
+impl Scope<'_> {
+    /// The [`SHOWN`] most relevant faults in force during the witness, other than changes.
+    fn likely_faults<'f>(&self, faults: &'f [RecordedFault]) -> Vec<&'f RecordedFault> {
+        let in_force = faults.iter().filter(|fault| self.overlaps(fault));
+        let mut shown = Vec::from_iter(in_force.filter(|fault| !fault.kind.is_change() && self.is_relevant(fault)));
+
+        // With backends, most faults are relevant. Prefer those in force at a step, then those among the backends,
+        // which keep the data.
+        if self.members.roles.iter().any(|role| !role.serves) {
+            shown.sort_by_key(|fault| (!self.is_at_step(fault), !fault.concerns(|node| !self.members.serves(node))));
+        }
+
+        // A call that was hit during a step comes before everything else.
+        shown.sort_by_key(|fault| !(fault.hit.is_some() && self.is_at_step(fault)));
+        shown.truncate(SHOWN);
+        shown
     }
 
-    /// Whether it was in force, or hit its call, at some time between two steps.
+    /// The most relevant change: preferably at a node of the witness, and preferably during it. Earlier changes count
+    /// too, because a node keeps its new disk or version.
+    fn likely_change<'f>(&self, faults: &'f [RecordedFault]) -> Option<&'f RecordedFault> {
+        let mut anywhere = faults.iter().filter(|fault| fault.began.index <= self.last && fault.kind.is_change());
+        let mut at_named = anywhere.clone().filter(|fault| fault.concerns(|node| self.names(node)));
+
+        at_named
+            .clone()
+            .find(|fault| self.overlaps(fault))
+            .or_else(|| at_named.next_back())
+            .or_else(|| anywhere.clone().find(|fault| self.overlaps(fault)))
+            .or_else(|| anywhere.next_back())
+    }
+
+    /// Whether the witness names this node, or another that had the same name before or after a replacement.
+    fn names(&self, node: Node) -> bool {
+        self.nodes.iter().any(|named| self.members.first(*named) == self.members.first(node))
+    }
+
+    /// Whether a fault was in force at some time between the earliest step and the latest.
+    fn overlaps(&self, fault: &RecordedFault) -> bool {
+        fault.began.index <= self.last && fault.ended.is_none_or(|ended| ended.index >= self.first)
+    }
+
+    /// Whether a fault can have affected the steps.
+    fn is_relevant(&self, fault: &RecordedFault) -> bool {
+        // For a call, only the time counts, since a witness rarely names both the caller and the server.
+        if let Some(hit) = &fault.hit {
+            return self.steps.iter().any(|step| hit.at_ns <= step.time);
+        }
+
+        // No witness names backends, but any of them may be the cause.
+        fault.concerns(|node| self.names(node) || !self.members.serves(node))
+            && (fault.kind != FaultKind::Call || fault.may_have_harmed())
+    }
+
+    /// Whether a fault was in force at a step, or between consecutive steps of one process, which are usually a request
+    /// and its reply.
+    fn is_at_step(&self, fault: &RecordedFault) -> bool {
+        self.steps.iter().any(|step| fault.meets(step, step))
+            || self.steps.windows(2).any(|pair| pair[0].process == pair[1].process && fault.meets(&pair[0], &pair[1]))
+    }
+}
+
+impl RecordedFault {
+    /// Whether the fault hit one of these nodes, or a link between two of them.
+    fn concerns(&self, is_selected: impl Fn(Node) -> bool) -> bool {
+        let hit = self.node.iter().chain(&self.nodes).any(|node| is_selected(*node));
+        hit || self.links.iter().any(|(from, to)| is_selected(*from) && is_selected(*to))
+    }
+
+    /// Whether the fault was in force, or hit its call, at some time between two steps.
     fn meets(&self, from: &Step, to: &Step) -> bool {
         if let Some(hit) = &self.hit {
             return (from.time..=to.time).contains(&hit.at_ns);
@@ -78,6 +132,7 @@ impl RecordedFault {
         }
     }
 
+    /// The start of the fault as a step of a witness: what it targets, and its effect or duration.
     fn step(&self, names: &Names) -> Step {
         let what = match (self.node, self.links.as_slice()) {
             (Some(node), _) => match (&self.process, &self.action) {
@@ -93,10 +148,11 @@ impl RecordedFault {
             (None, [(from, to)]) => format!("{} {} → {}", self.f, names.name(*from), names.name(*to)),
             (None, links) => format!("{} on {} links", self.f, links.len()),
         };
+
         let fact = match self.ended {
             _ if self.kind.is_change() => self.effect().to_owned(),
             _ if self.f == "shutdown" => "it shuts down here".to_owned(),
-            // It may have waited for a write.
+            // Give the end, because the power failure may have waited for a write.
             Some(ended) if self.f == "power-failure" => format!("the power is out by {} ms", ended.time / 1_000_000),
             _ if self.kind == FaultKind::Kill => "it crashes here".to_owned(),
             _ if self.outlasts_heal => "the heal leaves it in force".to_owned(),
@@ -104,6 +160,7 @@ impl RecordedFault {
             None => "in force until the end".to_owned(),
         };
         let fact = self.hit.as_ref().map_or(fact, call_fact);
+
         let Moment { index, time } = self.began;
         Step { index, time, process: "nemesis".to_owned(), what, fact }
     }
