@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::framing::FrameFormat;
 use super::queue::{After, Gate, Label, Queue};
 
 /// The frames that wait on one connection.
@@ -122,9 +123,14 @@ impl Buffer {
     }
 
     /// Empties the buffer of a broken connection: `on_written` gets the frames already written, `on_lost` all others.
-    pub fn abandon(&mut self, mut on_written: impl FnMut(&Label, &[u8]), mut on_lost: impl FnMut(&Label, &[u8])) {
-        self.leaving.abandon(&mut on_written, &mut on_lost);
-        self.in_order.abandon(&mut on_written, &mut on_lost);
+    pub fn abandon(
+        &mut self,
+        framing: FrameFormat,
+        mut on_written: impl FnMut(&Label, &[u8]),
+        mut on_lost: impl FnMut(&Label, &[u8]),
+    ) {
+        self.leaving.abandon(framing, &mut on_written, &mut on_lost);
+        self.in_order.abandon(framing, &mut on_written, &mut on_lost);
 
         self.aside_bytes = 0;
         self.not_overtaken.clear();
@@ -237,7 +243,11 @@ mod tests {
         assert_eq!(written(&mut buffer, 10, 100).0, "a\n");
         buffer.set_aside(by_seven(1_000), kept(7, 1_000), b"b\n");
         let mut lost = Vec::new();
-        buffer.abandon(|_, _| panic!("nothing was written"), |_, frame| lost.extend_from_slice(frame));
+        buffer.abandon(
+            super::FrameFormat::Lines,
+            |_, _| panic!("nothing was written"),
+            |_, frame| lost.extend_from_slice(frame),
+        );
         assert_eq!((lost.as_slice(), buffer.is_empty(), buffer.cost()), (b"b\n".as_slice(), true, 0));
     }
 }

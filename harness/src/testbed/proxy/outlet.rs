@@ -148,6 +148,7 @@ impl Outlet {
     pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
         let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
         self.buffer.abandon(
+            link.network.framing,
             |label, frames| link.record_written(label, frames, departure),
             |label, frames| link.lose(FrameBatch { frames, in_ns: label.in_ns }, cause),
         );

@@ -11,6 +11,8 @@ use std::collections::VecDeque;
 use std::mem::size_of;
 use std::ops::Range;
 
+use super::frames;
+use super::framing::FrameFormat;
 use super::trace::FrameFate;
 
 /// The most bytes of one write.
@@ -195,12 +197,24 @@ impl Queue {
     }
 
     /// Empties the queue of a broken connection: `on_written` gets the frames already written, `on_lost` all others.
-    pub fn abandon(&mut self, mut on_written: impl FnMut(&Label, &[u8]), mut on_lost: impl FnMut(&Label, &[u8])) {
+    pub fn abandon(
+        &mut self,
+        framing: FrameFormat,
+        mut on_written: impl FnMut(&Label, &[u8]),
+        mut on_lost: impl FnMut(&Label, &[u8]),
+    ) {
         for chunk in self.chunks.drain(..) {
-            // Only the first chunk can be partly written. Its lines count as sent up to the last LF that was written.
-            let frames = &self.bytes[self.begin..self.begin + chunk.length];
-            let whole = memchr::memrchr(b'\n', &frames[..self.written]).map_or(0, |end| end + 1);
-            let (sent, unsent) = frames.split_at(whole);
+            // Only the first chunk can be partly written. A frame counts as sent if its last byte was written.
+            let batch = &self.bytes[self.begin..self.begin + chunk.length];
+            let mut whole = 0;
+            for frame in frames::each(framing, batch) {
+                if whole + frame.len() > self.written {
+                    break;
+                }
+                whole += frame.len();
+            }
+
+            let (sent, unsent) = batch.split_at(whole);
             if !sent.is_empty() {
                 on_written(&chunk.label, sent);
             }
@@ -250,7 +264,7 @@ fn push_merged(ranges: &mut Vec<Range<usize>>, range: Range<usize>) {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{After, Gate, Label, Queue};
+    use super::{After, FrameFormat, Gate, Label, Queue};
     use crate::testbed::proxy::trace::FrameFate;
 
     fn label(in_ns: u64, gate: Gate) -> Label {
@@ -310,9 +324,22 @@ mod tests {
         queue.push(0, label(0, Gate::Open), b"first\nsecond\nthird\n");
         queue.push(0, label(1, Gate::Open), b"fourth\n");
         queue.advance(9, |_, _| panic!("no chunk is whole"));
-        queue.abandon(|_, run| sent.extend_from_slice(run), |_, run| lost.extend_from_slice(run));
+        queue.abandon(FrameFormat::Lines, |_, run| sent.extend_from_slice(run), |_, run| lost.extend_from_slice(run));
         assert_eq!((text(&sent), text(&lost)), ("first\n", "second\nthird\nfourth\n"));
         assert!(queue.is_empty());
+    }
+
+    #[test]
+    fn a_partly_written_http_message_is_lost_as_a_whole() {
+        let message = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+        let mut queue = Queue::default();
+        queue.push(0, label(0, Gate::Open), message.repeat(2).as_bytes());
+        queue.advance(2 * message.len() - 1, |_, _| panic!("no chunk is whole"));
+
+        let mut sent = Vec::new();
+        let mut lost = Vec::new();
+        queue.abandon(FrameFormat::Http, |_, run| sent.extend_from_slice(run), |_, run| lost.extend_from_slice(run));
+        assert_eq!([text(&sent), text(&lost)], [message; 2]);
     }
 
     proptest! {
