@@ -47,16 +47,19 @@ fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Malformed> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
     // Fewer than five bytes may have arrived.
     let is_response = bytes.starts_with(&b"HTTP/"[..bytes.len().min(5)]);
-    let (parsed, may_omit_length) = if is_response {
+    let (parsed, has_no_body) = if is_response {
         let mut response = httparse::Response::new(&mut fields);
         let parsed = response.parse(bytes).map_err(|_| Malformed)?;
         // Responses with these codes never have a body.
         (parsed, response.code.is_some_and(|code| code < 200 || code == 204 || code == 304))
     } else {
-        // A request without a length has no body.
-        (httparse::Request::new(&mut fields).parse(bytes).map_err(|_| Malformed)?, true)
+        (httparse::Request::new(&mut fields).parse(bytes).map_err(|_| Malformed)?, false)
     };
     let httparse::Status::Complete(length) = parsed else { return Ok(None) };
+    // A 304 may state the length of the body that it leaves out.
+    if has_no_body {
+        return Ok(Some(Head { length, body: 0 }));
+    }
 
     let mut body = None;
     let mut chunked = false;
@@ -72,7 +75,8 @@ fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Malformed> {
     }
     match body {
         Some(body) => Ok(Some(Head { length, body })),
-        None if may_omit_length => Ok(Some(Head { length, body: 0 })),
+        // A request without a length has no body.
+        None if !is_response => Ok(Some(Head { length, body: 0 })),
         None => Err(Malformed),
     }
 }
@@ -102,6 +106,12 @@ mod tests {
         for whole in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"HTTP/1.1 204 No Content\r\n\r\n"] {
             assert_eq!(http_message(whole), Ok(Some(whole.len())));
         }
+    }
+
+    #[test]
+    fn a_304_ends_with_its_head_whatever_length_it_states() {
+        let whole = b"HTTP/1.1 304 Not Modified\r\nContent-Length: 20\r\n\r\n";
+        assert_eq!(http_message(whole), Ok(Some(whole.len())));
     }
 
     #[test]
