@@ -96,7 +96,10 @@ impl Trace {
     /// Begins a trace in `file`, with a first line that names the format.
     pub fn new(file: File) -> Self {
         let buffer = b"{\"format\":1,\"f\":\"messages\"}\n".to_vec();
-        Self { state: RefCell::new(State { file, buffer, failure: None }), first_line: Notify::new() }
+        // Only the first line in the buffer starts the timer for a flush, and here that is the header.
+        let first_line = Notify::new();
+        first_line.notify_one();
+        Self { state: RefCell::new(State { file, buffer, failure: None }), first_line }
     }
 
     /// Adds a line for each frame in a batch.
@@ -268,6 +271,22 @@ mod tests {
             {"in":0,"out":null,"from":"n1","to":"n2","key":"545aa8c54f55b7f1","bytes":11,"body":"2","what":"dropped","fault":3}
         "#]]
         .assert_eq(&std::fs::read_to_string(path).unwrap());
+    }
+
+    #[tokio::test]
+    async fn the_first_lines_are_written_before_the_buffer_is_full() {
+        let file = tempfile::tempfile().unwrap();
+        let trace = Trace::new(file.try_clone().unwrap());
+        let written = async {
+            while file.metadata().unwrap().len() == 0 {
+                tokio::task::yield_now().await;
+            }
+        };
+
+        tokio::select! {
+            () = trace.flush_in_time() => unreachable!("it runs forever"),
+            result = tokio::time::timeout(std::time::Duration::from_secs(30), written) => result.unwrap(),
+        }
     }
 
     #[test]
