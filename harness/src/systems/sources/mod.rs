@@ -1,8 +1,10 @@
-//! The files that a stranger needs to repeat a run of the user's own system, apart from the system's programs.
+//! Chooses the source files to pack into a run's archive, so that someone else can repeat a run of the user's system.
+//! The system's own programs are not packed.
 //!
-//! They are those that the description names (`named`), and whatever these import or mention (`references`). The latter must lie in
-//! the description's folder, or in a folder that it names. Tests also bring their `project`. Hidden files and virtual environments
-//! never count.
+//! The search starts from the *description*, the TOML file that says how to run and test the system. It collects the
+//! files that the description names (`named`), and whatever these import or mention (`references`). The latter must lie
+//! in the description's folder, or in a folder that it names. Tests also bring the `project` around them. Hidden files
+//! and virtual environments are never packed.
 
 mod named;
 mod project;
@@ -22,7 +24,7 @@ use crate::host::size::shown;
 use crate::host::sort::SortCold;
 use crate::store::manifest::{FORMAT, Manifest};
 
-/// The most files, and their size in bytes.
+/// The most files to pack, and their total size in bytes.
 const FILES_MAX: usize = 4_000;
 const BYTES_MAX: u64 = 256 << 20;
 /// The most entries of folders to look at.
@@ -62,7 +64,7 @@ impl Omission {
     }
 }
 
-/// All paths are absolute.
+/// The files chosen so far, and the state of the search. All paths are absolute.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sources {
     description: Option<PathBuf>,
@@ -78,24 +80,29 @@ pub(crate) struct Sources {
     /// The absolute paths in the description that lead to these files and folders, as they are written.
     absolute: BTreeMap<String, PathBuf>,
     pub omitted: BTreeMap<PathBuf, Omission>,
-    /// The folders of the host in which tests start, and the projects around them.
+    /// The folders of the host in which tests start.
     test_folders: BTreeSet<PathBuf>,
+    /// The contents of the projects around the test folders, by project root.
     surveys: BTreeMap<PathBuf, project::Survey>,
-    /// Those of the folders that don't fit whole, so that their projects have to choose among the files.
+    /// The test folders that don't fit whole. Only named files are taken from them; `project` chooses the rest.
     large: BTreeSet<PathBuf>,
+    /// The text of the description.
     text: String,
+    /// The total size of the added files.
     bytes: u64,
+    /// The number of directory entries seen so far.
     visits: usize,
 }
 
 impl Sources {
-    /// Those of a description, and of the command of a script that began in the current folder.
+    /// Collects the sources of a description, and of `script`, a user's command that started in the current folder.
     pub(crate) fn collect(description: Option<&Path>, script: Option<&[String]>) -> Result<Self> {
-        let mut sources = Self::collect_beside(description, script, BTreeSet::new())?;
-        if sources.is_full() {
-            sources = Self::collect_beside(description, script, sources.test_folders)?;
+        let mut sources = Self::collect_limited(description, script, BTreeSet::new())?;
+        if sources.is_over_limits() {
+            // Try again without packing the test folders whole.
+            sources = Self::collect_limited(description, script, sources.test_folders)?;
         }
-        if sources.is_full() {
+        if sources.is_over_limits() {
             let limits = format!("{FILES_MAX} files or {}", shown(BYTES_MAX));
             let remedy = "point it at the test files instead of a large directory";
             return Err(usage(format!("the description refers to more than {limits}, too much to pack; {remedy}")));
@@ -103,37 +110,52 @@ impl Sources {
         Ok(sources)
     }
 
-    /// The same with only the named files of these folders.
-    fn collect_beside(description: Option<&Path>, script: Option<&[String]>, large: BTreeSet<PathBuf>) -> Result<Self> {
+    /// Runs one search, which takes only the explicitly named files from the `large` folders.
+    fn collect_limited(
+        description: Option<&Path>,
+        script: Option<&[String]>,
+        large: BTreeSet<PathBuf>,
+    ) -> Result<Self> {
         let here = std::env::current_dir()?;
         let mut sources = Self { home: here.clone(), start: here.clone(), large, ..Self::default() };
         if let Some(path) = description {
-            let failed = || format!("failed to read the description {}", path.display());
-            sources.text = read_text(path, PLAN_MAX).with_context(failed)?;
-            sources.home = here.join(path).with_file_name(".").canonicalize().with_context(failed)?;
-            let file = sources.home.join(path.file_name().with_context(failed)?);
-            sources.start = if script.is_some() { here.clone() } else { sources.home.clone() };
-            sources.folders.insert(sources.home.clone());
-            sources.files.insert(file.clone());
-            sources.description = Some(file);
-            let table: toml::Table = sources.text.parse().with_context(failed)?;
+            let table = sources.read_description(path, &here)?;
+            if script.is_none() {
+                sources.start = sources.home.clone();
+            }
             sources.add_described(&table);
         }
+
         if let Some(command) = script {
             sources.folders.insert(here.clone());
             sources.add_command(command, &here, true);
         }
+
         sources.follow_references();
         sources.omitted.retain(|path, _| !sources.files.contains(path));
         Ok(sources)
     }
 
-    /// The files below the nearest folder that has them all.
+    /// Parses the description, adds its file, and makes its folder `home`.
+    fn read_description(&mut self, path: &Path, current_dir: &Path) -> Result<toml::Table> {
+        let failed = || format!("failed to read the description {}", path.display());
+        self.text = read_text(path, PLAN_MAX).with_context(failed)?;
+        self.home = current_dir.join(path).with_file_name(".").canonicalize().with_context(failed)?;
+
+        let file = self.home.join(path.file_name().with_context(failed)?);
+        self.folders.insert(self.home.clone());
+        self.files.insert(file.clone());
+        self.description = Some(file);
+        self.text.parse().with_context(failed)
+    }
+
+    /// Builds the archive's table of contents. Its paths are relative to the nearest folder that contains them all.
     pub(crate) fn manifest(&self) -> Manifest {
         let programs = self.omitted.iter().filter(|(_, why)| **why == Omission::Program).map(|(path, _)| path);
         let parents = self.files.iter().chain(programs.clone()).filter_map(|file| file.parent());
-        let root = parents.chain(self.folders.iter().map(PathBuf::as_path)).fold(&*self.start, common);
+        let root = parents.chain(self.folders.iter().map(PathBuf::as_path)).fold(&*self.start, common_ancestor);
         let below = |path: &PathBuf| path.strip_prefix(root).expect("the root is above all").to_owned();
+
         Manifest {
             format: FORMAT,
             root: root.to_owned(),
@@ -146,31 +168,36 @@ impl Sources {
         }
     }
 
-    /// The text of the description with `{here}` in place of the sender's absolute paths; `None` if it has none.
+    /// Rewrites the description's absolute paths relative to `{here}`, the placeholder for its own folder, so that it
+    /// works on another host. Returns `None` if that changes nothing.
     pub(crate) fn portable_description(&self) -> Option<String> {
-        let is_part = |c: char| c.is_alphanumeric() || "/._-}".contains(c);
-        let (mut text, mut rest) = (String::new(), self.text.as_str());
+        let mut text = String::new();
+        let mut rest = self.text.as_str();
         while let Some(next) = rest.chars().next() {
-            let is_at = |written: &str| rest.strip_prefix(written).is_some_and(|after| !after.starts_with(is_part));
-            let may_begin = next == '/' && !text.ends_with(is_part);
-            match may_begin.then(|| self.absolute.iter().rfind(|(written, _)| is_at(written))).flatten() {
-                Some((written, path)) => {
-                    text.push_str(
-                        Path::new("{here}").join(relative(&self.home, path)).to_string_lossy().trim_end_matches('/'),
-                    );
-                    rest = &rest[written.len()..];
-                }
-                None => {
-                    text.push(next);
-                    rest = &rest[next.len_utf8()..];
-                }
+            let starts_path = next == '/' && !text.ends_with(is_path_character);
+            if starts_path && let Some((written, path)) = self.absolute_path_at(rest) {
+                let portable = Path::new("{here}").join(relative(&self.home, path));
+                text.push_str(portable.to_string_lossy().trim_end_matches('/'));
+                rest = &rest[written.len()..];
+            } else {
+                text.push(next);
+                rest = &rest[next.len_utf8()..];
             }
         }
         (text != self.text).then_some(text)
     }
 
+    /// The longest entry of `absolute` that stands as a whole path at the start of `text`.
+    fn absolute_path_at(&self, text: &str) -> Option<(&String, &PathBuf)> {
+        self.absolute.iter().rfind(|(written, _)| {
+            text.strip_prefix(written.as_str()).is_some_and(|after| !after.starts_with(is_path_character))
+        })
+    }
+
     fn follow_references(&mut self) {
-        while let Some(file) = self.unread.pop().filter(|_| !self.is_full()) {
+        while let Some(file) = self.unread.pop()
+            && !self.is_over_limits()
+        {
             if !self.is_in_large(&file) {
                 self.add_references(&file);
             }
@@ -181,46 +208,66 @@ impl Sources {
         self.large.iter().any(|folder| path.starts_with(folder))
     }
 
-    fn is_full(&self) -> bool {
+    fn is_over_limits(&self) -> bool {
         self.files.len() > FILES_MAX || self.bytes > BYTES_MAX || self.visits > VISITS_MAX
     }
 
-    /// Adds a file, unless it is never packed. Returns whether it is in.
+    /// Adds a file, unless it is hidden or in a virtual environment. Returns whether the archive now has it.
     fn add_file(&mut self, path: &Path) -> bool {
-        let (Ok(target), Ok(facts)) = (path.canonicalize(), path.metadata()) else { return false };
-        if let Some((place, why)) = self.barrier(path).or_else(|| self.barrier(&target)) {
+        let (Ok(target), Ok(metadata)) = (path.canonicalize(), path.metadata()) else { return false };
+        if let Some((place, why)) = self.exclusion(path).or_else(|| self.exclusion(&target)) {
             self.omitted.insert(place, why);
             return false;
         }
-        if facts.is_file() && self.files.insert(path.to_owned()) {
-            self.bytes += facts.len();
+        if metadata.is_file() && self.files.insert(path.to_owned()) {
+            self.bytes += metadata.len();
             self.unread.push(path.to_owned());
         }
-        facts.is_file()
+        metadata.is_file()
     }
 
-    /// The same for one that the description does not name itself.
+    /// Adds a file that the description does not name itself. Since the user did not ask for it, it is left out if it
+    /// looks like a secret or lies outside the known folders.
     fn add_unnamed(&mut self, path: &Path) {
-        let is_within = |path: &Path| self.folders.iter().any(|folder| path.starts_with(folder));
-        let is_linked_within = |target: PathBuf| {
-            self.folders.iter().any(|folder| folder.canonicalize().is_ok_and(|folder| target.starts_with(folder)))
-        };
-        if self.omitted.get(path) == Some(&Omission::Program) || self.files.contains(path) {
-        } else if looks_secret(path) && !is_hidden(path) {
+        if self.is_omitted_program(path) || self.files.contains(path) {
+            return;
+        }
+
+        if looks_secret(path) && !is_hidden(path) {
             self.omitted.insert(path.to_owned(), Omission::Secret);
-        } else if is_within(path) && path.canonicalize().is_ok_and(is_linked_within) {
+        } else if self.is_in_folders(path) && self.resolves_into_folders(path) {
             self.add_file(path);
         } else {
             self.omitted.insert(path.to_owned(), Omission::Outside);
         }
     }
 
-    /// The virtual environment or hidden entry that a path leads through. The description itself may lie in a hidden folder.
-    fn barrier(&self, path: &Path) -> Option<(PathBuf, Omission)> {
-        let own = || path.ancestors().take_while(|part| !self.home.starts_with(part) && !self.start.starts_with(part));
-        let environment = own().find(|part| part.join("pyvenv.cfg").is_file() || part.join("conda-meta").is_dir());
-        let environment = environment.map(|folder| (folder.to_owned(), Omission::Environment));
-        environment.or_else(|| own().any(is_hidden).then(|| (path.to_owned(), Omission::Hidden)))
+    fn is_omitted_program(&self, path: &Path) -> bool {
+        self.omitted.get(path) == Some(&Omission::Program)
+    }
+
+    fn is_in_folders(&self, path: &Path) -> bool {
+        self.folders.iter().any(|folder| path.starts_with(folder))
+    }
+
+    /// Whether a path lies in one of `folders` once symbolic links are resolved.
+    fn resolves_into_folders(&self, path: &Path) -> bool {
+        let Ok(target) = path.canonicalize() else { return false };
+        self.folders.iter().any(|folder| folder.canonicalize().is_ok_and(|folder| target.starts_with(folder)))
+    }
+
+    /// If a path leads through a virtual environment or a hidden entry, returns what to list as omitted, and why.
+    fn exclusion(&self, path: &Path) -> Option<(PathBuf, Omission)> {
+        // `home`, `start` and their ancestors are exempt, because the description may lie in a hidden folder.
+        let mut parts =
+            path.ancestors().take_while(|part| !self.home.starts_with(part) && !self.start.starts_with(part));
+
+        let environment =
+            parts.clone().find(|part| part.join("pyvenv.cfg").is_file() || part.join("conda-meta").is_dir());
+        if let Some(folder) = environment {
+            return Some((folder.to_owned(), Omission::Environment));
+        }
+        parts.any(is_hidden).then(|| (path.to_owned(), Omission::Hidden))
     }
 
     /// Adds the files below a folder that have fitting names, without those that tools have made.
@@ -229,38 +276,49 @@ impl Sources {
             return;
         }
         for path in files_below(folder, &mut self.visits) {
-            if fits(&path.file_name().unwrap_or_default().to_string_lossy()) && !self.is_full() {
+            if fits(&path.file_name().unwrap_or_default().to_string_lossy()) && !self.is_over_limits() {
                 self.add_unnamed(&path);
             }
         }
     }
 }
 
-/// The files below a folder that are neither hidden nor made by tools. It stops when `visits` has counted too many entries.
+/// Lists the files below a folder that are neither hidden nor generated. Stops once `visits` exceeds its limit.
 fn files_below(folder: &Path, visits: &mut usize) -> Vec<PathBuf> {
-    let (mut files, mut entries) = (Vec::new(), Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten()));
+    let mut entries = Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten());
     entries.sort_cold_by_key(fs::DirEntry::file_name);
     *visits += entries.len();
+
+    let mut files = Vec::new();
     for entry in entries {
         let path = entry.path();
         if is_hidden(&path) || *visits > VISITS_MAX {
-        } else if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            files.extend(path.is_file().then_some(path));
-        } else if !is_made(&path) {
-            files.extend(files_below(&path, visits));
+            continue;
+        }
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            if !is_generated(&path) {
+                files.extend(files_below(&path, visits));
+            }
+        } else if path.is_file() {
+            files.push(path);
         }
     }
     files
 }
 
+/// Whether a character can be part of a path in a description, where `}` closes a placeholder.
+fn is_path_character(c: char) -> bool {
+    c.is_alphanumeric() || "/._-}".contains(c)
+}
+
 /// Whether a tool has made this folder.
-fn is_made(folder: &Path) -> bool {
+fn is_generated(folder: &Path) -> bool {
     let marks = ["pyvenv.cfg", "conda-meta", "CACHEDIR.TAG", "history.jsonl", "campaign.json", "oci-layout"];
     ["__pycache__", "node_modules"].iter().any(|name| folder.ends_with(name))
         || marks.iter().any(|mark| folder.join(mark).exists())
 }
 
-/// The beginning of a file; `None` if it is no text, as a compiled program is.
+/// Reads the beginning of a file. Returns `None` if it is unreadable or binary, as a compiled program is.
 fn text_of(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
     open_regular(path).ok()?.take(TEXT_MAX).read_to_end(&mut bytes).ok()?;
@@ -279,12 +337,12 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-/// The nearest folder that has both.
-fn common<'a>(one: &'a Path, other: &Path) -> &'a Path {
+/// The nearest folder that contains both paths.
+fn common_ancestor<'a>(one: &'a Path, other: &Path) -> &'a Path {
     one.ancestors().find(|folder| other.starts_with(folder)).unwrap_or(Path::new("/"))
 }
 
-/// The way from a folder to a path.
+/// The relative path that leads from the folder `from` to `to`.
 pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
     let shared = from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
     from.components().skip(shared).map(|_| Component::ParentDir).chain(to.components().skip(shared)).collect()

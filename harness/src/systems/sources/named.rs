@@ -1,4 +1,9 @@
-//! The files and folders that a description names: by `{here}`, by an absolute path, or as a word of a command.
+//! Finds the files and folders that a *description* names, to pack them into a run's archive.
+//!
+//! A description is the TOML file that says how to run and test the user's system. It names a path by `{here}` (its own
+//! folder, `Sources::home`), by an absolute path, or as a word of a command. The TOML key decides what is packed:
+//! scripts and tests are, whereas compiled programs, images and virtual environments are only listed in
+//! `Sources::omitted`. Named folders go into `Sources::folders`, within which imports are followed later.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +18,7 @@ use crate::store::checker::HERE;
 const NO_PATHS: [&str; 10] =
     ["about", "install", "leader", "events", "notable", "forbidden", "allowed", "data", "tmpfs", "volumes"];
 /// The keys of the system's own programs.
-const OF_SYSTEM: [&str; 5] = ["programs", "process", "node", "prepare", "version"];
+const SYSTEM_KEYS: [&str; 5] = ["programs", "process", "node", "prepare", "version"];
 /// The folders of the operating system and its packages.
 const INSTALLED: [&str; 14] = [
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/nix", "/opt", "/proc", "/run", "/sbin", "/sys", "/usr", "/var",
@@ -36,21 +41,22 @@ const RUNNERS: [(&[&str], &[&str]); 8] = [
 
 /// What a path is for, according to its key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum Purpose {
     /// Programs and modules are looked up in such a folder.
     Lookup,
     Image,
     Environment,
-    /// A daemon needs it. Only scripts and other texts are packed.
+    /// A daemon needs the path. Only scripts and other text files are packed.
     System,
-    /// An adapter or another client needs it.
+    /// A client needs the path, such as the adapter that translates temblor's requests.
     Client,
     /// A folder is packed whole, wherever it is.
     Whole,
 }
 
-impl Use {
-    fn of(keys: &[&str]) -> Self {
+impl Purpose {
+    /// The purpose of a value under these nested TOML keys, outermost first.
+    fn from_keys(keys: &[&str]) -> Self {
         let has = |wanted: &[&str]| keys.iter().any(|key| wanted.contains(key));
         match keys.last().copied().unwrap_or_default() {
             "image" => Self::Image,
@@ -58,7 +64,7 @@ impl Use {
             "folder" | "path" => Self::Lookup,
             key if key.ends_with("PATH") && key != "CLASSPATH" => Self::Lookup,
             "source" | "tests" => Self::Whole,
-            _ if has(&OF_SYSTEM) => Self::System,
+            _ if has(&SYSTEM_KEYS) => Self::System,
             "command" if has(&["test"]) => Self::Whole,
             _ => Self::Client,
         }
@@ -66,110 +72,153 @@ impl Use {
 }
 
 impl Sources {
+    /// Adds everything that a parsed description names.
     pub(super) fn add_described(&mut self, description: &Table) {
-        let (mut texts, mut commands) = (Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut commands = Vec::new();
         gather(description, &mut Vec::new(), &mut texts, &mut commands);
-        // What is looked up where, and what belongs to the system, decides about the rest.
+
+        // Lookup folders and the system's programs come first, because they decide what else may be packed.
         texts.sort_cold_by_key(|(purpose, _)| *purpose);
-        texts.into_iter().for_each(|(purpose, text)| self.add_text(text, purpose));
-        let of_antithesis = description.get("antithesis").and_then(|key| key.get("tests")?.as_str());
-        self.test_folders.extend(of_antithesis.filter(|tests| tests.starts_with(HERE)).map(|_| self.home.clone()));
-        for (words, folder, is_test) in commands {
-            let folder = self.home.join(folder.unwrap_or(HERE).replace(HERE, &self.home.to_string_lossy()));
-            if self.folders.contains(&normalized(&folder)) {
-                self.add_command(&words, &normalized(&folder), is_test);
+        for (purpose, text) in texts {
+            self.add_text(text, purpose);
+        }
+
+        let antithesis_tests = description.get("antithesis").and_then(|table| table.get("tests")?.as_str());
+        if antithesis_tests.is_some_and(|tests| tests.starts_with(HERE)) {
+            self.test_folders.insert(self.home.clone());
+        }
+
+        for command in commands {
+            let folder = normalized(&self.home.join(self.expand_here(command.folder.unwrap_or(HERE))));
+            if self.folders.contains(&folder) {
+                self.add_command(&command.words, &folder, command.is_test);
             }
         }
     }
 
-    /// The files that the words of a command mean in this folder.
+    fn expand_here(&self, text: &str) -> String {
+        text.replace(HERE, &self.home.to_string_lossy())
+    }
+
+    /// Adds the files that a command needs when it starts in `folder`. Only a test's arguments bring whole folders.
     pub(super) fn add_command(&mut self, command: &[String], folder: &Path, is_test: bool) {
-        let words =
-            Vec::from_iter(command.iter().flat_map(|word| word.split(|c| DELIMITERS.contains(c)).chain([&**word])));
-        self.test_folders.extend(is_test.then(|| folder.to_owned()));
-        let mut has_named = false;
-        for word in words.iter().filter(|word| !word.is_empty()) {
-            let path = normalized(&folder.join(word.replace(HERE, &self.home.to_string_lossy())));
-            // `test` in `go test` is no folder, and neither is a program in PATH a file.
-            let is_verb = command.iter().take(2).any(|first| first == word) && ["test", "run"].contains(word);
-            let is_searched = command.first().is_some_and(|first| first == word) && !word.contains('/');
-            if !is_verb
-                && !is_searched
-                && !self.is_installed(&path)
-                && !folder.starts_with(&path)
-                && (is_test || path.is_file())
-            {
-                has_named |= self.add_path(&path, if is_test { Use::Whole } else { Use::Client });
+        if is_test {
+            self.test_folders.insert(folder.to_owned());
+        }
+
+        // An argument may be a path, or contain some, as `--config=a.toml` does.
+        let words = Vec::from_iter(command.iter().flat_map(|word| word.split(is_delimiter).chain([&**word])));
+        let mut names_files = false;
+        for word in words.iter().filter(|word| may_be_path(word, command)) {
+            let path = normalized(&folder.join(self.expand_here(word)));
+            if self.is_installed(&path) || folder.starts_with(&path) {
+                continue;
+            }
+            if is_test {
+                names_files |= self.add_path(&path, Purpose::Whole);
+            } else if path.is_file() {
+                names_files |= self.add_path(&path, Purpose::Client);
             }
         }
+
+        // As in `python -m package.module`.
         for pair in command.windows(2).filter(|pair| pair[0] == "-m") {
             self.add_module(&pair[1], folder);
         }
-        let runs = |names: &[&str]| words.iter().any(|word| names.contains(&word.rsplit('/').next().unwrap_or(word)));
-        // Only Python's runners make do with the files that they are given.
-        let needed = RUNNERS.iter().skip(usize::from(has_named)).filter(|(names, _)| is_test && runs(names));
-        for (_, patterns) in needed {
-            self.add_tree(folder, &|name| patterns.iter().any(|pattern| Wildcard::new(pattern).matches(name)));
+
+        if !is_test {
+            return;
+        }
+        // Add the files that a test runner discovers. Only Python's runners, listed first, make do with named files.
+        let runners = if names_files { &RUNNERS[1..] } else { &RUNNERS[..] };
+        for (programs, patterns) in runners {
+            if words.iter().any(|word| programs.contains(&word.rsplit('/').next().unwrap_or(word))) {
+                self.add_tree(folder, &|name| patterns.iter().any(|pattern| Wildcard::new(pattern).matches(name)));
+            }
         }
     }
 
-    /// Each path in a text. It ends at the last delimiter before which something exists.
-    fn add_text(&mut self, text: &str, purpose: Use) {
-        let is_delimiter = |c: char| DELIMITERS.contains(c);
+    /// Adds each path in a string that begins with `{here}` or `/`.
+    fn add_text(&mut self, text: &str, purpose: Purpose) {
         let absolute = text.match_indices('/').filter(|(at, _)| *at == 0 || text[..*at].ends_with(is_delimiter));
         for (begin, _) in text.match_indices(HERE).chain(absolute) {
-            let rest = &text[begin..];
-            let ends = rest.match_indices(is_delimiter).map(|(at, _)| at).chain([rest.len()]);
-            let written = Vec::from_iter(ends.take_while(|end| *end <= PATH_MAX).map(|end| &rest[..end]));
-            let Some((written, paths)) = written.iter().rev().find_map(|of| Some((*of, self.matches(of)?))) else {
-                continue;
-            };
-            let is_absolute = written.starts_with('/');
+            let Some((written, paths)) = self.longest_existing_prefix(&text[begin..]) else { continue };
             for path in paths {
-                // Such a folder may be anything, such as /tmp or the data of a daemon.
-                let is_foreign =
-                    path.is_dir() && purpose != Use::Whole && purpose != Use::Lookup && purpose != Use::Image;
-                let is_too_wide = path.components().count() <= 2 && path != self.home;
-                if is_absolute
-                    && (self.is_installed(&path) || is_too_wide || is_foreign && !path.starts_with(&self.home))
-                {
-                    continue;
-                }
-                let is_moved = self.add_path(&path, purpose) || self.omitted.get(&path) == Some(&Omission::Program);
-                if is_absolute && (is_moved || purpose == Use::Environment && path.starts_with(&self.home)) {
-                    self.absolute.insert(written.to_owned(), normalized(Path::new(written)));
+                if written.starts_with('/') {
+                    self.add_absolute(written, &path, purpose);
+                } else {
+                    self.add_path(&path, purpose);
                 }
             }
         }
     }
 
-    /// The paths that exist for one that may have a word such as `{name}` in its last part; `None` if there are none.
-    fn matches(&self, written: &str) -> Option<Vec<PathBuf>> {
-        let path = normalized(Path::new(&written.replace(HERE, &self.home.to_string_lossy())));
+    /// The longest prefix of `text` that ends at a delimiter and names something, with the paths that it names.
+    fn longest_existing_prefix<'a>(&self, text: &'a str) -> Option<(&'a str, Vec<PathBuf>)> {
+        let ends = text.match_indices(is_delimiter).map(|(at, _)| at).chain([text.len()]);
+        let prefixes = Vec::from_iter(ends.take_while(|end| *end <= PATH_MAX).map(|end| &text[..end]));
+        prefixes.into_iter().rev().find_map(|prefix| Some((prefix, self.existing_paths(prefix)?)))
+    }
+
+    /// Adds a path that the description spells as the absolute path `written`, if it seems to be the user's own.
+    fn add_absolute(&mut self, written: &str, path: &Path, purpose: Purpose) {
+        let is_in_home = path.starts_with(&self.home);
+        // An unexpected folder may be anything, such as /tmp or the data of a daemon.
+        let is_unexpected_folder =
+            path.is_dir() && !matches!(purpose, Purpose::Whole | Purpose::Lookup | Purpose::Image);
+        let is_top_level = path.components().count() <= 2 && path != self.home;
+        if self.is_installed(path) || is_top_level || is_unexpected_folder && !is_in_home {
+            return;
+        }
+
+        // Remember the paths that move with the archive, so that the packed description can use `{here}` for them.
+        let is_moved = self.add_path(path, purpose) || self.is_omitted_program(path);
+        if is_moved || purpose == Purpose::Environment && is_in_home {
+            self.absolute.insert(written.to_owned(), normalized(Path::new(written)));
+        }
+    }
+
+    /// The existing paths that `written` stands for, if any. A placeholder such as `{name}` in its last component
+    /// matches any text, unless it is the whole component.
+    fn existing_paths(&self, written: &str) -> Option<Vec<PathBuf>> {
+        let path = normalized(Path::new(&self.expand_here(written)));
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let Some(((before, _), (_, after))) = name.split_once('{').zip(name.rsplit_once('}')) else {
             return path.exists().then(|| vec![path]);
         };
-        let entries = path.parent()?.read_dir().ok()?.flatten();
         let pattern = format!("{before}*{after}");
-        let found = entries
-            .filter(|entry| Wildcard::new(&pattern).matches(&entry.file_name().to_string_lossy()))
-            .map(|entry| entry.path());
-        Some(Vec::from_iter(found.filter(|path| path.is_file()))).filter(|found| pattern != "*" && !found.is_empty())
+        if pattern == "*" {
+            return None;
+        }
+
+        let entries = path.parent()?.read_dir().ok()?.flatten();
+        let matching = entries.filter(|entry| Wildcard::new(&pattern).matches(&entry.file_name().to_string_lossy()));
+        let files = Vec::from_iter(matching.map(|entry| entry.path()).filter(|path| path.is_file()));
+        if files.is_empty() { None } else { Some(files) }
     }
 
-    /// Returns whether the archive has it.
-    fn add_path(&mut self, path: &Path, purpose: Use) -> bool {
-        let is_compiled = || path.is_file() && text_of(path).is_none();
-        let omission = match purpose {
-            _ if !path.exists() || self.omitted.get(path) == Some(&Omission::Program) => return false,
-            Use::Image => Some((path.to_owned(), Omission::Program)),
-            Use::Environment => Some((path.to_owned(), Omission::Environment)),
-            _ if self.barrier(path).is_some() => self.barrier(path),
-            Use::System if is_compiled() => Some((path.to_owned(), Omission::Program)),
-            _ => None,
-        };
-        if let Some((place, why)) = omission {
+    /// If a path is not to be packed, returns what to list as omitted, and why.
+    fn omission(&self, path: &Path, purpose: Purpose) -> Option<(PathBuf, Omission)> {
+        match purpose {
+            Purpose::Image => return Some((path.to_owned(), Omission::Program)),
+            Purpose::Environment => return Some((path.to_owned(), Omission::Environment)),
+            _ => {}
+        }
+        if let Some(hidden_or_environment) = self.exclusion(path) {
+            return Some(hidden_or_environment);
+        }
+
+        let is_compiled_program = purpose == Purpose::System && path.is_file() && text_of(path).is_none();
+        is_compiled_program.then(|| (path.to_owned(), Omission::Program))
+    }
+
+    /// Adds a file or a folder. Returns whether the archive now has it.
+    fn add_path(&mut self, path: &Path, purpose: Purpose) -> bool {
+        if !path.exists() || self.is_omitted_program(path) {
+            return false;
+        }
+        if let Some((place, why)) = self.omission(path, purpose) {
             self.omitted.insert(place, why);
             return false;
         }
@@ -177,13 +226,15 @@ impl Sources {
             return self.add_file(path);
         }
         self.folders.insert(path.to_owned());
-        // The folder of the description, or one above it, may hold a whole project.
-        if purpose != Use::Lookup && !self.home.starts_with(path) {
+
+        // The description's folder and those above it are not packed whole, because they may hold an entire project.
+        if purpose != Purpose::Lookup && !self.home.starts_with(path) {
             self.add_tree(path, &|_| true);
         }
         true
     }
 
+    /// Whether a path belongs to the operating system or its packages, rather than to the user's project.
     fn is_installed(&self, path: &Path) -> bool {
         // A project may lie in /opt or /var/lib, beside others.
         let project = self.home.parent().filter(|parent| parent.components().count() > 2).unwrap_or(&self.home);
@@ -192,32 +243,51 @@ impl Sources {
     }
 }
 
-/// A command that starts in a folder of the host, that folder unless it is the description's, and whether it is a test.
-type Command<'a> = (Vec<String>, Option<&'a str>, bool);
+/// A test or a custom checker. It starts in a folder of the host, so its words may be relative paths.
+struct Command<'a> {
+    words: Vec<String>,
+    /// The working directory; `None` for the description's folder.
+    folder: Option<&'a str>,
+    is_test: bool,
+}
 
-/// Collects all texts of a description and of its variants, and the commands whose relative words count.
+fn is_delimiter(c: char) -> bool {
+    DELIMITERS.contains(c)
+}
+
+/// Whether a word of a command may be a path, unlike `test` in `go test` or a program that is found through `PATH`.
+fn may_be_path(word: &str, command: &[String]) -> bool {
+    let is_subcommand = command.iter().take(2).any(|first| first == word) && ["test", "run"].contains(&word);
+    let is_bare_program = command.first().is_some_and(|first| first == word) && !word.contains('/');
+    !word.is_empty() && !is_subcommand && !is_bare_program
+}
+
+/// Collects the strings and commands of a table, recursively. `keys` are the keys that lead to the table.
 fn gather<'a>(
     table: &'a Table,
     keys: &mut Vec<&'a str>,
-    texts: &mut Vec<(Use, &'a str)>,
+    texts: &mut Vec<(Purpose, &'a str)>,
     commands: &mut Vec<Command<'a>>,
 ) {
     let is_in_image = table.contains_key("image") || table.contains_key("in");
     for (key, value) in table.iter().filter(|(key, _)| !NO_PATHS.contains(&key.as_str())) {
-        let is_of_file = keys.last() == Some(&"file");
-        let (is_test, is_checker) = (key == "command" && keys.last() == Some(&"test"), key == "check");
-        if is_of_file && key == "path" || is_in_image && !["image", "file"].contains(&key.as_str()) {
+        // Skip the paths that are not the host's: where a file is put, and whatever is inside an image.
+        let is_destination = key == "path" && keys.last() == Some(&"file");
+        if is_destination || is_in_image && !["image", "file"].contains(&key.as_str()) {
             continue;
         }
+
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        if is_test || is_checker {
+        let is_test = key == "command" && keys.last() == Some(&"test");
+        if is_test || key == "check" {
             let words = values.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-            commands.push((words, table.get("folder").and_then(Value::as_str), is_test));
+            commands.push(Command { words, folder: table.get("folder").and_then(Value::as_str), is_test });
         }
+
         keys.push(key);
         for value in values {
             match value {
-                Value::String(text) => texts.push((Use::of(keys), text)),
+                Value::String(text) => texts.push((Purpose::from_keys(keys), text)),
                 Value::Table(table) => gather(table, keys, texts, commands),
                 _ => {}
             }

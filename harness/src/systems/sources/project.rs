@@ -1,4 +1,8 @@
-//! The project around a test. Runners load files by names that they compute, so references alone would miss most of it.
+//! Adds the project around a user's test to the files of a run's archive, so that someone else can run that test.
+//!
+//! Test runners load files by names that they compute, so following imports would miss most of them. The project is the
+//! enclosing git repository, or else the nearest folder with a build file. Its files go into `Sources::files` as far as
+//! they fit; the others go into `Sources::omitted` with a reason, and the archive's manifest lists them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -16,7 +20,7 @@ const PROJECT_MAX: u64 = 50_000_000;
 /// The most missing files that a manifest names.
 const NAMED_MAX: usize = 1_000;
 /// A folder with one of these is a project, also without git.
-const MARKS: &str = "pyproject.toml setup.py Cargo.toml package.json go.mod pom.xml build.gradle build.gradle.kts Gemfile mix.exs \
+const BUILD_FILES: &str = "pyproject.toml setup.py Cargo.toml package.json go.mod pom.xml build.gradle build.gradle.kts Gemfile mix.exs \
                      composer.json CMakeLists.txt deps.edn project.clj";
 /// The extensions of source code.
 const CODE: &str =
@@ -26,130 +30,126 @@ const CODE: &str =
 #[derive(Clone, Debug, Default)]
 pub(super) struct Survey {
     commit: Option<String>,
-    /// All its files, packed or not.
+    /// All files of the project, packed or not.
     files: BTreeSet<PathBuf>,
 }
 
 impl Sources {
     /// Adds the projects in which tests start, as far as they fit.
     pub(crate) fn with_projects(mut self) -> Self {
-        let most = (self.bytes + PROJECT_MAX).min(BYTES_MAX);
+        let bytes_max = (self.bytes + PROJECT_MAX).min(BYTES_MAX);
         for folder in std::mem::take(&mut self.test_folders) {
-            if !self.add_repository(&folder, most) {
-                self.add_folder(&folder, most);
+            if !self.add_repository(&folder, bytes_max) {
+                self.add_folder(&folder, bytes_max);
             }
         }
         self.omitted.retain(|path, _| !self.files.contains(path));
         self
     }
 
-    /// The projects for a manifest with this root.
+    /// Describes each project for the manifest, with paths relative to the archive's `root`.
     pub(super) fn projects(&self, root: &Path) -> Vec<Project> {
-        let below = |path: &Path| {
-            Some(path.strip_prefix(root).unwrap_or(path).to_string_lossy().into_owned())
-                .filter(|of| !of.is_empty())
-                .unwrap_or(".".to_owned())
-        };
-        let project = |(folder, survey): (&PathBuf, &Survey)| {
+        let mut projects = Vec::new();
+        for (folder, survey) in &self.surveys {
+            // The list may be cut short. Hidden files go last, because a test is least likely to need them.
             let mut missing = Vec::from_iter(survey.files.difference(&self.files));
-            // A test is least likely to need those.
             missing.sort_cold_by_key(|path| self.omitted.get(*path) == Some(&Omission::Hidden));
-            let named = missing.iter().take(NAMED_MAX).map(|path| below(path)).collect();
-            Project {
-                folder: below(folder),
+
+            projects.push(Project {
+                folder: relative_name(folder, root),
                 commit: survey.commit.clone(),
-                missing: named,
+                missing: missing.iter().take(NAMED_MAX).map(|path| relative_name(path, root)).collect(),
                 missing_count: missing.len(),
-            }
-        };
-        self.surveys.iter().map(project).collect()
+            });
+        }
+        projects
     }
 
     /// The files that are left out, by their reasons.
     pub(crate) fn omissions(&self) -> BTreeMap<Omission, Vec<&Path>> {
         let mut all: BTreeMap<Omission, Vec<&Path>> = BTreeMap::new();
-        self.omitted.iter().for_each(|(path, why)| all.entry(*why).or_default().push(path));
+        for (path, why) in &self.omitted {
+            all.entry(*why).or_default().push(path);
+        }
         all
     }
 
     /// Adds the tracked files of the repository around a folder. Returns whether the folder belongs to one.
-    fn add_repository(&mut self, folder: &Path, most: u64) -> bool {
-        let Some(root) = folder.ancestors().find(|of| of.join(".git").exists()).filter(|root| !is_too_wide(root))
+    fn add_repository(&mut self, folder: &Path, bytes_max: u64) -> bool {
+        let Some(root) =
+            folder.ancestors().find(|ancestor| ancestor.join(".git").exists()).filter(|root| !is_too_wide(root))
         else {
             return false;
         };
-        let list = |options: &[&str]| {
-            let names = git(root, &[&["ls-files", "-z"], options].concat())?;
-            let paths = names
-                .split(|byte| *byte == 0)
-                .filter(|name| !name.is_empty())
-                .map(|name| root.join(OsStr::from_bytes(name)));
-            Some(Vec::from_iter(paths.filter(|path| path.symlink_metadata().is_ok())))
-        };
-        let Some((tracked, mut others)) =
-            list(&["--recurse-submodules"]).zip(list(&["--others", "--exclude-standard"]))
-        else {
-            return false;
-        };
-        let [is_tracked, is_untracked] =
-            [&tracked, &others].map(|files| files.iter().any(|file| file.starts_with(folder)));
-        if !is_tracked && !is_untracked {
-            // The repository ignores it.
+        let tracked = git_files(root, &["--recurse-submodules"]);
+        let others = git_files(root, &["--others", "--exclude-standard"]);
+        let Some((tracked, mut others)) = tracked.zip(others) else { return false };
+
+        let is_tracked = tracked.iter().any(|file| file.starts_with(folder));
+        let is_ignored = !is_tracked && !others.iter().any(|file| file.starts_with(folder));
+        if is_ignored {
             return false;
         }
-        others.retain(|path| !path.is_symlink() && !path.ancestors().take_while(|of| *of != root).any(super::is_made));
+
+        // Record all the project's files, so that the manifest can name those that are not packed.
+        others.retain(|path| {
+            !path.is_symlink() && !path.ancestors().take_while(|ancestor| *ancestor != root).any(super::is_generated)
+        });
         let commit =
             git(root, &["rev-parse", "--verify", "HEAD"]).map(|id| String::from_utf8_lossy(&id).trim().to_owned());
         self.surveys
             .insert(root.to_owned(), Survey { commit, files: tracked.iter().chain(&others).cloned().collect() });
         self.folders.insert(root.to_owned());
+
         self.leave_out(others.iter().cloned(), Omission::Untracked);
-        self.add_fitting(tracked, folder, most);
+        self.add_fitting(tracked, folder, bytes_max);
         if !is_tracked {
-            // Its tests may be newer than the last commit.
+            // The tests may be newer than the last commit, so pack the folder's untracked code too.
             others.retain(|path| path.starts_with(folder) && is_code(path));
-            self.add_fitting(others, folder, most);
+            self.add_fitting(others, folder, bytes_max);
         }
         true
     }
 
-    /// Without git, a folder may hold anything. Unless it is clearly a project, only its code counts, and what that mentions.
-    fn add_folder(&mut self, folder: &Path, most: u64) {
-        let is_marked = |of: &&Path| MARKS.split(' ').any(|mark| of.join(mark).is_file());
-        let above =
-            folder.ancestors().take_while(|of| !is_too_wide(of) && !super::is_made(of) && !of.join(".git").exists());
-        let marked = [folder].into_iter().chain(above).find(is_marked);
-        let (root, mut visits) = (marked.unwrap_or(folder), 0);
-        let found = (!is_too_wide(root)).then(|| super::files_below(root, &mut visits));
-        let Some(files) = found.filter(|_| visits <= VISITS_MAX) else {
+    /// Adds the project around a folder outside git. Such a folder may hold anything, so without a build file only
+    /// source code is packed, with the files that it mentions.
+    fn add_folder(&mut self, folder: &Path, bytes_max: u64) {
+        let build_root = nearest_with_build_file(folder);
+        let root = build_root.unwrap_or(folder);
+        let Some(files) = project_files(root) else {
             self.surveys.insert(folder.to_owned(), Survey { commit: None, files: [folder.to_owned()].into() });
-            return self.leave_out([folder.to_owned()], Omission::Wide);
+            self.leave_out([folder.to_owned()], Omission::Wide);
+            return;
         };
         self.surveys.insert(root.to_owned(), Survey { commit: None, files: files.iter().cloned().collect() });
         self.folders.insert(root.to_owned());
-        let (wanted, others): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| marked.is_some() || is_code(file));
+
+        let (wanted, others): (Vec<_>, Vec<_>) =
+            files.into_iter().partition(|file| build_root.is_some() || is_code(file));
         self.unread.clear();
-        self.add_fitting(wanted, folder, most);
-        if marked.is_none() {
+        self.add_fitting(wanted, folder, bytes_max);
+        if build_root.is_none() {
+            // Follow the references in a copy, so that the files it finds are subject to the size limit too.
             let mut followed = self.clone();
             followed.follow_references();
-            self.add_fitting(followed.files.into_iter().collect(), folder, most);
+            self.add_fitting(followed.files.into_iter().collect(), folder, bytes_max);
         }
         self.leave_out(others, Omission::NoCode);
     }
 
-    /// Adds files until the archive has `most` bytes: first those in the test's folder, code before data, and small before large.
-    fn add_fitting(&mut self, files: Vec<PathBuf>, folder: &Path, most: u64) {
-        let size = |path: &Path| path.to_str().and_then(|_| Some(open_regular(path).ok()?.metadata().ok()?.len()));
-        let is_of_program =
-            |path: &PathBuf| path.ancestors().any(|of| self.omitted.get(of) == Some(&Omission::Program));
-        let new = files.into_iter().filter(|path| !self.files.contains(path) && !is_of_program(path));
-        let mut files = Vec::from_iter(new.map(|path| (size(&path), path)));
+    /// Adds files until the archive has `bytes_max` bytes: first those in the test's folder, code before data, and
+    /// small before large.
+    fn add_fitting(&mut self, files: Vec<PathBuf>, folder: &Path, bytes_max: u64) {
+        let new = files.into_iter().filter(|path| {
+            !self.files.contains(path) && !path.ancestors().any(|ancestor| self.is_omitted_program(ancestor))
+        });
+        let mut files = Vec::from_iter(new.map(|path| (packable_size(&path), path)));
         files.sort_by_cached_key(|(size, path)| (!path.starts_with(folder), !is_code(path), *size));
+
         for (size, path) in files {
             match size {
                 None => self.leave_out([path], Omission::Unreadable),
-                Some(size) if self.bytes + size > most || self.files.len() >= FILES_MAX => {
+                Some(size) if self.bytes + size > bytes_max || self.files.len() >= FILES_MAX => {
                     self.leave_out([path], Omission::Large)
                 }
                 Some(_) => self.add_unnamed(&path),
@@ -158,15 +158,59 @@ impl Sources {
     }
 
     fn leave_out(&mut self, paths: impl IntoIterator<Item = PathBuf>, why: Omission) {
-        paths.into_iter().for_each(|path| _ = self.omitted.entry(path).or_insert(why));
+        for path in paths {
+            self.omitted.entry(path).or_insert(why);
+        }
     }
+}
+
+/// A path relative to `root`, as text; `.` for the root itself.
+fn relative_name(path: &Path, root: &Path) -> String {
+    let name = path.strip_prefix(root).unwrap_or(path).to_string_lossy();
+    if name.is_empty() { ".".to_owned() } else { name.into_owned() }
+}
+
+/// The nearest folder at or above `folder` that has one of the [`BUILD_FILES`].
+fn nearest_with_build_file(folder: &Path) -> Option<&Path> {
+    let above = folder.ancestors().take_while(|ancestor| {
+        !is_too_wide(ancestor) && !super::is_generated(ancestor) && !ancestor.join(".git").exists()
+    });
+    [folder]
+        .into_iter()
+        .chain(above)
+        .find(|candidate| BUILD_FILES.split(' ').any(|name| candidate.join(name).is_file()))
+}
+
+/// The files below `root`; `None` if it holds too much to be one project.
+fn project_files(root: &Path) -> Option<Vec<PathBuf>> {
+    if is_too_wide(root) {
+        return None;
+    }
+    let mut visits = 0;
+    let files = super::files_below(root, &mut visits);
+    (visits <= VISITS_MAX).then_some(files)
+}
+
+/// The size of a file; `None` unless it is regular, readable and has a UTF-8 path.
+fn packable_size(path: &Path) -> Option<u64> {
+    path.to_str()?;
+    Some(open_regular(path).ok()?.metadata().ok()?.len())
+}
+
+/// The existing files that `git ls-files` lists with these options.
+fn git_files(root: &Path, options: &[&str]) -> Option<Vec<PathBuf>> {
+    let output = git(root, &[&["ls-files", "-z"], options].concat())?;
+    let names = output.split(|byte| *byte == 0).filter(|name| !name.is_empty());
+    let paths = names.map(|name| root.join(OsStr::from_bytes(name)));
+    Some(paths.filter(|path| path.symlink_metadata().is_ok()).collect())
 }
 
 /// The output of a git command that succeeds. The repository's configuration must not start a program.
 fn git(root: &Path, arguments: &[&str]) -> Option<Vec<u8>> {
     let mut command = Command::new("git");
     command.args(["-c", "core.fsmonitor="]).args(arguments).current_dir(root).stdin(Stdio::null());
-    // A hook has these for its own repository.
+
+    // Inside a git hook, these variables would point at the hook's own repository.
     let output =
         command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE").output().ok()?;
     output.status.success().then_some(output.stdout)
@@ -178,5 +222,5 @@ fn is_too_wide(folder: &Path) -> bool {
 }
 
 fn is_code(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| CODE.split(' ').any(|of| extension == of))
+    path.extension().is_some_and(|extension| CODE.split(' ').any(|code| extension == code))
 }

@@ -1,123 +1,197 @@
-//! The local files that a script needs: the modules that it imports, and the files whose names it has.
+//! Finds the local files that a user's script needs, to pack them with it into a run's archive: the modules that it
+//! imports, and the files whose names appear in its text.
 //!
-//! Nothing is executed, so a name that a program computes is missed.
+//! The search guesses names generously, and keeps those that exist. Nothing is executed, so a computed name is missed.
+//! Each file goes through `Sources::add_unnamed`, which rejects likely secrets and anything outside `Sources::folders`,
+//! the folders that the system's description file refers to.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::{Sources, normalized, text_of};
 
-/// The words of a line that imports, in languages other than Python, and what a module's name lacks of its file's.
+/// The words that mark an import, in languages other than Python.
 const IMPORTS: [&str; 4] = ["import", "require", "from", "load"];
+/// The suffixes that turn the name of such an imported module into that of its file.
 const ENDINGS: [&str; 9] = [".js", ".mjs", ".cjs", ".ts", ".json", "/index.js", ".rb", ".lua", ".pm"];
-/// How a script speaks of its own folder. A folder below that is data.
+/// How a script refers to its own folder. A subfolder named on such a line is taken for data, and packed whole.
 const OWN_FOLDER: [&str; 3] = ["__file__", "__dirname", "__dir__"];
 /// The most quoted texts of a line that may be the parts of a path.
 const PARTS_MAX: usize = 8;
 /// What Python and its tools read beside a module or above it.
-const OF_PACKAGES: [&str; 2] = ["__init__.py", "requirements.txt"];
-const OF_TESTS: [&str; 5] = ["conftest.py", "pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg"];
+const PACKAGE_FILES: [&str; 2] = ["__init__.py", "requirements.txt"];
+const TEST_SETTINGS: [&str; 5] = ["conftest.py", "pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg"];
+
+/// What the text of a script may refer to.
+#[derive(Default)]
+struct Mentions {
+    /// Relative paths, which need not exist.
+    names: BTreeSet<String>,
+    /// The paths that the script builds from its own folder.
+    data_folders: BTreeSet<PathBuf>,
+}
+
+impl Mentions {
+    /// Notes the paths that consecutive string literals of a line form, as in `here / "data" / "keys.json"`.
+    fn scan_literals(&mut self, line: &str, script_folder: &Path) {
+        let parts = Vec::from_iter(quoted(line).take(PARTS_MAX));
+        for from in 0..parts.len() {
+            for to in from..parts.len() {
+                let name = parts[from..=to].join("/");
+                if !name.starts_with('/') && name.contains('.') && name.len() < 256 {
+                    self.names.insert(name);
+                }
+            }
+        }
+
+        if OWN_FOLDER.iter().any(|word| line.contains(word)) && !parts.is_empty() {
+            self.data_folders.insert(normalized(&script_folder.join(parts.join("/"))));
+        }
+    }
+
+    /// Notes the words of a line that look like paths or imported modules. `extension` is that of the script.
+    fn scan_words(&mut self, line: &str, extension: &str) {
+        let words = line.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
+        let words = words.filter(|word| !word.is_empty() && word.len() < 256);
+        // Also try each word without its first component, which may be a variable, as in "$dir/lib.sh".
+        let words = words.flat_map(|word| [word, word.split_once('/').map_or(word, |(_, rest)| rest)]);
+        let words = Vec::from_iter(words.filter(|word| !word.starts_with('/')));
+        self.names.extend(words.iter().filter(|word| word.contains(['.', '/'])).map(|word| (*word).to_owned()));
+
+        if extension != "py" && IMPORTS.iter().any(|verb| words.iter().any(|word| word.starts_with(verb))) {
+            self.names.extend(words.iter().flat_map(|word| ENDINGS.map(|ending| format!("{word}{ending}"))));
+        }
+    }
+}
 
 impl Sources {
+    /// Adds the files that a text file imports or mentions. Prose and data files are not searched.
     pub(super) fn add_references(&mut self, file: &Path) {
-        let (Some(text), Some(folder)) = (text_of(file), file.parent()) else { return };
-        let ending = file.extension().unwrap_or_default().to_string_lossy();
-        let first = text.lines().next().unwrap_or_default();
-        if ending == "py" || first.starts_with("#!") && first.contains("python") {
-            modules(&text).iter().for_each(|module| self.add_module(module, folder));
+        let Some(text) = text_of(file) else { return };
+        let Some(folder) = file.parent() else { return };
+
+        let extension = file.extension().unwrap_or_default().to_string_lossy();
+        let first_line = text.lines().next().unwrap_or_default();
+        if extension == "py" || first_line.starts_with("#!") && first_line.contains("python") {
+            for module in python_imports(&text) {
+                self.add_module(&module, folder);
+            }
             self.add_settings(file);
-        } else if ["md", "txt", "rst", "lock", "csv", "jsonl", "log"].contains(&&*ending) {
+        } else if ["md", "txt", "rst", "lock", "csv", "jsonl", "log"].contains(&&*extension) {
             return;
         }
-        let is_comment = |line: &&str| line.trim_start().starts_with("# ") || line.trim_start().starts_with("//");
-        let (mut names, mut folders) = (BTreeSet::new(), BTreeSet::new());
-        for line in text.lines().filter(|line| !is_comment(line)) {
-            let words = line.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
-            let words = words.filter(|word| !word.is_empty() && word.len() < 256);
-            let parts = Vec::from_iter(line.split(['"', '\'']).skip(1).step_by(2).take(PARTS_MAX));
-            // As in `here / "data" / "keys.json"`.
-            let joined = (0..parts.len()).flat_map(|from| (from..parts.len()).map(move |to| (from, to)));
-            let joined = joined.map(|(from, to)| parts[from..=to].join("/")).filter(|name| !name.starts_with('/'));
-            names.extend(joined.filter(|name| name.contains('.') && name.len() < 256));
-            if OWN_FOLDER.iter().any(|word| line.contains(word)) && !parts.is_empty() {
-                folders.insert(normalized(&folder.join(parts.join("/"))));
-            }
-            // What follows a variable, as in "$dir/lib.sh", counts from the script's folder.
-            let words = words.flat_map(|word| [word, word.split_once('/').map_or(word, |(_, rest)| rest)]);
-            let words = Vec::from_iter(words.filter(|word| !word.starts_with('/')));
-            names.extend(words.iter().filter(|word| word.contains(['.', '/'])).map(|word| (*word).to_owned()));
-            if ending != "py" && IMPORTS.iter().any(|verb| words.iter().any(|word| word.starts_with(verb))) {
-                names.extend(words.iter().flat_map(|word| ENDINGS.map(|ending| format!("{word}{ending}"))));
+
+        let mut mentions = Mentions::default();
+        for line in text.lines() {
+            let is_comment = line.trim_start().starts_with("# ") || line.trim_start().starts_with("//");
+            if !is_comment {
+                mentions.scan_literals(line, folder);
+                mentions.scan_words(line, &extension);
             }
         }
-        for below in folders.iter().filter(|path| path.is_dir() && path.starts_with(folder) && *path != folder) {
-            self.add_tree(below, &|_| true);
+        self.add_mentioned(&mentions, folder);
+    }
+
+    /// Adds what a script in `folder` mentions, as far as it exists.
+    fn add_mentioned(&mut self, mentions: &Mentions, folder: &Path) {
+        for path in &mentions.data_folders {
+            if path.is_dir() && path.starts_with(folder) && path != folder {
+                self.add_tree(path, &|_| true);
+            }
         }
-        let places = self.places(folder);
-        let files = names.iter().flat_map(|name| places.iter().map(move |place| normalized(&place.join(name))));
-        // A compiled program that nothing names is probably the system's.
-        let found = Vec::from_iter(
-            files.filter(|path| path.is_file() && (text_of(path).is_some() || path.extension().is_some())),
-        );
-        found.iter().for_each(|path| self.add_unnamed(path));
+
+        let search_path = self.search_path(folder);
+        for name in &mentions.names {
+            for base in &search_path {
+                let path = normalized(&base.join(name));
+                // A binary without an extension is probably a program of the system under test, which is not packed.
+                if path.is_file() && (text_of(&path).is_some() || path.extension().is_some()) {
+                    self.add_unnamed(&path);
+                }
+            }
+        }
     }
 
     /// Adds a module of Python with its packages, for a script in this folder.
     pub(super) fn add_module(&mut self, module: &str, folder: &Path) {
+        // Leading dots make the import relative: one is the script's folder, two its parent, and so on.
         let name = module.trim_start_matches('.');
-        let places = match module.len() - name.len() {
-            0 => self.places(folder),
+        let search_path = match module.len() - name.len() {
+            0 => self.search_path(folder),
             dots => folder.ancestors().nth(dots - 1).map(Path::to_owned).into_iter().collect(),
         };
-        for mut path in places {
+
+        for mut path in search_path {
             for part in name.split('.').filter(|part| !part.is_empty() && !part.contains('/')) {
                 path.push(part);
                 let files = [path.with_extension("py"), path.join("__init__.py"), path.join("__main__.py")];
-                files.iter().filter(|file| file.is_file()).for_each(|file| self.add_unnamed(file));
+                for file in files.iter().filter(|file| file.is_file()) {
+                    self.add_unnamed(file);
+                }
             }
         }
     }
 
-    /// The folders from which the names in a script may count.
-    fn places(&self, folder: &Path) -> BTreeSet<PathBuf> {
-        let is_named = |path: &&Path| self.folders.iter().any(|named| path.starts_with(named));
-        let above = folder.ancestors().take_while(is_named).chain([folder]).map(Path::to_owned);
+    /// The folders to which the names in a script in `folder` may be relative.
+    fn search_path(&self, folder: &Path) -> BTreeSet<PathBuf> {
+        let above = folder.ancestors().take_while(|path| self.is_in_folders(path)).chain([folder]).map(Path::to_owned);
         let named = self.folders.iter().flat_map(|named| [named.clone(), named.join("src"), named.join("lib")]);
         above.chain(named).filter(|place| place.is_dir()).collect()
     }
 
-    /// The files that Python reads without an import.
-    fn add_settings(&mut self, file: &Path) {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let of_tests = OF_TESTS.iter().filter(|_| name.starts_with("test") || name.ends_with("_test.py"));
-        let is_named = |path: &&Path| self.folders.iter().any(|named| path.starts_with(named));
-        let above = file.ancestors().skip(1).take_while(is_named);
-        let files = above.flat_map(|folder| OF_PACKAGES.iter().chain(of_tests.clone()).map(|name| folder.join(name)));
-        Vec::from_iter(files.filter(|file| file.is_file())).iter().for_each(|file| self.add_unnamed(file));
+    /// Adds the files beside or above a Python script that Python and its tools read without an import.
+    fn add_settings(&mut self, script: &Path) {
+        let name = script.file_name().unwrap_or_default().to_string_lossy();
+        let is_test = name.starts_with("test") || name.ends_with("_test.py");
+        let test_settings: &[&str] = if is_test { &TEST_SETTINGS } else { &[] };
+
+        for folder in script.ancestors().skip(1) {
+            if !self.is_in_folders(folder) {
+                break;
+            }
+            for name in PACKAGE_FILES.iter().chain(test_settings) {
+                let file = folder.join(name);
+                if file.is_file() {
+                    self.add_unnamed(&file);
+                }
+            }
+        }
     }
 }
 
-/// The modules that a text in Python may import. What follows `from a import` may be one too.
-fn modules(text: &str) -> BTreeSet<String> {
-    let is_part = |c: char| c.is_alphanumeric() || "._".contains(c);
-    let words = |text: &str| Vec::from_iter(text.split(|c| !is_part(c)).filter(|it| !it.is_empty()).map(str::to_owned));
-    let (mut modules, text) = (BTreeSet::new(), text.replace("\\\n", " "));
+/// The contents of the string literals in a line.
+fn quoted(line: &str) -> impl Iterator<Item = &str> {
+    line.split(['"', '\'']).skip(1).step_by(2)
+}
+
+/// The identifiers in a text, such as `os.path`.
+fn dotted_names(text: &str) -> impl Iterator<Item = String> {
+    text.split(|c: char| !c.is_alphanumeric() && !"._".contains(c)).filter(|name| !name.is_empty()).map(str::to_owned)
+}
+
+/// The modules that Python source may import. `from a import b` gives both `a` and `a.b`, since `b` may be a module.
+fn python_imports(text: &str) -> BTreeSet<String> {
+    let mut modules = BTreeSet::new();
+    let text = text.replace("\\\n", " ");
     let mut lines = text.lines().map(|line| line.split('#').next().unwrap_or_default());
     while let Some(line) = lines.next() {
         for statement in line.split([';', ':']).map(str::trim) {
             if let Some((package, names)) = statement.strip_prefix("from ").and_then(|rest| rest.split_once(" import"))
             {
-                let (package, mut names) = (package.trim(), names.to_owned());
+                // A list in parentheses may continue on the following lines.
+                let mut names = names.to_owned();
                 while names.contains('(') && !names.contains(')') {
                     names.extend([" ", lines.next().unwrap_or(")")]);
                 }
+
+                let package = package.trim();
                 let dot = if package.ends_with('.') { "" } else { "." };
-                modules.extend(words(&names).iter().map(|name| format!("{package}{dot}{name}")));
+                modules.extend(dotted_names(&names).map(|name| format!("{package}{dot}{name}")));
                 modules.insert(package.to_owned());
             } else if let Some(names) = statement.strip_prefix("import ") {
-                modules.extend(names.split(',').filter_map(|name| words(name).into_iter().next()));
+                modules.extend(names.split(',').filter_map(|name| dotted_names(name).next()));
             } else if ["import_module(", "__import__(", "pytest_plugins"].iter().any(|call| statement.contains(call)) {
-                modules.extend(statement.split(['"', '\'']).skip(1).step_by(2).flat_map(words));
+                modules.extend(quoted(statement).flat_map(dotted_names));
             }
         }
     }
