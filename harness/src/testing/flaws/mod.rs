@@ -1,4 +1,9 @@
-//! The conductor's rules for real systems, in virtual time: under every workload a flawed store is not OK, and a correct one is.
+//! Tests that temblor, run as for a real system, catches a flawed store under every workload and passes a correct one.
+//!
+//! Each test writes a *description* (the TOML file that defines a system, and the properties that it *promises*),
+//! generates a *plan* (timed requests and faults), and runs it in virtual time against the in-memory `Store` with a
+//! named flaw. After the plan comes the *drain*, in which the system settles before the final reads. Results are
+//! temblor's exit codes: 0 for OK, 1 for a violation, 3 for inconclusive, and 4 for nothing to judge.
 
 mod executor;
 mod left_out;
@@ -26,15 +31,27 @@ fn described(lines: &str, nodes: u16) -> (System, Plan) {
     std::fs::write(&file, format!("{head}\n{lines}")).unwrap();
     let args = SystemArgs { algorithm: file.path().display().to_string(), over: None, fanout: None, http: false };
     let system = System::find(&args, None).unwrap();
-    let (nemesis, time_limit, nodes) = (vec!["none".to_owned()], Some(1_500_000), Some(nodes));
-    let wishes =
-        WishArgs { nemesis, time_limit, nodes, rate: 100, chain_depth: 4, burst_size: 20, ..WishArgs::default() };
-    let mut plan = drawn(&system, &wishes, Executor::Processes, 1).unwrap();
-    plan.operations.iter_mut().for_each(|operation| operation.node = "n1".to_owned());
+
+    let options = WishArgs {
+        nemesis: vec!["none".to_owned()],
+        time_limit: Some(1_500_000),
+        nodes: Some(nodes),
+        rate: 100,
+        chain_depth: 4,
+        burst_size: 20,
+        ..WishArgs::default()
+    };
+    let mut plan = drawn(&system, &options, Executor::Processes, 1).unwrap();
+
+    // The plan may have been generated for two nodes, but the store has only one.
+    for operation in &mut plan.operations {
+        operation.node = "n1".to_owned();
+    }
     plan.nodes.retain(|node| node != "n2");
     (system, Plan { length_us: 1_900_000, rules: Vec::new(), unprobed: Vec::new(), ..plan })
 }
 
+/// A system that serves this workload and promises its properties, and a plan for it.
 fn serving(workload: &str) -> (System, Plan) {
     let promises = Vec::from_iter(promises::row(workload).0.split(','));
     // Payments are drawn for a server and its client.
@@ -60,28 +77,48 @@ fn kill(at_us: u64) -> Value {
 fn a_store_that_loses_or_invents_data_or_stays_away_is_a_violation() {
     let mut wrong = Vec::new();
     for workload in WORKLOADS.iter().map(|workload| workload.name) {
-        let (store, mut flaws) = (serving(workload), vec!["none", "stays-away", "invents"]);
-        flaws.extend((workload != "echo").then_some("forgets"));
+        let store = serving(workload);
+        let mut flaws = vec!["none", "stays-away", "invents"];
+        if workload != "echo" {
+            flaws.push("forgets");
+        }
         if ["lin-kv", "kafka", "lock", "watch", "txn-list-append", "txn-rw-register"].contains(&workload) {
             flaws.extend(["dead-key", "frozen-key"]);
         }
         if workload == "appends" {
             flaws.extend(["adds-twice", "adds-refused"]);
         }
-        let codes = flaws.into_iter().map(|flaw| (workload, flaw, run(&store, &kill(1_700_000), flaw).0));
-        wrong.extend(codes.filter(|(_, flaw, code)| *code != u8::from(*flaw != "none")));
+
+        for flaw in flaws {
+            let code = exit_code_after_kill(&store, flaw);
+            let expected = if flaw == "none" { 0 } else { 1 };
+            if code != expected {
+                wrong.push((workload, flaw, code));
+            }
+        }
     }
     assert_eq!(wrong, []);
 }
 
+/// The exit code of a run in which the node is killed after the last planned request.
+fn exit_code_after_kill(store: &(System, Plan), flaw: &str) -> u8 {
+    run(store, &kill(1_700_000), flaw).0
+}
+
+/// A line with the exit codes for a store that refuses all requests, and for those that refuse one type each.
+fn refusal_codes(workload: &str) -> String {
+    let store = serving(workload);
+    let request_types = promises::row(workload).1;
+    let by_type = String::from_iter(
+        request_types
+            .iter()
+            .map(|kind| format!(", {kind} {}", exit_code_after_kill(&store, &format!("refuses-{kind}")))),
+    );
+    format!("{workload}: all {}{by_type}\n", exit_code_after_kill(&store, "refuses"))
+}
+
 #[test]
 fn a_store_that_refuses_requests_is_inconclusive_or_has_nothing_to_judge() {
-    let line = |workload: &str| {
-        let (store, kinds) = (serving(workload), promises::row(workload).1);
-        let code = |flaw: &str| run(&store, &kill(1_700_000), flaw).0;
-        let some = String::from_iter(kinds.iter().map(|kind| format!(", {kind} {}", code(&format!("refuses-{kind}")))));
-        format!("{workload}: all {}{some}\n", code("refuses"))
-    };
     expect_test::expect![[r#"
         broadcast: all 4, read 3
         burst: all 4, read 3
@@ -103,7 +140,7 @@ fn a_store_that_refuses_requests_is_inconclusive_or_has_nothing_to_judge() {
         batches: all 4, batch 3, scan 3
         appends: all 4, read 3, add 4
     "#]]
-    .assert_eq(&String::from_iter(WORKLOADS.iter().map(|workload| line(workload.name))));
+    .assert_eq(&String::from_iter(WORKLOADS.iter().map(|workload| refusal_codes(workload.name))));
 }
 
 #[test]
@@ -111,31 +148,38 @@ fn a_database_whose_reads_lag_has_the_time_to_settle_to_show_its_commits() {
     for workload in ["txn-list-append", "txn-rw-register"] {
         let promises = format!("promises.{workload} = ['serializable', 'acknowledged-survives']");
         let store = described(&format!("{promises}\nadapter = {{ asks = ['{workload}'], command = ['true'] }}"), 2);
-        assert_eq!(["lags", "forgets"].map(|flaw| run(&store, &kill(1_700_000), flaw).0), [0, 1], "{workload}");
+        assert_eq!(["lags", "forgets"].map(|flaw| exit_code_after_kill(&store, flaw)), [0, 1], "{workload}");
     }
 }
 
 #[test]
 fn a_search_learns_whether_the_writes_before_a_fault_were_read() {
     let mut unread = Vec::new();
-    for (workload, keeps_evidence) in WORKLOADS.iter().flat_map(|of| [(of.name, true), (of.name, false)]) {
+    for (workload, keeps_evidence) in
+        WORKLOADS.iter().flat_map(|workload| [(workload.name, true), (workload.name, false)])
+    {
         let (system, mut plan) = serving(workload);
         plan.surroundings.keeps_evidence &= keeps_evidence;
         let kills = [300_000, 600_000, 900_000].into_iter().zip(1..).map(|(at_us, id)| {
             json!({ "id": id, "when": { "at_us": at_us }, "for_us": 1_000, "fault": { "kill": { "node": "n1" } } })
         });
         plan.faults = serde_json::from_value(kills.collect()).unwrap();
+
         let (_, observed) = executor::run(&system, &plan, Store::new(workload, "none"));
-        unread.extend(observed.has_unread_writes.then_some((workload, keeps_evidence)));
+        if observed.has_unread_writes {
+            unread.push((workload, keeps_evidence));
+        }
     }
+
+    // `keeps_evidence` keeps clients from overwriting a write that a fault may have lost before it is read.
     let overwriting = ["lin-kv", "kafka", "watch", "txn-rw-register", "batches"];
     assert_eq!(unread, overwriting.map(|workload| (workload, false)));
 }
 
 #[test]
 fn a_fault_takes_its_whole_course_whatever_its_id() {
-    let (store, crashes) =
-        (serving("echo"), json!({ "crash-loop": { "node": "n1", "kills": 3, "down_us": 9_000, "up_us": 9_000 } }));
+    let store = serving("echo");
+    let crashes = json!({ "crash-loop": { "node": "n1", "kills": 3, "down_us": 9_000, "up_us": 9_000 } });
     for id in [1, (1 << 30) + 1, (1 << 31) + 1, u32::MAX - 100_000, u32::MAX - 5, u32::MAX] {
         let (code, history) = run(&store, &json!({ "id": id, "when": { "at_us": 1_000 }, "fault": crashes }), "none");
         assert_eq!((code, history.matches(r#""f":"exit""#).count()), (0, 3), "{id}");

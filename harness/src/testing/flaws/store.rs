@@ -1,13 +1,20 @@
-//! A store in memory that serves every workload, and may have one flaw. `tests/described/store.py` is its counterpart on real machines.
+//! An in-memory store that serves the Maelstrom-style requests of every workload. It may have one flaw, so that tests
+//! can check that temblor finds it:
 //!
-//! The benchmark `sensitivity` builds its replicas from it.
+//! - `forgets` loses all data at a restart, `invents` returns values that nobody wrote, and `lags` reads old snapshots.
+//! - `refuses` rejects all requests, and `refuses-TYPE` those of one type.
+//! - After a restart, `stays-away` rejects all requests, `dead-key` those for key 0, and `frozen-key` writes to key 0.
+//! - `adds-twice` repeats an occasional append, and `adds-refused` applies one but reports an error.
+//!
+//! `tests/described/store.py` is its counterpart as a real process. The benchmark `sensitivity` builds its replicas
+//! from this store.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::{Map, Value, json};
 
 /// A value that no client wrote.
-const STRANGE: i64 = 987_654_321;
+const INVENTED: i64 = 987_654_321;
 /// The age of the snapshots that a lagging store reads, in ms.
 const LAG_MS: u64 = 1_500;
 /// Maelstrom's error codes.
@@ -28,14 +35,18 @@ pub struct Store<'a> {
 struct Data {
     /// The latest id or token.
     count: i64,
+    /// The elements of a set or queue, the messages, the payments, or a counter's deltas.
     items: VecDeque<Value>,
+    /// The value of each key; for `kafka`, its committed offset.
     values: Map<String, Value>,
     logs: BTreeMap<String, Vec<Value>>,
     /// The token of each lock, and the end of its lease in ms.
     locks: BTreeMap<String, (i64, u64)>,
-    /// The key and the value of each revision, and the next revision of each watcher.
+    /// The key and the value of each revision, from revision 1. Null is a removal.
     changes: Vec<(u64, Value)>,
+    /// The next revision to send to each watcher.
     streams: BTreeMap<u64, usize>,
+    /// The net amount that each bank account has received.
     transferred: [i64; 8],
     /// The values after each transaction that wrote, with its time in ms.
     snapshots: Vec<(u64, Map<String, Value>)>,
@@ -68,13 +79,15 @@ impl<'a> Store<'a> {
         if is_counter { self.contents() == other.contents() } else { stored(&self.data) == stored(&other.data) }
     }
 
+    /// Executes a request of type `kind`.
     pub fn serve(&mut self, kind: &str, body: &Value, now_ms: u64) -> Served {
         if self.refuses(kind, body) {
             return Err(UNAVAILABLE);
         }
+
         let key = body["key"].to_string().replace('"', "");
         match self.workload {
-            "echo" => Ok(json!({ "echo": self.shown(&body["echo"]) })),
+            "echo" => Ok(json!({ "echo": self.real_or_invented(&body["echo"]) })),
             "unique-ids" => Ok(json!({ "id": self.next_id() })),
             "lin-kv" => self.register(kind, key, body),
             "kafka" => Ok(self.log(kind, key, body)),
@@ -96,6 +109,7 @@ impl<'a> Store<'a> {
             || body["offsets"].get("0").is_some()
             || steps.clone().any(|step| step[1] == 0);
         let writes = !["read", "watch", "list", "poll", "txn"].contains(&kind) || steps.any(|step| step[0] != "r");
+
         match self.flaw {
             "refuses" => true,
             "stays-away" => self.is_restarted,
@@ -114,14 +128,14 @@ impl<'a> Store<'a> {
         self.flaw == "invents"
     }
 
-    fn shown(&self, value: &Value) -> Value {
-        if self.invents() { STRANGE.into() } else { value.clone() }
+    fn real_or_invented(&self, value: &Value) -> Value {
+        if self.invents() { INVENTED.into() } else { value.clone() }
     }
 
     fn register(&mut self, kind: &str, key: String, body: &Value) -> Served {
         let current = self.data.values.get(&key).unwrap_or(&Value::Null);
         match kind {
-            "read" => return Ok(json!({ "value": self.shown(current) })),
+            "read" => return Ok(json!({ "value": self.real_or_invented(current) })),
             "cas" if *current != body["from"] => return Err(MISMATCH),
             _ => self.data.values.insert(key, body.get("to").unwrap_or(&body["value"]).clone()),
         };
@@ -132,7 +146,7 @@ impl<'a> Store<'a> {
         let item = match kind {
             "read" => return self.contents(),
             "dequeue" => return json!({ "value": self.data.items.pop_front() }),
-            "enqueue" => self.shown(&body["value"]),
+            "enqueue" => self.real_or_invented(&body["value"]),
             "charge" => {
                 json!({ "key": self.data.items.len().to_string(), "card": body["card"], "amount": body["amount"] })
             }
@@ -142,7 +156,7 @@ impl<'a> Store<'a> {
         json!({})
     }
 
-    /// The flaws are those of a retry that takes its own first attempt for another writer's.
+    /// Serves an append. Its flaws are those of a retry that mistakes its own first attempt for another writer's.
     fn append(&mut self, body: &Value) -> Served {
         let reply = self.collection("add", body);
         match (self.flaw, self.data.items.len() % 10) {
@@ -153,12 +167,16 @@ impl<'a> Store<'a> {
     }
 
     fn contents(&self) -> Value {
-        let strange = if self.workload == "payments" {
-            json!({ "key": "x", "card": "1", "amount": STRANGE })
+        let invented = if self.workload == "payments" {
+            json!({ "key": "x", "card": "1", "amount": INVENTED })
         } else {
-            json!(STRANGE)
+            json!(INVENTED)
         };
-        let items = Vec::from_iter(self.data.items.iter().chain(self.invents().then_some(&strange)));
+        let mut items = Vec::from_iter(&self.data.items);
+        if self.invents() {
+            items.push(&invented);
+        }
+
         match self.workload {
             "payments" => json!({ "ledger": items }),
             "g-set" | "appends" => json!({ "value": items }),
@@ -168,7 +186,8 @@ impl<'a> Store<'a> {
     }
 
     fn log(&mut self, kind: &str, key: String, body: &Value) -> Value {
-        let (message, offsets) = (self.shown(&body["msg"]), body["offsets"].as_object().cloned().unwrap_or_default());
+        let message = self.real_or_invented(&body["msg"]);
+        let offsets = body["offsets"].as_object().cloned().unwrap_or_default();
         let Data { logs, values: committed, .. } = &mut self.data;
         match kind {
             "send" => {
@@ -177,8 +196,12 @@ impl<'a> Store<'a> {
                 json!({ "offset": log.len() - 1 })
             }
             "poll" => {
-                let tail = |key, at| logs.get(key).into_iter().flatten().skip(number(at) as usize).cloned().collect();
-                json!({ "msgs": Map::from_iter(offsets.iter().map(|(key, at)| (key.clone(), tail(key, at)))) })
+                let mut messages = Map::new();
+                for (key, offset) in &offsets {
+                    let tail = logs.get(key).into_iter().flatten().skip(number(offset) as usize);
+                    messages.insert(key.clone(), tail.cloned().collect());
+                }
+                json!({ "msgs": messages })
             }
             "commit_offsets" => {
                 for (key, offset) in offsets {
@@ -200,6 +223,7 @@ impl<'a> Store<'a> {
             "acquire" if until_ms > now_ms => return Err(UNAVAILABLE),
             "acquire" => (self.next_id(), now_ms + number(&body["lease_ms"])),
             _ if body["token"] != token => return Err(MISMATCH),
+            // The holder releases the lock.
             _ => (0, 0),
         };
         self.data.locks.insert(key, held);
@@ -207,18 +231,13 @@ impl<'a> Store<'a> {
     }
 
     fn watch(&mut self, kind: &str, body: &Value) -> Value {
-        let (revision, mut entries) = (self.data.changes.len(), BTreeMap::new());
+        let revision = self.data.changes.len();
+        let mut entries = BTreeMap::new();
         entries.extend(self.data.changes.iter().map(|(key, value)| (*key, value)));
         entries.retain(|_, value| !value.is_null());
         match kind {
             "list" => json!({ "listing": { "revision": revision, "entries": Vec::from_iter(entries) } }),
-            "watch" => {
-                let (watcher, from) = (number(&body["watcher"]), number(&body["from"]) as usize);
-                let first = self.data.streams.get(&watcher).copied().filter(|_| body["open"] != true).unwrap_or(from);
-                self.data.streams.insert(watcher, first.max(revision + 1));
-                let events = self.data.changes.iter().zip(1..).skip(first.saturating_sub(1));
-                json!({ "changes": { "events": Vec::from_iter(events.map(|((key, value), at)| json!([at, key, self.shown(value)]))) } })
-            }
+            "watch" => json!({ "changes": { "events": self.next_events(body) } }),
             "remove" if !entries.contains_key(&number(&body["key"])) => json!({ "revision": null }),
             _ => {
                 self.data.changes.push((number(&body["key"]), body["value"].clone()));
@@ -227,14 +246,30 @@ impl<'a> Store<'a> {
         }
     }
 
+    /// The changes that a watcher has not yet received, as `[revision, key, value]`.
+    fn next_events(&mut self, body: &Value) -> Vec<Value> {
+        let watcher = number(&body["watcher"]);
+        let from = number(&body["from"]) as usize;
+        let first = match self.data.streams.get(&watcher) {
+            Some(&next) if body["open"] != true => next,
+            _ => from,
+        };
+        self.data.streams.insert(watcher, first.max(self.data.changes.len() + 1));
+
+        let changes = self.data.changes.iter().zip(1..).skip(first.saturating_sub(1));
+        changes.map(|((key, value), revision)| json!([revision, key, self.real_or_invented(value)])).collect()
+    }
+
+    /// Executes a transaction, whose steps are `[function, key, value]`, and fills in the values of its reads.
     fn transact(&mut self, body: &Value) -> Value {
-        let (mut txn, invents) = (body["txn"].clone(), self.invents());
+        let mut txn = body["txn"].clone();
+        let invents = self.invents();
         for step in txn.as_array_mut().into_iter().flatten() {
             let value = self.data.values.entry(step[1].to_string()).or_insert(Value::Null);
             match step[0].as_str() {
                 Some("r") if !invents => step[2] = value.clone(),
-                Some("r") if self.workload == "txn-list-append" => step[2] = json!([STRANGE]),
-                Some("r") => step[2] = json!(STRANGE),
+                Some("r") if self.workload == "txn-list-append" => step[2] = json!([INVENTED]),
+                Some("r") => step[2] = json!(INVENTED),
                 Some("w") => *value = step[2].clone(),
                 _ => *value = value.as_array().into_iter().flatten().chain([&step[2]]).cloned().collect(),
             }
@@ -249,6 +284,7 @@ impl<'a> Store<'a> {
             self.data.snapshots.push((now_ms, self.data.values.clone()));
             return reply;
         }
+
         let old = self.data.snapshots.iter().rfind(|(at_ms, _)| at_ms + LAG_MS <= now_ms);
         let current = std::mem::replace(&mut self.data.values, old.cloned().unwrap_or_default().1);
         let reply = self.transact(body);
@@ -259,9 +295,13 @@ impl<'a> Store<'a> {
     fn bank(&mut self, kind: &str, body: &Value) -> Served {
         let balances = self.data.transferred.map(|sum| 100 + sum);
         if kind == "balances" {
-            let each = balances.iter().enumerate().map(|(at, balance)| (at.to_string(), self.shown(&json!(balance))));
+            let each = balances
+                .iter()
+                .enumerate()
+                .map(|(at, balance)| (at.to_string(), self.real_or_invented(&json!(balance))));
             return Ok(json!({ "balances": Map::from_iter(each) }));
         }
+
         let [from, to, amount] = ["from", "to", "amount"].map(|field| number(&body[field]) as usize);
         if balances[from] < amount as i64 {
             return Err(MISMATCH);
@@ -273,7 +313,7 @@ impl<'a> Store<'a> {
 
     fn batch(&mut self, kind: &str, body: &Value) -> Value {
         for write in body["writes"].as_array().into_iter().flatten() {
-            let value = self.shown(&write[1]);
+            let value = self.real_or_invented(&write[1]);
             self.data.values.insert(write[0].as_str().expect("a key is text").to_owned(), value);
         }
         self.data.values.retain(|_, value| !value.is_null());

@@ -1,7 +1,8 @@
-//! Changes to files that keep most of their structure, so that what reads them gets far.
+//! Mutates valid sample files, to test that temblor's parsers survive damaged input. A mutation keeps most of the
+//! structure, so that the parser gets far.
 //!
-//! JSON, JSON lines, TOML and EDN all consist of lines, brackets, strings and words, and are changed by these: one is left out,
-//! doubled, exchanged with another, or replaced by something extreme. A packed file is changed inside, or in its headers.
+//! JSON, JSON lines, TOML and EDN all consist of lines, brackets, strings and words. One such span is deleted,
+//! repeated, or replaced by another or by an extreme value. A compressed file is changed inside, or in its headers.
 
 use std::io::{Cursor, Read as _, Write as _};
 use std::ops::Range;
@@ -39,17 +40,26 @@ const EXTREMES: &[&str] = &[
     "\"99999999h\"",
 ];
 
-/// Numbers at the edges of what readers hold them in.
+/// Numbers at the limits of the integer types that parsers use.
 const NUMBERS: &[&str] =
     &["0", "1", "2", "-1", "65536", "4294967295", "4294967296", "9223372036854775807", "18446744073709551615"];
 
-/// A sequence of numbers that depends on nothing but its seed.
+/// The unit of text that a mutation replaces.
+#[derive(Clone, Copy)]
+enum SpanKind {
+    Line,
+    Bracketed,
+    Quoted,
+    Word,
+}
+
+/// A sequence of random numbers that depends on nothing but its seed.
 pub struct Dice {
     state: u64,
 }
 
 impl Dice {
-    /// For one change of one file.
+    /// Creates the dice for one mutation of the file with this name.
     pub fn new(seed: u64, file: &str) -> Self {
         Self { state: mix(seed, &[of_bytes(file.as_bytes())]) }
     }
@@ -60,71 +70,81 @@ impl Dice {
         usize::try_from(self.state % count as u64).expect("it is below a usize")
     }
 
-    fn of<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+    fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[self.below(items.len())]
     }
 }
 
 /// Changes a text in one to four places.
-pub fn text(sound: &[u8], dice: &mut Dice) -> Vec<u8> {
-    let mut text = sound.to_vec();
+pub fn text(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
+    let mut text = sample.to_vec();
     for _ in 0..=dice.below(4) {
-        let kind = dice.below(4);
-        let Some(part) = part(&text, kind, dice) else { continue };
-        let own = text[part.clone()].to_vec();
-        let is_number = own.first().is_some_and(u8::is_ascii_digit);
-        let instead = match dice.below(6) {
-            _ if is_number && dice.below(4) > 0 => dice.of(NUMBERS).as_bytes().to_vec(),
+        let kind = *dice.pick(&[SpanKind::Line, SpanKind::Bracketed, SpanKind::Quoted, SpanKind::Word]);
+        let Some(span) = random_span(&text, kind, dice) else { continue };
+        let original = text[span.clone()].to_vec();
+        let is_number = original.first().is_some_and(u8::is_ascii_digit);
+
+        let replacement = match dice.below(6) {
+            _ if is_number && dice.below(4) > 0 => dice.pick(NUMBERS).as_bytes().to_vec(),
             0 => Vec::new(),
-            1 => own.repeat(2 + dice.below(3)),
-            2 => self::part(&text, kind, dice).map_or(own, |other| text[other].to_vec()),
-            3 => many(dice),
-            _ => dice.of(EXTREMES).as_bytes().to_vec(),
+            1 => original.repeat(2 + dice.below(3)),
+            2 => random_span(&text, kind, dice).map_or(original, |other| text[other].to_vec()),
+            3 => huge_text(dice),
+            _ => dice.pick(EXTREMES).as_bytes().to_vec(),
         };
-        text.splice(part, instead);
+        text.splice(span, replacement);
     }
+
     if dice.below(12) == 0 {
         text.truncate(dice.below(text.len() + 1));
     }
     text
 }
 
-/// The same thing very often, or deep within itself.
-fn many(dice: &mut Dice) -> Vec<u8> {
-    let count = *dice.of(&[100, 5_000, 200_000]);
+/// A very long or very deeply nested text.
+fn huge_text(dice: &mut Dice) -> Vec<u8> {
+    let count = *dice.pick(&[100, 5_000, 200_000]);
     let (open, close) =
-        *dice.of(&[("[", "]"), ("{\"a\":", "}"), ("#_1", ""), ("(", ")"), (" ", ""), ("\"x\",", "1"), ("x", "")]);
+        *dice.pick(&[("[", "]"), ("{\"a\":", "}"), ("#_1", ""), ("(", ")"), (" ", ""), ("\"x\",", "1"), ("x", "")]);
     [open.repeat(count), close.repeat(count)].concat().into_bytes()
 }
 
-/// A line, something in brackets, a string or a word, whichever follows on a random place.
-fn part(text: &[u8], kind: usize, dice: &mut Dice) -> Option<Range<usize>> {
+/// The first span of this kind after a random position.
+fn random_span(text: &[u8], kind: SpanKind, dice: &mut Dice) -> Option<Range<usize>> {
     let from = dice.below(text.len().max(1));
-    let find = |from: usize, is: &dyn Fn(u8) -> bool| Some(from + text.get(from..)?.iter().position(|byte| is(*byte))?);
-    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || b"_-+.:".contains(&byte);
     match kind {
-        0 => {
-            let begin = find(from, &|byte| byte == b'\n')? + 1;
-            Some(begin..find(begin, &|byte| byte == b'\n')? + 1)
+        SpanKind::Line => {
+            let begin = find(text, from, |byte| byte == b'\n')? + 1;
+            Some(begin..find(text, begin, |byte| byte == b'\n')? + 1)
         }
-        1 => {
-            let begin = find(from, &|byte| b"[{(".contains(&byte))?;
+        SpanKind::Bracketed => {
+            let begin = find(text, from, |byte| b"[{(".contains(&byte))?;
             Some(begin..closing(text, begin)?)
         }
-        2 => {
-            let begin = find(from, &|byte| byte == b'"')?;
-            Some(begin..find(begin + 1, &|byte| byte == b'"')? + 1)
+        SpanKind::Quoted => {
+            let begin = find(text, from, |byte| byte == b'"')?;
+            Some(begin..find(text, begin + 1, |byte| byte == b'"')? + 1)
         }
-        _ => {
-            let begin = find(from, &is_word)?;
-            Some(begin..find(begin, &|byte| !is_word(byte)).unwrap_or(text.len()))
+        SpanKind::Word => {
+            let begin = find(text, from, is_word_byte)?;
+            Some(begin..find(text, begin, |byte| !is_word_byte(byte)).unwrap_or(text.len()))
         }
     }
 }
 
+/// The position of the first matching byte at or after `from`.
+fn find(text: &[u8], from: usize, matches: impl Fn(u8) -> bool) -> Option<usize> {
+    Some(from + text.get(from..)?.iter().position(|byte| matches(*byte))?)
+}
+
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"_-+.:".contains(&byte)
+}
+
 /// The place behind the bracket that closes the one at `begin`.
 fn closing(text: &[u8], begin: usize) -> Option<usize> {
-    let (mut depth, mut quoted) = (0, false);
+    let mut depth = 0;
+    let mut quoted = false;
     for (at, byte) in text.iter().enumerate().skip(begin) {
         match byte {
             b'"' => quoted = !quoted,
@@ -140,11 +160,12 @@ fn closing(text: &[u8], begin: usize) -> Option<usize> {
 }
 
 /// Changes single bytes, and numbers of two to eight bytes.
-pub fn bytes(sound: &[u8], dice: &mut Dice) -> Vec<u8> {
-    let mut bytes = sound.to_vec();
+pub fn bytes(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
+    let mut bytes = sample.to_vec();
     for _ in 0..=dice.below(4) {
-        let (at, length) = (dice.below(bytes.len().max(1)), *dice.of(&[1, 2, 4, 8]));
-        let value = *dice.of(&[0, 1, 0x7f, 0x80, 0xff]);
+        let at = dice.below(bytes.len().max(1));
+        let length = *dice.pick(&[1, 2, 4, 8]);
+        let value = *dice.pick(&[0, 1, 0x7f, 0x80, 0xff]);
         let end = (at + length).min(bytes.len());
         match dice.below(4) {
             0 => bytes[at.min(end)..end].fill(value),
@@ -156,31 +177,34 @@ pub fn bytes(sound: &[u8], dice: &mut Dice) -> Vec<u8> {
     bytes
 }
 
-/// Changes what is packed by zstd, or how.
-pub fn zstd(sound: &[u8], dice: &mut Dice) -> Vec<u8> {
+/// Mutates a zstd file: either its compressed bytes, or the text inside.
+pub fn zstd(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
     if dice.below(3) == 0 {
-        return bytes(sound, dice);
+        return bytes(sample, dice);
     }
+
     let mut plain = Vec::new();
-    let mut frame = ruzstd::decoding::StreamingDecoder::new(sound).expect("the sample is packed");
+    let mut frame = ruzstd::decoding::StreamingDecoder::new(sample).expect("the sample is packed");
     frame.read_to_end(&mut plain).expect("the sample is packed");
     compress_to_vec(text(&plain, dice).as_slice(), CompressionLevel::Fastest)
 }
 
 /// Changes a file of an archive, or the headers around them.
-pub fn zip(sound: &[u8], dice: &mut Dice) -> Vec<u8> {
+pub fn zip(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
     if dice.below(3) == 0 {
         // Behind the last file there is nothing but headers.
-        let headers = memchr::memmem::find(sound, b"PK\x01\x02").expect("the sample has a table of contents");
-        return [&sound[..headers], &bytes(&sound[headers..], dice)].concat();
+        let headers = memchr::memmem::find(sample, b"PK\x01\x02").expect("the sample has a table of contents");
+        return [&sample[..headers], &bytes(&sample[headers..], dice)].concat();
     }
-    let mut archive = ZipArchive::new(Cursor::new(sound)).expect("the sample is an archive");
-    let (changed, mut packed) = (dice.below(archive.len()), ZipWriter::new(Cursor::new(Vec::new())));
+
+    let mut archive = ZipArchive::new(Cursor::new(sample)).expect("the sample is an archive");
+    let mutated_index = dice.below(archive.len());
+    let mut packed = ZipWriter::new(Cursor::new(Vec::new()));
     for at in 0..archive.len() {
         let mut file = archive.by_index(at).expect("it is there");
         let mut plain = Vec::new();
         file.read_to_end(&mut plain).expect("the sample is whole");
-        let plain = if at == changed { text(&plain, dice) } else { plain };
+        let plain = if at == mutated_index { text(&plain, dice) } else { plain };
         packed.start_file(file.name(), SimpleFileOptions::default()).expect("there is memory");
         packed.write_all(&plain).expect("there is memory");
     }
