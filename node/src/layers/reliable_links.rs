@@ -1,8 +1,9 @@
 //! Reliable links over fair-loss links: acknowledge, resend, remove duplicates.
 //!
-//! A frame is resent until it is acknowledged, with a pause that doubles up to a limit. Links only lose a finite number of
-//! frames in a row, so it arrives in the end, and is delivered once. (Kleppmann, lectures, section "Broadcast algorithms": "use
-//! reliable links (retry + deduplicate)"; Cachin, Guerraoui and Rodrigues 2011, algorithms 2.1 and 2.2, with acknowledgements.)
+//! A frame is resent until it is acknowledged, with a pause that doubles up to a limit. Links only lose a finite number
+//! of frames in a row, so it arrives in the end, and is delivered once. (Kleppmann, lectures, section "Broadcast
+//! algorithms": "use reliable links (retry + deduplicate)"; Cachin, Guerraoui and Rodrigues 2011, algorithms 2.1 and
+//! 2.2, with acknowledgements.)
 //!
 //! ```text
 //! on request to send m to Nj do
@@ -17,17 +18,21 @@
 //!     unacknowledged[j] := unacknowledged[j] - {(seq, m)}
 //! ```
 //!
-//! In the crash-stop model, a sender can't know that a receiver has crashed, so it never gives up. This traffic is limited: at
-//! most [`WINDOW`] frames per receiver are resent at a time, oldest first. Each acknowledgement of one of them releases the
-//! next overdue frame. So after a long partition, the backlog leaves as fast as the receiver acknowledges, not at the pace of
-//! the time-outs. Frames for a crashed node stay in memory: about 300 bytes each, including the text.
+//! In the crash-stop model, a sender can't know that a receiver has crashed, so it never gives up. This traffic is
+//! limited: at most [`WINDOW`] frames per receiver are resent at a time, oldest first. Each acknowledgement of one of
+//! them releases the next overdue frame. So after a long partition, the backlog leaves as fast as the receiver
+//! acknowledges, not at the pace of the time-outs. Frames for a crashed node stay in memory: about 300 bytes each,
+//! including the text.
 //!
-//! Numbers begin at 0 after each start of a node. In the crash-stop model nodes never restart; if one does, its frames are
-//! acknowledged but look like copies.
+//! Numbers begin at 0 after each start of a node. In the crash-stop model nodes never restart; if one does, its frames
+//! are acknowledged but look like copies.
 //!
-//! Durable links continue after a crash: a frame is stored before it is sent, and its receipt before it is acknowledged. All
-//! data of a step is stored completely or not at all, so a frame only counts as received together with the upper layer's
-//! reaction. (Cachin, Guerraoui and Rodrigues 2011, 2.4.4, logged perfect links.)
+//! Durable links continue after a crash: a frame is stored before it is sent, and its receipt before it is
+//! acknowledged. All data of a step is stored completely or not at all, so a frame only counts as received together
+//! with the upper layer's reaction. (Cachin, Guerraoui and Rodrigues 2011, 2.4.4, logged perfect links.)
+//!
+//! This is one [`Layer`] of a node's protocol stack, and does no I/O: its [`Context`] sends downwards, delivers
+//! upwards, and stores records. `cx.bug(..)` is true if that bug was planted on purpose, for the checkers to find.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +55,7 @@ pub const WINDOW: usize = 64;
 /// The shortest log to compact, in records.
 const COMPACT_MIN: u64 = 1_000;
 
+/// The id of the layer's only timer.
 const RETRY: u32 = 0;
 
 /// Reliable links to every other node.
@@ -58,7 +64,7 @@ pub struct ReliableLinks {
     /// The number of records, if the links are durable.
     stored: Option<u64>,
     peers: BTreeMap<NodeId, Peer>,
-    /// The time of the timer.
+    /// When the timer fires, if it is set.
     armed: Option<Nanos>,
 }
 
@@ -75,12 +81,16 @@ struct Peer {
     received: SequenceSet,
 }
 
+/// A message that awaits its acknowledgement.
 #[derive(Debug)]
 struct Frame {
+    /// The name of the protocol step, such as `relay/17`, by which faults recognize the frame.
     key: Key,
     body: Payload,
+    /// When to resend the frame.
     due: Nanos,
     pause: Nanos,
+    /// How often the frame has been sent.
     sent: u32,
 }
 
@@ -90,12 +100,18 @@ struct Frame {
 enum Record {
     /// A frame, until it is acknowledged.
     Sent { to: NodeId, seq: u64, key: String, body: Box<RawValue> },
-    /// It was acknowledged. If this record is lost, the frame is sent once more.
+    /// A frame was acknowledged. If this record is lost, the frame is sent once more.
     Acknowledged { to: NodeId, seq: u64 },
     /// A frame was received.
     Received { from: NodeId, seq: u64 },
     /// A link after a compaction: the next number, and the received numbers.
     Link { with: NodeId, seq: u64, received: SequenceSet },
+}
+
+impl Record {
+    fn sent(to: NodeId, seq: u64, key: &Key, body: &Payload) -> Self {
+        Self::Sent { to, seq, key: key.as_str().to_owned(), body: body.raw().to_owned() }
+    }
 }
 
 /// The layer's message; an acknowledgement has no content.
@@ -126,8 +142,10 @@ impl Layer for ReliableLinks {
     fn receive(&mut self, from: NodeId, packet: Packet, cx: &mut Context<'_>) {
         match cx.read(from, &packet) {
             Some(Message { r#type: Type::Data, seq, m: Some(m) }) => {
+                // Acknowledge duplicates too, since the first acknowledgement may have been lost.
                 let ack = Message { r#type: Type::Ack, seq, m: None };
                 cx.send(To::One(from), Packet { key: packet.key.ack(), payload: Payload::encode(&ack) });
+
                 let new = self.peers.entry(from).or_default().received.insert(seq);
                 if new {
                     self.store(&Record::Received { from, seq }, cx);
@@ -168,9 +186,7 @@ impl ReliableLinks {
         match record {
             Record::Sent { to, seq, key, body } => {
                 let peer = self.peers.entry(to).or_default();
-                let (key, body) = (Key::from_wire(&key), Payload::from_wire(&body));
-                let due = cx.now + RETRY_FIRST_NS;
-                peer.unacknowledged.insert(seq, Frame { key, body, due, pause: RETRY_FIRST_NS, sent: 1 });
+                peer.unacknowledged.insert(seq, Frame::new(Key::from_wire(&key), Payload::from_wire(&body), cx.now));
                 peer.seq = peer.seq.max(seq + 1);
             }
             Record::Acknowledged { to, seq } => {
@@ -181,7 +197,8 @@ impl ReliableLinks {
             }
             Record::Link { with, seq, received } => {
                 let peer = self.peers.entry(with).or_default();
-                (peer.seq, peer.received) = (seq, received);
+                peer.seq = seq;
+                peer.received = received;
             }
         }
     }
@@ -203,6 +220,7 @@ impl ReliableLinks {
         if self.stored.is_none_or(|stored| stored < COMPACT_MIN.max(4 * live as u64)) {
             return;
         }
+
         let links = self.peers.iter().flat_map(|(with, peer)| peer.records(*with));
         let records: Vec<Vec<u8>> =
             links.map(|record| serde_json::to_vec(&record).expect("a layer's records are plain data")).collect();
@@ -212,18 +230,15 @@ impl ReliableLinks {
 
     fn send(&mut self, node: NodeId, packet: &Packet, cx: &mut Context<'_>) {
         let peer = self.peers.entry(node).or_default();
-        let data = Message { r#type: Type::Data, seq: peer.seq, m: Some(packet.payload.raw()) };
-        let body = Payload::encode(&data);
-        let (key, due) = (packet.key.clone(), cx.now + RETRY_FIRST_NS);
-        let frame = Frame { key: key.clone(), body: body.clone(), due, pause: RETRY_FIRST_NS, sent: 1 };
         let seq = peer.seq;
-        peer.unacknowledged.insert(seq, frame);
         peer.seq += 1;
+        let body = Payload::encode(&Message { r#type: Type::Data, seq, m: Some(packet.payload.raw()) });
+        peer.unacknowledged.insert(seq, Frame::new(packet.key.clone(), body.clone(), cx.now));
+
         if self.stored.is_some() {
-            let (key, body) = (key.as_str().to_owned(), body.raw().to_owned());
-            self.store(&Record::Sent { to: node, seq, key, body }, cx);
+            self.store(&Record::sent(node, seq, &packet.key, &body), cx);
         }
-        cx.send(To::One(node), Packet { key, payload: body });
+        cx.send(To::One(node), Packet { key: packet.key.clone(), payload: body });
     }
 
     fn acknowledged(&mut self, from: NodeId, seq: u64, cx: &mut Context<'_>) {
@@ -233,10 +248,12 @@ impl ReliableLinks {
         if known {
             self.store(&Record::Acknowledged { to: from, seq }, cx);
         }
+
+        // If the frame was being resent, its place in the window goes to the next overdue one.
         let peer = self.peers.entry(from).or_default();
         if known && seq < peer.retried_to {
             peer.retrying -= 1;
-            peer.widen(from, cx);
+            peer.fill_window(from, cx);
             if let Some(next) = peer.next_due(0, cx) {
                 self.arm(next, cx);
             }
@@ -256,16 +273,14 @@ impl Peer {
     /// All records of a link for stable storage.
     fn records(&self, with: NodeId) -> Vec<Record> {
         let link = Record::Link { with, seq: self.seq, received: self.received.clone() };
-        let sent = |(seq, frame): (&u64, &Frame)| {
-            let (key, body) = (frame.key.as_str().to_owned(), frame.body.raw().to_owned());
-            Record::Sent { to: with, seq: *seq, key, body }
-        };
-        [link].into_iter().chain(self.unacknowledged.iter().map(sent)).collect()
+        let sent = self.unacknowledged.iter().map(|(seq, frame)| Record::sent(with, *seq, &frame.key, &frame.body));
+        [link].into_iter().chain(sent).collect()
     }
 
     /// Resends the frames that are due. Returns when the next one is due.
     fn send_again(&mut self, node: NodeId, cx: &mut Context<'_>) -> Option<Nanos> {
-        let (seen, mut next) = (self.retried_to, None);
+        let old_window_end = self.retried_to;
+        let mut next = None;
         for frame in self.unacknowledged.range_mut(..self.retried_to).map(|(_, frame)| frame) {
             if frame.due <= cx.now && frame.is_retried(cx) {
                 frame.send_again(node, cx);
@@ -274,12 +289,13 @@ impl Peer {
                 next = Some(frame.due.min(next.unwrap_or(Nanos::MAX)));
             }
         }
-        self.widen(node, cx);
-        next.into_iter().chain(self.next_due(seen, cx)).min()
+
+        self.fill_window(node, cx);
+        next.into_iter().chain(self.next_due(old_window_end, cx)).min()
     }
 
     /// Resends overdue frames that were sent only once, as far as the window allows.
-    fn widen(&mut self, node: NodeId, cx: &mut Context<'_>) {
+    fn fill_window(&mut self, node: NodeId, cx: &mut Context<'_>) {
         while self.retrying < WINDOW {
             let next = self.unacknowledged.range_mut(self.retried_to..).next();
             let Some((seq, frame)) = next.filter(|(_, frame)| frame.due <= cx.now) else { return };
@@ -292,12 +308,18 @@ impl Peer {
     /// When the next frame is due, among those from the number `first` on.
     fn next_due(&self, first: u64, cx: &Context<'_>) -> Option<Nanos> {
         let retrying = self.unacknowledged.range(first..self.retried_to).filter(|(_, frame)| frame.is_retried(cx));
-        let waiting = self.unacknowledged.range(self.retried_to..).take(usize::from(self.retrying < WINDOW));
+        // The first frame beyond the window counts only if there is room for it.
+        let waiting = if self.retrying < WINDOW { self.unacknowledged.range(self.retried_to..).next() } else { None };
         retrying.chain(waiting).map(|(_, frame)| frame.due).min()
     }
 }
 
 impl Frame {
+    /// A frame that counts as first sent at `now`.
+    fn new(key: Key, body: Payload, now: Nanos) -> Self {
+        Self { key, body, due: now + RETRY_FIRST_NS, pause: RETRY_FIRST_NS, sent: 1 }
+    }
+
     /// Resends the frame, and lengthens the next pause.
     fn send_again(&mut self, node: NodeId, cx: &mut Context<'_>) {
         self.pause = (self.pause * 2).min(RETRY_MAX_NS);
@@ -307,7 +329,7 @@ impl Frame {
         cx.send(To::One(node), Packet { key: self.key.clone(), payload });
     }
 
-    /// Always, except with the bug.
+    /// Whether the frame is still resent: always, unless the planted bug gives up after three attempts.
     fn is_retried(&self, cx: &Context<'_>) -> bool {
         self.sent < 3 || !cx.bug(Bug::RetryGivesUp)
     }
