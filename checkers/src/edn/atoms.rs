@@ -1,4 +1,8 @@
-//! The forms of EDN and JSON that contain no others: words, numbers, strings and characters.
+//! Parses the EDN and JSON forms that contain no others: words, numbers, strings and characters. Jepsen's histories are
+//! imported this way, with every form mapped to a JSON value.
+//!
+//! `Parser::at` is the cursor, and `rest()` the input from there on. `classes` has flags for each byte; `ENDS` marks
+//! those that end a word in the dialect being parsed.
 
 use std::borrow::Cow;
 
@@ -28,10 +32,11 @@ impl<'a> Parser<'a> {
         &rest[..length]
     }
 
-    /// The next form if it is just up to 18 digits, as most are.
+    /// Consumes the next form if it is just up to 18 digits, as most are. Otherwise the cursor stays.
     #[inline(always)]
     pub fn natural(&mut self) -> Option<u64> {
-        let (rest, mut number) = (self.rest(), 0);
+        let rest = self.rest();
+        let mut number = 0;
         for (length, byte) in rest.iter().take(19).enumerate() {
             match byte.wrapping_sub(b'0') {
                 digit @ 0..=9 => number = number * 10 + u64::from(digit),
@@ -56,9 +61,15 @@ impl<'a> Parser<'a> {
         let word = self.word()?;
         if let Some(number) = number(word) {
             // In JSON, 1.0 and 1 are the same number.
-            let is_whole = self.dialect == Dialect::Json && number.is_f64();
-            return Ok(whole(&number).filter(|_| is_whole).map_or(number, Value::from));
+            if self.dialect == Dialect::Json
+                && number.is_f64()
+                && let Some(integer) = whole(&number)
+            {
+                return Ok(Value::from(integer));
+            }
+            return Ok(number);
         }
+
         Ok(match (word, self.dialect) {
             ("nil", Dialect::Edn) | ("null", Dialect::Json) => Value::Null,
             ("true", _) => Value::Bool(true),
@@ -66,6 +77,7 @@ impl<'a> Parser<'a> {
             ("NaN" | "Infinity" | "-Infinity", _) => Value::from(word),
             (_, Dialect::Json) => return Err(format!("expected a value, found {}", excerpt(word.as_bytes()))),
             _ => {
+                // Clojure prints `...` for the rest of a collection that is too long.
                 self.is_abridged |= word == "...";
                 Value::from(word.strip_prefix(':').unwrap_or(word))
             }
@@ -78,30 +90,40 @@ impl<'a> Parser<'a> {
         if raw.contains('\\') { unescaped(raw).map(Cow::Owned) } else { Ok(Cow::Borrowed(raw)) }
     }
 
-    /// A regular expression, whose escapes are its own.
+    /// Parses a regular expression, and leaves its escapes as they are.
     pub(super) fn pattern(&mut self) -> Result<Value, String> {
         self.quoted().map(Value::from)
     }
 
     /// `#<Object text>`, as Clojure printed Java objects before version 1.7.
     pub(super) fn unreadable(&mut self) -> Result<Value, String> {
-        let (rest, mut depth) = (self.rest(), 0);
-        let closes = |at: &usize| {
-            depth += i32::from(rest[*at] == b'<') - i32::from(rest[*at] == b'>' && rest[at - 1] != b'-');
-            depth == 0
-        };
-        let end = (0..rest.len()).find(closes);
-        self.at += end.map_or(rest.len(), |end| end + 1);
-        Ok(Value::from(String::from_utf8_lossy(&rest[..=end.ok_or("`#<` is not closed")?])))
+        let rest = self.rest();
+        let mut depth = 0;
+        for (at, byte) in rest.iter().enumerate() {
+            match byte {
+                b'<' => depth += 1,
+                // An arrow, `->`, closes nothing.
+                b'>' if rest[at - 1] != b'-' => depth -= 1,
+                _ => {}
+            }
+            if depth == 0 {
+                self.at += at + 1;
+                return Ok(Value::from(String::from_utf8_lossy(&rest[..=at])));
+            }
+        }
+
+        self.at += rest.len();
+        Err("`#<` is not closed".to_owned())
     }
 
-    /// `\a`, `\newline`, `\u00e9`.
+    /// Parses a character such as `\a`, `\newline` or `\u00e9`, as a string.
     pub(super) fn character(&mut self) -> Result<Value, String> {
         self.at += 1;
         if let Some(byte) = self.rest().first().filter(|byte| byte.is_ascii() && !byte.is_ascii_alphanumeric()) {
             self.at += 1;
             return Ok(Value::from(char::from(*byte).to_string()));
         }
+
         let text = match self.word()? {
             "newline" => "\n".to_owned(),
             "space" => " ".to_owned(),
@@ -117,7 +139,8 @@ impl<'a> Parser<'a> {
 
     /// The text between two quotation marks, with its escapes.
     fn quoted(&mut self) -> Result<&'a str, String> {
-        let (rest, mut end) = (&self.rest()[1..], 0);
+        let rest = &self.rest()[1..];
+        let mut end = 0;
         loop {
             let Some(found) = rest.get(end..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) else {
                 self.at = self.text.len();
@@ -127,6 +150,8 @@ impl<'a> Parser<'a> {
             if rest[end] == b'"' {
                 break;
             }
+
+            // Skip the backslash and the byte that it escapes.
             end += 2;
         }
         self.at += end + 2;
@@ -139,8 +164,9 @@ pub(super) fn utf8(bytes: &[u8]) -> Result<&str, String> {
 }
 
 fn unescaped(raw: &str) -> Result<String, String> {
-    // An escape may be one half of a surrogate pair.
-    let (mut units, mut rest) = (Vec::with_capacity(raw.len()), raw);
+    // Collect UTF-16 units, because an escape may be one half of a surrogate pair.
+    let mut units = Vec::with_capacity(raw.len());
+    let mut rest = raw;
     while let Some((plain, escape)) = rest.split_once('\\') {
         units.extend(plain.encode_utf16());
         let octal = escape.bytes().take(3).take_while(|digit| (b'0'..=b'7').contains(digit)).count();
@@ -158,11 +184,14 @@ fn unescaped(raw: &str) -> Result<String, String> {
         rest = &escape[length..];
     }
     units.extend(rest.encode_utf16());
-    // A lone surrogate stays an escape, so that different strings stay different.
-    let shown = |unit: Result<char, std::char::DecodeUtf16Error>| {
-        unit.map_or_else(|lone| format!("\\u{:04x}", lone.unpaired_surrogate()), String::from)
-    };
-    Ok(String::from_utf16(&units).unwrap_or_else(|_| char::decode_utf16(units.iter().copied()).map(shown).collect()))
+    Ok(String::from_utf16(&units).unwrap_or_else(|_| escape_lone_surrogates(&units)))
+}
+
+/// Decodes invalid UTF-16. A lone surrogate stays an escape, so that different strings stay different.
+fn escape_lone_surrogates(units: &[u16]) -> String {
+    char::decode_utf16(units.iter().copied())
+        .map(|unit| unit.map_or_else(|lone| format!("\\u{:04x}", lone.unpaired_surrogate()), String::from))
+        .collect()
 }
 
 /// The word as a number, if it is an integer or a decimal.
@@ -174,6 +203,8 @@ fn number(word: &str) -> Option<Value> {
     if let Ok(number) = word.parse::<i64>() {
         return Some(Value::from(number));
     }
+
+    // `N` marks a big integer. One that fits no JSON number becomes a normalized string, so that it stays exact.
     let sign = if word.starts_with('-') { "-" } else { "" };
     let digits = unsigned.strip_suffix('N').unwrap_or(unsigned);
     if digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -183,6 +214,8 @@ fn number(word: &str) -> Option<Value> {
     if let Some(digits) = digits.strip_prefix("0x") {
         return i64::from_str_radix(&format!("{sign}{digits}"), 16).ok().map(Value::from);
     }
+
+    // `M` marks an exact decimal. It stays a string if an `f64` would round it.
     let decimal = word.strip_suffix('M');
     if decimal.is_some_and(|decimal| decimal.bytes().filter(u8::is_ascii_digit).count() > DIGITS_EXACT) {
         return Some(Value::from(word));

@@ -1,4 +1,5 @@
-//! Ops as lines of text: Jepsen's table `history.txt`, and its log, which has the same lines after a prefix.
+//! Imports ops from lines of text, skipping all other lines. It reads Jepsen's table `history.txt`, and its log, which
+//! has the same lines after a prefix.
 //!
 //! ```text
 //! 3 :info :cas [1 2] :timeout
@@ -30,7 +31,9 @@ const GAP_MAX: usize = 256 << 20;
 /// A log or a table.
 pub struct Log<R> {
     input: BufReader<R>,
+    /// The current line.
     text: Vec<u8>,
+    /// The number of the current line, from 1.
     line: u64,
     has_ops: bool,
     pub facts: LogFacts,
@@ -41,7 +44,7 @@ pub struct Log<R> {
 pub struct LogFacts {
     /// Whether ops have the prefix of a logger.
     pub is_log: bool,
-    /// Whether it begins like the logs that Porcupine is tested with.
+    /// Whether the file begins like the logs that Porcupine is tested with.
     pub is_porcupine: bool,
     /// The text before the first op, with the test's command line and options.
     pub preamble: String,
@@ -64,7 +67,7 @@ struct Row<'a> {
 
 /// Whether this text has a line of a log with an op.
 pub fn has_logged_op(text: &str) -> bool {
-    text.lines().filter_map(Row::of).any(|row| !row.prefix.is_empty())
+    text.lines().filter_map(Row::find).any(|row| !row.prefix.is_empty())
 }
 
 impl<R: Read> Log<R> {
@@ -81,12 +84,16 @@ impl<R: Read> Log<R> {
             self.line += 1;
             let length = self.input.by_ref().take(FORM_MAX as u64 + 1).read_until(b'\n', &mut self.text)?;
             gap += length;
-            match (length, gap) {
-                (0, _) => return Ok(None),
-                (..=FORM_MAX, ..=GAP_MAX) => {}
-                (..=FORM_MAX, _) => return Err(ImportError::at(self.line, format!("no op in {GAP_MAX} bytes"))),
-                _ => return Err(ImportError::at(self.line, format!("the line is longer than {FORM_MAX} bytes"))),
+            if length == 0 {
+                return Ok(None);
             }
+            if length > FORM_MAX {
+                return Err(ImportError::at(self.line, format!("the line is longer than {FORM_MAX} bytes")));
+            }
+            if gap > GAP_MAX {
+                return Err(ImportError::at(self.line, format!("no op in {GAP_MAX} bytes")));
+            }
+
             if let Some(op) = self.op().map_err(|why| ImportError::at(self.line, why))? {
                 self.has_ops = true;
                 return Ok(Some(JepsenOp { line: self.line, ..op }));
@@ -94,17 +101,22 @@ impl<R: Read> Log<R> {
         }
     }
 
+    /// Parses the current line; `None` if it has no op.
     fn op(&mut self) -> Result<Option<JepsenOp>, String> {
-        let (text, facts) = (without_colours(String::from_utf8_lossy(&self.text)), &mut self.facts);
-        if text.trim_end().split('\r').skip(1).any(|line| Row::of(line).is_some()) {
+        let text = without_colours(String::from_utf8_lossy(&self.text));
+        let facts = &mut self.facts;
+        if text.trim_end().split('\r').skip(1).any(|line| Row::find(line).is_some()) {
             return Err("its lines end with CR alone; save the file with LF".to_owned());
         }
-        // The analysis at the end of a log repeats ops, without a prefix.
-        let Some(row) = Row::of(&text).filter(|row| !facts.is_log || !row.prefix.is_empty()) else {
+
+        // In a log, ignore ops without a prefix: the analysis at its end repeats them that way.
+        let Some(row) = Row::find(&text).filter(|row| !facts.is_log || !row.prefix.is_empty()) else {
             return facts.other_line(&text, self.has_ops).map(|()| None);
         };
         facts.is_log |= !row.prefix.is_empty();
         facts.is_porcupine |= !self.has_ops && facts.others == 0 && row.prefix == PORCUPINE;
+
+        // A malformed last line without a newline was torn off, which is no error.
         let op = row.op();
         facts.is_torn = op.is_err() && !text.ends_with('\n');
         if facts.is_torn { Ok(None) } else { op.map(Some) }
@@ -112,6 +124,7 @@ impl<R: Read> Log<R> {
 }
 
 impl LogFacts {
+    /// Notes what a line without an op shows. In a table, a line that only begins like an op is an error.
     fn other_line(&mut self, text: &str, has_ops: bool) -> Result<(), String> {
         let mut words = text.split_whitespace();
         let is_row = words.next().is_some_and(|word| word.parse::<u32>().is_ok())
@@ -121,7 +134,10 @@ impl LogFacts {
             let expected = format!("an op needs a type and a function; found {}", excerpt(text.trim().as_bytes()));
             return if self.is_torn { Ok(()) } else { Err(expected) };
         }
-        self.others += u64::from(!text.trim().is_empty());
+
+        if !text.trim().is_empty() {
+            self.others += 1;
+        }
         if !has_ops && self.preamble.len() < PREAMBLE_MAX {
             self.preamble.push_str(text);
         }
@@ -134,31 +150,35 @@ impl LogFacts {
 }
 
 impl<'a> Row<'a> {
-    fn of(line: &'a str) -> Option<Row<'a>> {
-        memchr::memchr_iter(b':', line.as_bytes()).find_map(|at| {
-            let before = line[..at].strip_suffix([' ', '\t'])?.trim_end();
-            let (word, rest) = line[at..].split_once([' ', '\t'])?;
-            let kind = kind(word)?;
-            let (prefix, process) = before.rsplit_once([' ', '\t']).unwrap_or(("", before));
-            let (prefix, has_tabs) = (prefix.trim(), line[..at].ends_with('\t'));
-            let is_process = process.parse::<i64>().is_ok() || process == ":nemesis";
+    /// Finds an op in a line, by trying each colon as the start of its type, such as `:invoke`.
+    fn find(line: &'a str) -> Option<Row<'a>> {
+        memchr::memchr_iter(b':', line.as_bytes()).find_map(|at| Self::with_type_at(line, at))
+    }
+
+    fn with_type_at(line: &'a str, at: usize) -> Option<Row<'a>> {
+        let before = line[..at].strip_suffix([' ', '\t'])?.trim_end();
+        let (word, rest) = line[at..].split_once([' ', '\t'])?;
+        let kind = kind(word)?;
+        let (prefix, process) = before.rsplit_once([' ', '\t']).unwrap_or(("", before));
+        let prefix = prefix.trim();
+
+        // A type alone is not enough, since a pretty-printed map in a log may have a line like `:type :ok`.
+        let has_tabs = line[..at].ends_with('\t');
+        let is_process = process.parse::<i64>().is_ok() || process == ":nemesis";
+        let is_op = if prefix.is_empty() {
+            is_process || has_tabs && !process.is_empty()
+        } else {
             let logger = prefix.trim_end_matches([' ', '-', ':']);
-            let is_op = match prefix {
-                // A pretty-printed map in a log may have a line like `:type :ok`.
-                "" => is_process || has_tabs && !process.is_empty(),
-                _ => {
-                    LOGGERS.iter().any(|name| logger.ends_with(name))
-                        || is_process && has_tabs && prefix.contains("INFO")
-                }
-            };
-            is_op.then_some(Row { prefix, process, kind, rest })
-        })
+            LOGGERS.iter().any(|name| logger.ends_with(name)) || is_process && has_tabs && prefix.contains("INFO")
+        };
+        is_op.then_some(Row { prefix, process, kind, rest })
     }
 
     fn op(&self) -> Result<JepsenOp, String> {
         let process = Parser::new(self.process.as_bytes(), Dialect::Edn).form(0)?;
         let mut parser = Parser::new(self.rest.as_bytes(), Dialect::Edn);
         let f = parser.form(0).map_err(|_| "an op needs a function after its type")?;
+
         let text = parser.rest().trim_ascii();
         let (value, error) = match parser.form(0) {
             Ok(value) => (value, parser.rest().trim_ascii()),
@@ -166,8 +186,10 @@ impl<'a> Row<'a> {
             Err(_) if matches!(self.kind, Kind::Info | Kind::Fail) || process == "nemesis" => (Value::Null, text),
             Err(why) => return Err(format!("expected a value, but {why}: {}", excerpt(text))),
         };
+
         let error = if error.is_empty() { Value::Null } else { Value::from(excerpt(error)) };
-        let (time, is_abridged) = (timestamp_ns(self.prefix), parser.is_abridged);
+        let time = timestamp_ns(self.prefix);
+        let is_abridged = parser.is_abridged;
         Ok(JepsenOp { time, error, is_abridged, ..JepsenOp::new(process, self.kind, f, value) })
     }
 }
@@ -189,7 +211,8 @@ fn timestamp_ns(prefix: &str) -> Option<u64> {
     let fits = |text: &&[u8]| text.iter().zip(SHAPE).all(|(byte, shape)| byte.is_ascii_digit() == (*shape == b'0'));
     let stamp = prefix.as_bytes().windows(SHAPE.len()).find(fits)?;
     let number = |at: usize, digits| stamp[at..][..digits].iter().fold(0, |n, digit| 10 * n + u64::from(digit - b'0'));
-    // Years begin in March here, so that a leap day is their last.
+
+    // Count from March 1968, so that a leap day ends its year. Four years have 1461 days, and five months 153.
     let months = (12 * number(0, 4) + number(5, 2)).checked_sub(12 * 1968 + 3)?;
     let days = months / 12 * 1461 / 4 + (153 * (months % 12) + 2) / 5 + number(8, 2);
     let seconds = ((24 * days + number(11, 2)) * 60 + number(14, 2)) * 60 + number(17, 2);

@@ -1,4 +1,5 @@
-//! An op as Jepsen records it, and how it is read from a map or a list.
+//! An op as Jepsen records it, and its parser for EDN or JSON. This is the first step in importing another tool's
+//! history. `Parser::form(depth)` parses any one value, and turns keywords into strings.
 
 use serde_json::Value;
 
@@ -9,9 +10,9 @@ use crate::op::Kind;
 /// One op of a foreign history.
 #[derive(Clone, Debug)]
 pub struct JepsenOp {
-    /// Its first line in the file, from 1.
+    /// The op's first line in the file, from 1.
     pub line: u64,
-    /// Its time in ns, if the file has one.
+    /// The op's time in ns, if the file has one.
     pub time: Option<u64>,
     /// A number, a name, or null.
     pub process: Value,
@@ -30,11 +31,11 @@ pub struct JepsenOp {
 }
 
 /// The parts of an op in a list.
-const IN_LIST: [Part; 5] = [Part::Process, Part::Type, Part::F, Part::Value, Part::Error];
+const IN_LIST: [Field; 5] = [Field::Process, Field::Type, Field::F, Field::Value, Field::Error];
 
 /// The keys that are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum Field {
     Process,
     Type,
     F,
@@ -46,100 +47,133 @@ enum Part {
     Index,
 }
 
-impl Part {
-    fn of(key: &[u8]) -> Option<Part> {
+impl Field {
+    fn from_key(key: &[u8]) -> Option<Field> {
         Some(match key {
-            b"process" => Part::Process,
-            b"type" => Part::Type,
-            b"f" => Part::F,
-            b"value" => Part::Value,
-            b"error" => Part::Error,
-            b"key" => Part::Key,
-            b"time" => Part::Time,
-            b"final?" => Part::Final,
-            b"index" => Part::Index,
-            [b':', ..] => return Part::of(&key[key.iter().take_while(|byte| **byte == b':').count()..]),
+            b"process" => Field::Process,
+            b"type" => Field::Type,
+            b"f" => Field::F,
+            b"value" => Field::Value,
+            b"error" => Field::Error,
+            b"key" => Field::Key,
+            b"time" => Field::Time,
+            b"final?" => Field::Final,
+            b"index" => Field::Index,
+            [b':', ..] => return Field::from_key(&key[key.iter().take_while(|byte| **byte == b':').count()..]),
             _ => return None,
         })
     }
 }
 
 impl JepsenOp {
-    /// Parses `{:process 3, :type :invoke, :f :write, :value 4}` or `[3 :invoke :write 4]`. An op is large, so it stays in a box.
+    /// Parses `{:process 3, :type :invoke, :f :write, :value 4}` or `[3 :invoke :write 4]`. An op is large, so it stays
+    /// in a box.
     pub fn parse(parser: &mut Parser<'_>) -> Result<Box<JepsenOp>, String> {
         let text = parser.rest();
-        let found = || excerpt(text.split(|byte| *byte == b'\n').next().unwrap_or_default());
         let mut op = Box::new(JepsenOp::new(Value::Null, Kind::Info, Value::Null, Value::Null));
-        let (mut kind, mut seen) = (None, 0_u16);
+        let mut kind = None;
+        // One bit for each field, to reject duplicates.
+        let mut seen = 0_u16;
+
+        // A Clojure record has a tag before its map.
         parser.skip_tag()?;
         if parser.peek() == Some(b'{') {
             parser.entries(0, |parser, key| {
-                let Some(part) = Part::of(&key) else { return parser.form(1).map(drop) };
-                op.parse_part(part, parser, &mut kind)?;
-                let is_new = seen & 1 << part as u16 == 0;
-                seen |= 1 << part as u16;
+                let Some(field) = Field::from_key(&key) else { return parser.form(1).map(drop) };
+                op.parse_field(field, parser, &mut kind)?;
+                let is_new = seen & 1 << field as u16 == 0;
+                seen |= 1 << field as u16;
                 if is_new { Ok(()) } else { Err(format!("it has `{}` twice", String::from_utf8_lossy(&key))) }
             })?;
         } else if let Value::Array(items) = parser.form(0)? {
-            IN_LIST.into_iter().zip(items).for_each(|(part, item)| op.set(part, item, &mut kind));
+            for (field, item) in IN_LIST.into_iter().zip(items) {
+                op.set(field, item, &mut kind);
+            }
         }
-        op.kind =
-            kind.ok_or_else(|| format!("it needs a type, one of invoke, ok, fail and info; found {}", found()))?;
+
+        let Some(kind) = kind else {
+            let found = excerpt(text.split(|byte| *byte == b'\n').next().unwrap_or_default());
+            return Err(format!("it needs a type, one of invoke, ok, fail and info; found {found}"));
+        };
+        op.kind = kind;
         Ok(op)
     }
 
-    /// Parses the value of a key. Its usual form needs no `Value`.
+    /// Parses the value of a key.
     #[inline(always)]
-    fn parse_part(&mut self, part: Part, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Result<(), String> {
-        let at = parser.at;
-        let is_done = match part {
-            Part::Index => parser.natural().map(|_| self.has_index = true),
-            Part::Time => parser.natural().map(|time| self.time = Some(time)),
-            Part::Type => parser.keyword().and_then(kind_of).map(|its| *kind = Some(its)),
-            Part::F => parser
-                .keyword()
-                .filter(|f| !f.starts_with(b":"))
-                .and_then(|f| std::str::from_utf8(f).ok())
-                .map(|f| self.f = f.to_owned()),
-            _ => None,
-        };
-        if is_done.is_none() {
-            (parser.at, parser.is_abridged) = (at, false);
-            self.set(part, parser.form(1)?, kind);
-            self.is_abridged |= parser.is_abridged && part == Part::Value;
+    fn parse_field(&mut self, field: Field, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Result<(), String> {
+        let start = parser.at;
+        if self.parse_usual_form(field, parser, kind).is_some() {
+            return Ok(());
         }
+
+        // Rewind, and parse it in general. The parser sets `is_abridged` at a `...`, which matters only in the value.
+        parser.at = start;
+        parser.is_abridged = false;
+        self.set(field, parser.form(1)?, kind);
+        self.is_abridged |= parser.is_abridged && field == Field::Value;
         Ok(())
     }
 
+    /// The fast path for a plain number or keyword, which builds no `Value`. Returns `None` for any other form.
     #[inline(always)]
-    fn set(&mut self, part: Part, value: Value, kind: &mut Option<Kind>) {
-        match part {
-            Part::Process => self.process = value,
-            Part::Type => *kind = value.as_str().and_then(self::kind),
-            Part::F => self.f = function(value),
-            Part::Value => self.value = value,
-            Part::Error => self.error = value,
-            Part::Key => self.key = value,
-            Part::Time => self.time = value.as_u64().or(value.as_f64().map(|time| time as u64)),
-            Part::Final => self.is_final = value == true,
-            Part::Index => self.has_index = !value.is_null(),
+    fn parse_usual_form(&mut self, field: Field, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Option<()> {
+        match field {
+            Field::Index => {
+                parser.natural()?;
+                self.has_index = true;
+            }
+            Field::Time => self.time = Some(parser.natural()?),
+            Field::Type => *kind = Some(kind_from_name(parser.keyword()?)?),
+            Field::F => {
+                let name = parser.keyword().filter(|name| !name.starts_with(b":"))?;
+                self.f = std::str::from_utf8(name).ok()?.to_owned();
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    #[inline(always)]
+    fn set(&mut self, field: Field, value: Value, kind: &mut Option<Kind>) {
+        match field {
+            Field::Process => self.process = value,
+            Field::Type => *kind = value.as_str().and_then(self::kind),
+            Field::F => self.f = function(value),
+            Field::Value => self.value = value,
+            Field::Error => self.error = value,
+            Field::Key => self.key = value,
+            Field::Time => self.time = value.as_u64().or(value.as_f64().map(|time| time as u64)),
+            Field::Final => self.is_final = value == true,
+            Field::Index => self.has_index = !value.is_null(),
         }
     }
 
     /// An op with only the parts that every syntax has.
     #[inline]
     pub fn new(process: Value, kind: Kind, f: Value, value: Value) -> JepsenOp {
-        let (f, key, error) = (function(f), Value::Null, Value::Null);
-        let (is_final, has_index, is_abridged) = (false, false, false);
-        JepsenOp { line: 0, time: None, process, kind, f, value, key, error, is_final, has_index, is_abridged }
+        JepsenOp {
+            line: 0,
+            time: None,
+            process,
+            kind,
+            f: function(f),
+            value,
+            key: Value::Null,
+            error: Value::Null,
+            is_final: false,
+            has_index: false,
+            is_abridged: false,
+        }
     }
 
-    /// Whether it is an op of the process that injects faults.
+    /// Whether the op belongs to the process that injects faults.
     pub fn is_of_nemesis(&self) -> bool {
         matches!(self.process.as_str(), Some("nemesis" | ":nemesis"))
     }
 }
 
+/// The name of an op's function, without leading colons.
 #[inline]
 fn function(f: Value) -> String {
     match f {
@@ -151,10 +185,10 @@ fn function(f: Value) -> String {
 
 /// The type with this name, with or without the colon of a keyword.
 pub fn kind(word: &str) -> Option<Kind> {
-    kind_of(word.strip_prefix(':').unwrap_or(word).as_bytes())
+    kind_from_name(word.strip_prefix(':').unwrap_or(word).as_bytes())
 }
 
-fn kind_of(word: &[u8]) -> Option<Kind> {
+fn kind_from_name(word: &[u8]) -> Option<Kind> {
     [Kind::Invoke, Kind::Ok, Kind::Fail, Kind::Info]
         .into_iter()
         .find(|kind| word.eq_ignore_ascii_case(name(*kind).as_bytes()))

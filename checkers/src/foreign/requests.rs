@@ -1,4 +1,8 @@
-//! Pairs each invocation with its completion. Models see whole requests, because a reply may show what a request meant.
+//! Pairs each invocation in an imported Jepsen history with its completion. The *models* (register, set, ...) that
+//! interpret the history see whole requests, because a reply may show what a request meant.
+//!
+//! The file is read twice. The first reading finds the invocations that never complete, so that the second can pass
+//! them on at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,33 +21,36 @@ pub const NAMED: u32 = 1 << 31;
 /// A request of a client. Positions count the ops of the file, from 0.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The position of its invocation.
+    /// The position of the invocation.
     pub begin: u64,
-    /// The position of its completion, or [`NEVER`].
+    /// The position of the completion, or [`NEVER`].
     pub end: u64,
-    /// The line of its invocation, or of its completion if that is `ok`.
+    /// The line of the invocation, or of the completion if that is `ok`.
     pub line: u64,
     pub client: u32,
     pub f: String,
-    /// The value of its invocation.
+    /// The value of the invocation.
     pub asked: Value,
     /// `info` if it never completed.
     pub outcome: Kind,
-    /// The value of its completion.
+    /// The value of the completion.
     pub answered: Value,
+    /// The op's `:key`, if it has one beside its value; otherwise null.
     pub key: Value,
     pub error: Value,
+    /// Whether Maelstrom marked the request as a read after recovery.
     pub is_final: bool,
+    /// Whether the file shows only a part of a value.
     pub is_abridged: bool,
 }
 
 /// What an op does to its client's request.
 pub enum Paired {
-    /// It begins a request that a later op completes.
+    /// The op begins a request that a later op completes.
     Begins,
-    /// It is the last op of this request.
+    /// The op is the last one of this request.
     Ends(Box<Request>),
-    /// It is a `fail` or an `info` of no request.
+    /// The op is a `fail` or an `info` of no request.
     Stray,
 }
 
@@ -51,7 +58,7 @@ pub enum Paired {
 #[derive(Default)]
 pub struct Pairing {
     open: BTreeMap<u32, Box<Request>>,
-    /// The clients that have names.
+    /// The numbers given to the clients that the file identifies by name.
     pub names: BTreeMap<String, u32>,
     /// The positions of invocations without a completion. They are known after one reading.
     pub unanswered: BTreeSet<u64>,
@@ -66,7 +73,7 @@ pub struct Pairing {
 
 impl Request {
     /// A request as its first op shows it.
-    fn of(op: &mut JepsenOp, begin: u64, client: u32) -> Box<Request> {
+    fn from_first_op(op: &mut JepsenOp, begin: u64, client: u32) -> Box<Request> {
         Box::new(Request {
             begin,
             end: NEVER,
@@ -92,30 +99,34 @@ impl Request {
             self.key = op.key.take();
         }
         self.is_final |= op.is_final;
-        (self.end, self.outcome, self.answered, self.error) = (end, op.kind, op.value.take(), op.error.take());
+
+        self.end = end;
+        self.outcome = op.kind;
+        self.answered = op.value.take();
+        self.error = op.error.take();
         self
     }
 
-    /// Whether it was acknowledged.
+    /// Whether the request was acknowledged.
     pub fn is_ok(&self) -> bool {
         self.outcome == Kind::Ok
     }
 
-    /// Its function and its values, for an error.
+    /// The request's function and values, for an error message.
     pub fn shown(&self) -> String {
         let asked = format!("`{} {}`", shortened(&self.f), excerpt(&self.asked));
         let has_result = self.is_ok() && self.answered != self.asked;
         if has_result { format!("{asked} with the reply {}", excerpt(&self.answered)) } else { asked }
     }
 
-    /// Its argument. Some clients choose that themselves, so that only the reply has it.
+    /// The request's argument. Some clients choose that themselves, so that only the reply has it.
     pub fn argument(&self) -> &Value {
         if self.asked.is_null() && self.is_ok() { &self.answered } else { &self.asked }
     }
 }
 
 impl Pairing {
-    /// Takes the op of a client at this position.
+    /// Pairs the client's op at position `at`, and moves its values into the request.
     pub fn take(&mut self, op: &mut JepsenOp, at: u64) -> Result<Paired, ImportError> {
         let client = self.client(&op.process);
         let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", shown(&op.process)));
@@ -126,7 +137,8 @@ impl Pairing {
             (Kind::Invoke, open) => {
                 self.has_invocations = true;
                 self.abandoned.extend(open.map(|open| *open));
-                let request = Request::of(op, at, client);
+
+                let request = Request::from_first_op(op, at, client);
                 if self.unanswered.contains(&at) {
                     return Ok(Paired::Ends(request));
                 }
@@ -134,28 +146,31 @@ impl Pairing {
                 Ok(Paired::Begins)
             }
             (kind, Some(open)) if open.f != op.f && kind != Kind::Info => {
-                let (began, ends) = (shortened(&open.f), shortened(&op.f));
+                let began = shortened(&open.f);
+                let ends = shortened(&op.f);
                 Err(error(&format!("completes `{ends}`, but it invoked `{began}` in line {}", open.line)))
             }
             (_, Some(open)) => Ok(Paired::Ends(open.completed(op, at))),
             (Kind::Fail | Kind::Info, None) if self.has_invocations => Ok(Paired::Stray),
+            // A history may list only completions. Each is then a whole request.
             (kind, None) => {
                 if kind == Kind::Ok && self.orphan.is_none() {
                     self.orphan = Some(error(&format!("has an `{}`, but no open request", name(kind))));
                 }
-                Ok(Paired::Ends(Request::of(&mut op.clone(), at, client).completed(op, at)))
+                Ok(Paired::Ends(Request::from_first_op(&mut op.clone(), at, client).completed(op, at)))
             }
         }
     }
 
     /// The requests that never completed.
     pub fn finish(&mut self) -> Vec<Request> {
-        let mut left = std::mem::take(&mut self.abandoned);
-        left.extend(std::mem::take(&mut self.open).into_values().map(|open| *open));
-        self.unanswered.extend(left.iter().map(|request| request.begin));
-        left
+        let mut incomplete = std::mem::take(&mut self.abandoned);
+        incomplete.extend(std::mem::take(&mut self.open).into_values().map(|open| *open));
+        self.unanswered.extend(incomplete.iter().map(|request| request.begin));
+        incomplete
     }
 
+    /// The number of a process: its own if that is below [`NAMED`], or else one that is assigned on first sight.
     fn client(&mut self, process: &Value) -> u32 {
         let number = process.as_u64().or_else(|| process.as_str()?.parse().ok());
         let next = NAMED.saturating_add(self.names.len() as u32);

@@ -1,4 +1,9 @@
-//! The first reading of a foreign history: which model fits it, and what has to be assumed.
+//! The first of two readings of a history from Jepsen or a similar tool: finds out what its requests mean.
+//!
+//! Such a file does not say what was tested. So every *model* (register, set, bank, ...) is offered the requests whose
+//! function it knows, and says whether their values have its *shapes*. The model that fits most requests wins, unless
+//! the user named one. It then fills in a `Setup`: the properties to check, and what had to be assumed. The second
+//! reading translates the ops into temblor's *native* format.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -27,7 +32,7 @@ pub struct Survey {
     candidates: Vec<Candidate>,
     pub pairing: Pairing,
     pub nemesis: Nemesis,
-    /// The highest number of a client.
+    /// The highest client number in the file. Numbers from `NAMED` on stand for clients that have names.
     pub highest_client: u32,
     /// By function: the value of its first request.
     functions: BTreeMap<String, String>,
@@ -39,6 +44,7 @@ pub struct Survey {
     /// The first `:key` beside a value, and the line of the first request with another one.
     key: Option<Value>,
     other_key: Option<u64>,
+    /// Whether the ops are wrapped in one list.
     is_list: bool,
     pub facts: LogFacts,
 }
@@ -48,7 +54,7 @@ pub struct Candidate {
     pub row: &'static ModelRow,
     pub model: Box<dyn Model>,
     fitting: u64,
-    /// Whether any of them is not a read. Most models have reads.
+    /// Whether any fitting request is not a read.
     has_changes: bool,
     /// The first request with one of its functions, but with other shapes: its line, and in words.
     misfit: Option<(u64, String)>,
@@ -65,7 +71,9 @@ pub enum Surveyed {
 
 /// Reads all ops, or those up to the first that is in temblor's own format.
 pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<Surveyed, ImportError> {
-    let (mut survey, mut ops) = (Survey::new(syntax, settings)?, Ops::new(input, syntax));
+    let mut survey = Survey::new(syntax, settings)?;
+    let mut ops = Ops::new(input, syntax);
+    // The line numbers of the first ops show whether the file has one op per line.
     let mut lines = Vec::new();
     while let Some(mut op) = ops.next()? {
         if lines.len() < 2 {
@@ -77,31 +85,39 @@ pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<S
             let is_plain = is_json && op.has_index && op.time.is_some() && lines.starts_with(&[1, 2]);
             return Ok(Surveyed::Native { is_plain });
         }
-        survey.take(&mut op)?;
+        survey.record_op(&mut op)?;
     }
-    survey.pairing.finish().iter().for_each(|request| survey.request(request));
+
+    for request in survey.pairing.finish() {
+        survey.record_request(&request);
+    }
     survey.is_list = ops.is_list();
     survey.facts = ops.into_facts();
-    match survey.pairing.orphan.take().filter(|_| survey.pairing.has_invocations) {
-        Some(error) => Err(error),
-        None => Ok(Surveyed::Foreign(Box::new(survey))),
+
+    // An `ok` without an invocation is an error, unless the history has only completions.
+    match survey.pairing.orphan.take() {
+        Some(error) if survey.pairing.has_invocations => Err(error),
+        _ => Ok(Surveyed::Foreign(Box::new(survey))),
     }
 }
 
 impl Survey {
     fn new(syntax: Syntax, settings: &Settings) -> Result<Survey, ImportError> {
-        let is_wanted = |row: &&ModelRow| settings.model.as_ref().map_or(row.is_guessed, |name| row.is_called(name));
-        let candidate = |row: &'static ModelRow| Candidate {
-            row,
-            model: (row.start)(),
-            fitting: 0,
-            has_changes: false,
-            misfit: None,
-        };
-        let candidates: Vec<Candidate> = MODELS.iter().filter(is_wanted).map(candidate).collect();
-        if let Some(name) = settings.model.as_ref().filter(|_| candidates.is_empty()) {
+        let mut candidates = Vec::new();
+        for row in MODELS.iter() {
+            // Variants of a model take part only if the user names them.
+            let is_wanted = settings.model.as_ref().map_or(row.is_guessed, |name| row.is_called(name));
+            if is_wanted {
+                candidates.push(Candidate { row, model: (row.start)(), fitting: 0, has_changes: false, misfit: None });
+            }
+        }
+        if candidates.is_empty()
+            && let Some(name) = &settings.model
+        {
             return Err(ImportError::of_settings(format!("unknown model `{name}`")));
         }
+
+        // In old logs, a client may go on without a completion.
         let mut pairing = Pairing::default();
         pairing.may_abandon = syntax == Syntax::Lines;
         Ok(Survey {
@@ -121,18 +137,18 @@ impl Survey {
         })
     }
 
-    fn take(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
+    fn record_op(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
         self.first_time = self.first_time.or(op.time);
         if op.is_of_nemesis() {
             self.nemesis.survey(op);
         } else if let Paired::Ends(request) = self.pairing.take(op, self.ops)? {
-            self.request(&request);
+            self.record_request(&request);
         }
         self.ops += 1;
         Ok(())
     }
 
-    fn request(&mut self, request: &Request) {
+    fn record_request(&mut self, request: &Request) {
         if request.client < NAMED {
             self.highest_client = self.highest_client.max(request.client);
         }
@@ -142,12 +158,19 @@ impl Survey {
         if !request.key.is_null() && *self.key.get_or_insert_with(|| request.key.clone()) != request.key {
             self.other_key.get_or_insert(request.line);
         }
-        self.requests += u64::from(request.outcome != Kind::Fail);
+        if request.outcome != Kind::Fail {
+            self.requests += 1;
+        }
+
+        // A value that the file has shortened with `...` speaks neither for nor against a model.
+        if request.is_abridged {
+            return;
+        }
         for candidate in self.candidates.iter_mut().filter(|candidate| candidate.row.has(&request.f)) {
-            let fits = !request.is_abridged && candidate.model.survey(request);
-            candidate.fitting += u64::from(fits);
-            candidate.has_changes |= fits && request.f != "read";
-            if !fits && !request.is_abridged && request.outcome != Kind::Fail && request.f != "init" {
+            if candidate.model.survey(request) {
+                candidate.fitting += 1;
+                candidate.has_changes |= request.f != "read";
+            } else if request.outcome != Kind::Fail && request.f != "init" {
                 candidate.misfit.get_or_insert_with(|| (request.line, request.shown()));
             }
         }
@@ -157,13 +180,18 @@ impl Survey {
     pub fn choose(&mut self, settings: &Settings) -> Result<(Candidate, Setup), ImportError> {
         // Of equals, the first in the table wins.
         let candidates = std::mem::take(&mut self.candidates).into_iter().rev();
-        let mut best = candidates.max_by_key(|of| (of.fitting, of.model.is_plausible())).expect("there is a candidate");
-        let is_all = best.fitting >= self.requests;
-        if !self.functions.is_empty() && (best.fitting == 0 || !best.has_changes && !is_all && settings.model.is_none())
-        {
+        let mut best = candidates
+            .max_by_key(|candidate| (candidate.fitting, candidate.model.is_plausible()))
+            .expect("there is a candidate");
+
+        // Most models have reads, so reads alone identify one only if there are no other requests.
+        let is_weak_guess = settings.model.is_none() && !best.has_changes && best.fitting < self.requests;
+        if !self.functions.is_empty() && (best.fitting == 0 || is_weak_guess) {
             return Err(self.misfit(settings));
         }
         self.check_shapes(&best)?;
+
+        // The test's log and the file's style show which tool wrote it, and so which conventions apply.
         let log = if self.facts.preamble.is_empty() { &settings.log } else { &self.facts.preamble };
         let test = TestOptions::of(log, &settings.results);
         let context = Context {
@@ -175,6 +203,7 @@ impl Survey {
             is_knossos: self.syntax == Syntax::Forms(Dialect::Edn) && self.is_list && self.first_time.is_none(),
             is_porcupine: self.facts.is_porcupine,
         };
+
         let mut setup = Setup::of(best.row, &context);
         best.model.settle(&context, &mut setup)?;
         if settings.initial.is_some() && !best.row.has_initial {
@@ -190,12 +219,12 @@ impl Survey {
             let what = format!("no model fits: `{name}` comes closest, but it has {shapes}, not {request}");
             return Err(ImportError::at(*line, what));
         }
-        match self.other_key.filter(|_| row.is_one_object) {
-            Some(line) => {
-                Err(ImportError::at(line, format!("this is a second `key`, but the model `{name}` has none")))
-            }
-            None => Ok(()),
+        if row.is_one_object
+            && let Some(line) = self.other_key
+        {
+            return Err(ImportError::at(line, format!("this is a second `key`, but the model `{name}` has none")));
         }
+        Ok(())
     }
 
     /// The syntax, in words.
@@ -208,6 +237,7 @@ impl Survey {
         }
     }
 
+    /// The error for a history that no candidate fits.
     fn misfit(&self, settings: &Settings) -> ImportError {
         let shapes = self.functions.iter().map(|(f, value)| format!("`{} {value}`", shortened(f)));
         let shapes = listed(shapes.collect());

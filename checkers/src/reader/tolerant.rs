@@ -1,4 +1,10 @@
-//! The tolerant path: reads any JSON object that is an op, with readable errors.
+//! Parses one line of a history with serde, when the reader's fast path does not recognize its layout. This path
+//! accepts any JSON object that is an op, and explains what is wrong with any other line.
+//!
+//! As in Jepsen, an op belongs to a client or the nemesis; in addition, nodes report their own events. Frequent ops
+//! become compact [`Event`]s, and the rest keep their JSON in `Event::Other`. The [`Context`] carries the header (the
+//! nemesis's `run` op in the first line), and interns node names and message ids as numbers. If it `has_own_requests`,
+//! the user has defined the requests, so names such as `read` have no built-in meaning.
 
 use std::num::NonZeroU32;
 
@@ -16,6 +22,10 @@ use crate::ledger::registers::Access;
 use crate::messaging;
 use crate::op::{ERROR_CODE, Event, Kind, MAX_MESSAGE, NULL, Op, Other, Process, error_code};
 use crate::text::quoted;
+
+/// Maelstrom's error codes for a missing key and for a failed comparison.
+const NO_SUCH_KEY: u32 = 20;
+const MISMATCH: u32 = 22;
 
 /// The keys of a line. Unknown ones are ignored.
 #[derive(Deserialize)]
@@ -45,7 +55,7 @@ struct Whole(u64);
 struct KindKey(Kind);
 
 impl Line {
-    fn is_called_header(&self) -> bool {
+    fn is_header(&self) -> bool {
         self.f == "run" && matches!(&self.process, ProcessKey::Name(name) if name == "nemesis")
     }
 }
@@ -55,12 +65,17 @@ pub(super) fn read(line: &[u8], context: &mut Context) -> Result<Op, String> {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     let text = text(line)?;
     let mut line: Line = serde_json::from_str(text).map_err(|error| malformed(&error, text))?;
-    if is_rounded(&line.value) && !line.is_called_header() {
+
+    // Parse huge integers again with our own parser, which keeps them exact.
+    if is_rounded(&line.value) && !line.is_header() {
         line.value = Parser::new(text.as_bytes(), Dialect::Json).form(0)?["value"].take();
     }
-    if context.index == 0 && !line.is_called_header() {
+
+    // Reject a first line that looks like a header but is not labelled as one.
+    if context.index == 0 && !line.is_header() {
         first_line::is_no_header(&line.value)?;
     }
+
     let (process, event) = match line.process {
         ProcessKey::Client(client) => {
             let event = request(&line.f, line.value, context)?;
@@ -70,7 +85,7 @@ pub(super) fn read(line: &[u8], context: &mut Context) -> Result<Op, String> {
         ProcessKey::Name(name) if name == "nemesis" => (Process::Nemesis, nemesis(line.f, line.value, context)?),
         ProcessKey::Name(name) => {
             let node = context.node(&name)?;
-            (Process::Node(node), indication(line.f, line.value, context)?)
+            (Process::Node(node), node_event(line.f, line.value, context)?)
         }
     };
     Ok(Op { index: line.index.0, time: line.time.0, process, kind: line.kind.0, event })
@@ -88,19 +103,29 @@ fn is_rounded(value: &Value) -> bool {
     }
 }
 
-/// The meaning of a failed request, also to a register whose key or values are no small numbers.
+/// Interprets a failed request. For a register, a missing key or a failed comparison says something about its value, so
+/// the op is kept. Any other error only shows that the node was unavailable.
 fn refused(mut event: Event, code: Option<u32>, context: &mut Context) -> Result<Event, String> {
     let Event::Other(other) = &mut event else { return Ok(event.refused(code)) };
     if let (Some(code @ 1..), Some(value)) = (code, other.value.as_object_mut()) {
         value.insert(ERROR_CODE.to_owned(), code.into());
     }
+
     let Other { f, value } = &**other;
-    let is_access = !context.has_own_requests && value.get("key").is_some() && Access::of(f, |_| Some(0)).is_some();
-    let node = value.get("node").and_then(Value::as_str).filter(|_| is_access);
-    match (code, f.as_str(), node) {
-        (Some(20), _, _) | (Some(22) | None, "cas", _) | (_, _, None) => Ok(event),
-        (_, _, Some(node)) => Ok(Event::Unavailable { node: context.node(node)? }),
+    if context.has_own_requests || !is_register_op(f, value) {
+        return Ok(event);
     }
+    let Some(node) = value.get("node").and_then(Value::as_str) else { return Ok(event) };
+
+    match (code, f.as_str()) {
+        (Some(NO_SUCH_KEY), _) | (Some(MISMATCH) | None, "cas") => Ok(event),
+        _ => Ok(Event::Unavailable { node: context.node(node)? }),
+    }
+}
+
+fn is_register_op(f: &str, value: &Value) -> bool {
+    // The operands are dummies, since only the function's name is tested.
+    value.get("key").is_some() && Access::of(f, |_| Some(0)).is_some()
 }
 
 /// The code of an error, if there is an error; 0 if it has no code.
@@ -137,31 +162,42 @@ fn malformed(error: &serde_json::Error, text: &str) -> String {
     format!("not an op: {} (column {}): {}", abridged(what), error.column(), excerpt(text.as_bytes()))
 }
 
+/// Parses the value of a client's op.
 fn request(f: &str, mut value: Value, context: &mut Context) -> Result<Event, String> {
     context.ids.number_all(&mut value, &mut context.names);
     match f {
-        _ if context.has_own_requests => return Ok(other(f.to_owned(), value)),
-        "broadcast" => {}
-        "charge" | "ledger" => return payment(f, value, context),
-        _ if value.get("key").is_some() && Access::of(f, |_| Some(0)).is_some() => return register(f, value, context),
+        _ if context.has_own_requests => Ok(other(f.to_owned(), value)),
+        "broadcast" => broadcast_request(&value, context),
+        "charge" | "ledger" => payment(f, value, context),
+        _ if is_register_op(f, &value) => register(f, value, context),
         _ => {
-            match (objects::find(f).map(|object| object.needs), &context.header) {
-                (Some(Needs::OneOf(keys)), Some(_)) => is_request(f, keys, &value, context)?,
-                (Some(Needs::Lately(keys)), Some(header)) if needs_later_objects(header) => {
-                    is_request(f, keys, &value, context)?
-                }
-                _ => {}
+            if let Some(keys) = required_keys(f, context) {
+                validate_request(f, keys, &value, context)?;
             }
-            return Ok(other(f.to_owned(), value));
+            Ok(other(f.to_owned(), value))
         }
     }
+}
+
+/// The keys of which a request to a built-in object needs one. Nothing is required in a history without a header.
+fn required_keys(f: &str, context: &Context) -> Option<&'static [&'static str]> {
+    let header = context.header.as_ref()?;
+    match objects::find(f)?.needs {
+        Needs::OneOf(keys) => Some(keys),
+        Needs::Lately(keys) => needs_later_objects(header).then_some(keys),
+        Needs::Nothing | Needs::No(_) => None,
+    }
+}
+
+fn broadcast_request(value: &Value, context: &mut Context) -> Result<Event, String> {
     let node = value.get("node").and_then(Value::as_str);
-    let node =
-        node.ok_or_else(|| format!("a client's broadcast needs a node and a message; found {}", json(&value)))?;
+    let node = node.ok_or_else(|| format!("a client's broadcast needs a node and a message; found {}", json(value)))?;
     let message = context.ids.number(value.get("message"), "a client's broadcast", &mut context.names)?;
     Ok(Event::Request { node: context.node(node)?, message })
 }
 
+/// Whether a checked property needs the requests that were added to the format later (`Needs::Lately`), such as `put`.
+/// Only then are those validated.
 fn needs_later_objects(header: &Header) -> bool {
     let mut judged = header.promises.keys().chain(header.require.iter().flatten());
     judged.any(|name| name.starts_with("watch-") || name == "no-lost-update")
@@ -172,6 +208,8 @@ fn register(f: &str, value: Value, context: &mut Context) -> Result<Event, Strin
     let name = value.get("node").and_then(Value::as_str);
     let name = name.ok_or_else(|| format!("a client's {f} needs a node; found {}", json(&value)))?;
     let node = context.node(name)?;
+
+    // `Access::of` asks for each operand that `f` needs, and stops at the first missing one.
     let mut absent = "";
     let access = Access::of(f, |name| {
         absent = name;
@@ -180,25 +218,36 @@ fn register(f: &str, value: Value, context: &mut Context) -> Result<Event, Strin
     if access.is_none() {
         return Err(format!("a client's {f} of a key needs {absent}; found {}", json(&value)));
     }
-    let held = |name: &str| match value.get(name) {
-        None | Some(Value::Null) => Some(NULL),
-        Some(other) => other.as_u64().filter(|number| *number <= MAX_MESSAGE),
-    };
+
     let event = match (f, u32_in(&value, "key")) {
-        ("read", Some(key)) => held("value").map(|value| Event::Read { node, key, value }),
-        ("write", Some(key)) => held("value").map(|value| Event::Write { node, key, value }),
-        ("cas", Some(key)) => held("from").zip(held("to")).map(|(from, to)| Event::Cas { node, key, from, to }),
+        ("read", Some(key)) => register_value(&value, "value").map(|value| Event::Read { node, key, value }),
+        ("write", Some(key)) => register_value(&value, "value").map(|value| Event::Write { node, key, value }),
+        ("cas", Some(key)) => register_value(&value, "from")
+            .zip(register_value(&value, "to"))
+            .map(|(from, to)| Event::Cas { node, key, from, to }),
         _ => None,
     };
     Ok(event.unwrap_or_else(|| other(f.to_owned(), value)))
 }
 
-/// Checks a client's request to an object. Replies of nodes may contain anything.
-fn is_request(f: &str, needs: &[&str], value: &Value, context: &mut Context) -> Result<(), String> {
-    let node = value.get("node").and_then(Value::as_str).filter(|_| needs.iter().any(|key| value.get(key).is_some()));
-    let more = || if needs == ["node"] { String::new() } else { format!(" and {}", needs.join(" or ")) };
-    let needed = || format!("a client's {f} needs a node{}; found {}", more(), json(value));
-    context.node(node.ok_or_else(needed)?).map(drop)
+/// A field as the number that a compact event holds, if it fits. A missing field is null.
+fn register_value(value: &Value, field: &str) -> Option<u64> {
+    match value.get(field) {
+        None | Some(Value::Null) => Some(NULL),
+        Some(other) => other.as_u64().filter(|number| *number <= MAX_MESSAGE),
+    }
+}
+
+/// Checks that a client's op names a node, and has one of the keys in `needs`. Replies of nodes may contain anything.
+fn validate_request(f: &str, needs: &[&str], value: &Value, context: &mut Context) -> Result<(), String> {
+    if let Some(node) = value.get("node").and_then(Value::as_str)
+        && needs.iter().any(|key| value.get(key).is_some())
+    {
+        return context.node(node).map(drop);
+    }
+
+    let more = if needs == ["node"] { String::new() } else { format!(" and {}", needs.join(" or ")) };
+    Err(format!("a client's {f} needs a node{more}; found {}", json(value)))
 }
 
 /// A client's charge, or its read of the ledger.
@@ -206,6 +255,7 @@ fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String
     let node = value.get("node").and_then(Value::as_str);
     let node = node.ok_or_else(|| format!("a client's {f} needs a node; found {}", json(&value)))?;
     context.node(node)?;
+
     let is_text = |key: &str| value.get(key).is_some_and(Value::is_string);
     let is_number = |key: &str| value.get(key).is_some_and(Value::is_u64);
     if f == "charge" && !(is_text("card") && is_number("charge") && is_number("amount")) {
@@ -214,7 +264,8 @@ fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String
     Ok(other(f.to_owned(), value))
 }
 
-fn indication(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
+/// Parses an event that a node reports. It may name a *group*, such as a topic, which is stored in the context.
+fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
     let mut has_group = false;
     if messaging::takes_group(&f) {
         // Any report may be called `session`, so only a valid group gives it a meaning.
@@ -223,10 +274,11 @@ fn indication(f: String, mut value: Value, context: &mut Context) -> Result<Even
         has_group = context.group.is_some();
     }
 
-    let mut message = |id, of| context.ids.number(id, of, &mut context.names);
+    let mut message = |id, what| context.ids.number(id, what, &mut context.names);
     match f.as_str() {
         "broadcast" if has_group => Ok(Event::Broadcast(message(value.get("message"), "a node's broadcast")?)),
         "broadcast" => Ok(Event::Broadcast(message(Some(&value), "a node's broadcast")?)),
+        // The op names an index of a replicated log.
         _ if applied::has_index(&f, &value) => {
             applied::validate(&f, &value)?;
             if f == "deliver" && !value["message"].is_null() {

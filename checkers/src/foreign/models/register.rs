@@ -1,4 +1,8 @@
-//! Registers, as Knossos and Porcupine check them.
+//! Imports histories of registers, as Knossos and Porcupine check them.
+//!
+//! The file is read twice. `survey` sees each request of the first reading, `settle` then decides how to interpret the
+//! values and lists its assumptions for the user, and `translate` turns each request into temblor's ops. A request's
+//! `asked` is the value of its invocation, and `answered` that of its completion. These forms are understood:
 //!
 //! ```text
 //! :write 3    :read 3    :cas [3 4]                      one register
@@ -28,14 +32,14 @@ pub const FUNCTIONS: [&str; 10] =
     ["read", "write", "cas", "get", "put", "set", "append", "delete", "compare-and-set", "final-read"];
 
 /// The key of a single register.
-static ONLY: std::sync::LazyLock<Value> = std::sync::LazyLock::new(|| Value::from(0));
+static ONLY_KEY: std::sync::LazyLock<Value> = std::sync::LazyLock::new(|| Value::from(0));
 
 /// Where a request has its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// Nowhere, or beside the value.
+    /// The value has no key: there is only one register, or the op has a `:key`.
     Single,
-    /// It is the first part of the value.
+    /// The key is the first part of the value.
     Pairs,
 }
 
@@ -50,15 +54,21 @@ enum Access {
 
 #[derive(Default)]
 pub struct Registers {
+    /// `None` until `settle`, unless the user chose it.
     layout: Option<Layout>,
+    /// The evidence for the layout.
     shapes: Shapes,
+    /// The evidence for the initial value.
     initial: Initial,
+    /// The structures of written and read values. If they differ, the history is probably not of this model.
     structures: Structures,
     /// Whether a read of nil means that the result is unknown.
     skips_nil: bool,
-    /// Present if that is a guess about a history with keys, which Knossos's examples don't have.
+    /// Finds reads of nil that may be lost writes. Present if `skips_nil` is a guess about a history with keys, which
+    /// Knossos's examples don't have.
     nil_reads: Option<NilReads>,
     is_versioned: bool,
+    /// Whether a failed compare-and-set proves that the register held another value.
     observes_refusals: bool,
 }
 
@@ -83,7 +93,50 @@ impl Registers {
         Self { skips_nil: true, ..Self::default() }
     }
 
-    /// The key of a request, and the rest of one of its values.
+    /// Whether the history has only one register.
+    fn is_single(&self) -> bool {
+        self.layout == Some(Layout::Single) && !self.shapes.has_key_fields()
+    }
+
+    /// Sets what the registers hold at first: the user's choice, an empty text if there are appends, or else a guess.
+    fn choose_initial_value(&self, context: &Context<'_>, setup: &mut Setup) {
+        if let Some(initial) = &context.settings.initial {
+            setup.initially = initial.clone();
+        } else if self.shapes.has_appends {
+            setup.initially = Value::from("");
+        } else if self.initial.has_nil && !self.skips_nil {
+            // A register was found empty.
+            setup.initially = Value::Null;
+        } else {
+            setup.initially = self.initial.guess(self.is_single(), context).unwrap_or_default();
+            if !setup.initially.is_null() {
+                let what = if self.is_single() { "the register starts as" } else { "each register starts as" };
+                setup.guess_initial(what, &setup.initially.clone());
+            }
+        }
+    }
+
+    /// Tells the user how the history is interpreted.
+    fn list_assumptions(&self, setup: &mut Setup) {
+        let subject = if self.is_single() { "the register" } else { "each register" };
+        let first = if setup.initially.is_null() { "empty".to_owned() } else { format!("as {}", setup.initially) };
+        setup.assume(format!("{subject} starts {first} (change with --initial)"));
+
+        if self.layout == Some(Layout::Pairs) {
+            setup.assume("each value is a pair of a key and its value");
+        }
+        if self.is_versioned {
+            setup.assume("each value comes with a version, which is not checked");
+        }
+        if self.skips_nil && self.initial.has_nil {
+            setup.assume("a read of nil has no result, as in Knossos (change with --model register)");
+        }
+        if self.observes_refusals {
+            setup.assume("a failed cas found another value, as in Porcupine");
+        }
+    }
+
+    /// Splits the value of a request's invocation or completion into the key and the rest, without any version.
     fn split<'a>(&self, request: &'a Request, value: &'a Value) -> Result<(&'a Value, &'a Value), String> {
         let (key, rest) = match (self.layout, pair(value)) {
             (Some(Layout::Pairs), Some(pair)) => pair,
@@ -92,9 +145,15 @@ impl Registers {
             _ if self.shapes.has_key_fields() && request.key.is_null() => {
                 return Err(format!("`{}` has no key, but other requests have one", request.f));
             }
-            _ => (if request.key.is_null() { &ONLY } else { &request.key }, value),
+            _ => (if request.key.is_null() { &ONLY_KEY } else { &request.key }, value),
         };
-        Ok((key, pair(rest).filter(|_| self.is_versioned).map_or(rest, |(_, value)| value)))
+
+        if self.is_versioned
+            && let Some((_version, value)) = pair(rest)
+        {
+            return Ok((key, value));
+        }
+        Ok((key, rest))
     }
 
     fn read(&mut self, request: &Request) -> Result<Translation, String> {
@@ -112,15 +171,16 @@ impl Registers {
             (Err(why), _) if request.is_ok() && !request.answered.is_null() => return Err(why),
             (Err(_), _) => return Ok(Translation::skipped("without a result")),
         };
-        match self.nil_reads.as_mut().filter(|_| request.is_ok()) {
-            Some(nil_reads) if value.is_null() => nil_reads.take_nil(key, request),
-            Some(nil_reads) => nil_reads.take_value(key, request),
-            None => {}
-        }
-        if self.skips_nil && request.is_ok() && value.is_null() {
-            return Ok(Translation::skipped("of nil"));
-        }
+
         if request.is_ok() {
+            match &mut self.nil_reads {
+                Some(nil_reads) if value.is_null() => nil_reads.take_nil(key, request),
+                Some(nil_reads) => nil_reads.take_value(key, request),
+                None => {}
+            }
+            if self.skips_nil && value.is_null() {
+                return Ok(Translation::skipped("of nil"));
+            }
             self.structures.read(request.line, value);
         }
         Ok(Translation::of(request, "read", &[("key", key)], &[("value", value)]))
@@ -130,6 +190,8 @@ impl Registers {
         let (from, to) = shapes::change(change).ok_or_else(|| expected(request, "two values", change))?;
         self.structures.write(to);
         let mut translation = Translation::of(request, "cas", &[("key", key), ("from", from), ("to", to)], &[]);
+
+        // A failure with a reason of its own need not be a mismatch. Give it an error, so that it is not taken for one.
         let has_reason = !request.error.is_null() || request.answered != request.asked;
         if self.observes_refusals && request.outcome == Kind::Fail && has_reason {
             translation.closing[0].text.extend_from_slice(b",\"error\":[\"unknown\",\"\"]");
@@ -141,14 +203,18 @@ impl Registers {
 impl Model for Registers {
     fn survey(&mut self, request: &Request) -> bool {
         let access = Access::of(&request.f);
+
+        // Transactions belong to other models, and so do writes whose value only the reply has.
         let has_steps = |value| is_transaction(value) || pair(value).is_some_and(|(_, rest)| is_transaction(rest));
         let is_chosen_later = access == Access::Write && request.is_ok() && request.answered != request.asked;
         if has_steps(request.argument()) || is_chosen_later && has_only_key(&request.asked) {
             return false;
         }
+
+        // Normalize other ways of naming a key to `[key value]`.
         let paired = shapes::paired(request, access);
         let request = paired.as_ref().unwrap_or(request);
-        self.shapes.take(request, access);
+        self.shapes.record(request, access);
         self.initial.take(request, access);
         true
     }
@@ -161,61 +227,48 @@ impl Model for Registers {
         let layout = self.layout.map_or_else(|| self.shapes.layout(), Ok).map_err(ImportError::of_file)?;
         self.layout = Some(layout);
         self.is_versioned = self.shapes.is_versioned(layout);
+
         let guesses_nil = context.is_knossos && context.settings.model.is_none();
         self.skips_nil |= guesses_nil;
         self.observes_refusals = context.is_porcupine && layout == Layout::Single;
-        let is_single = layout == Layout::Single && !self.shapes.has_key_fields();
-        let guess = || self.initial.guess(is_single, context).filter(|_| self.skips_nil || !self.initial.has_nil);
-        setup.initially = match &context.settings.initial {
-            Some(initial) => initial.clone(),
-            None if self.shapes.has_appends => Value::from(""),
-            None => guess().unwrap_or_default(),
-        };
-        if context.settings.initial.is_none() && !self.shapes.has_appends && !setup.initially.is_null() {
-            let what = if is_single { "the register starts as" } else { "each register starts as" };
-            setup.guess_initial(what, &setup.initially.clone());
-        }
+        let is_single = self.is_single();
+        self.choose_initial_value(context, setup);
+
+        // Taking nil for "no result" could hide a lost write. With several keys, watch for that, unless the test's own
+        // checker found the history valid.
         if guesses_nil && self.initial.has_nil {
             setup.model = "cas-register";
         }
         if guesses_nil && !is_single && setup.was_valid != Some(true) {
             self.nil_reads = Some(NilReads::new(&setup.initially));
         }
+
         self.structures.write(&setup.initially);
         setup.observes_refusals = self.observes_refusals;
         setup.subject = if is_single { "a register" } else { "registers" };
-        let first = if setup.initially.is_null() { "empty".to_owned() } else { format!("as {}", setup.initially) };
-        setup.assume(format!(
-            "{} starts {first} (change with --initial)",
-            if is_single { "the register" } else { "each register" }
-        ));
-        let clauses = [
-            (layout == Layout::Pairs, "each value is a pair of a key and its value"),
-            (self.is_versioned, "each value comes with a version, which is not checked"),
-            (
-                self.skips_nil && self.initial.has_nil,
-                "a read of nil has no result, as in Knossos (change with --model register)",
-            ),
-            (self.observes_refusals, "a failed cas found another value, as in Porcupine"),
-        ];
-        clauses.into_iter().filter(|(applies, _)| *applies).for_each(|(_, clause)| setup.assume(clause));
+        self.list_assumptions(setup);
         Ok(())
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         let access = Access::of(&request.f);
-        let paired = shapes::paired(request, access).filter(|_| self.layout == Some(Layout::Pairs));
+        let paired = if self.layout == Some(Layout::Pairs) { shapes::paired(request, access) } else { None };
         let request = paired.as_ref().unwrap_or(request);
         if access == Access::Read {
             return self.read(request);
         }
+
         let (key, value) = self.split(request, request.argument())?;
         if matches!(access, Access::Write | Access::Append) {
             self.structures.write(value);
         }
-        if let Some(nil_reads) = self.nil_reads.as_mut().filter(|_| request.is_ok() && !value.is_null()) {
+        if let Some(nil_reads) = &mut self.nil_reads
+            && request.is_ok()
+            && !value.is_null()
+        {
             nil_reads.take_value(key, request);
         }
+
         Ok(match access {
             Access::Cas => self.cas(request, key, value)?,
             Access::Append if !value.is_string() => return Err(expected(request, "a string", value)),

@@ -1,4 +1,4 @@
-//! Sets, as Jepsen's `set` and `set-full` check them, and Maelstrom's `g-set` and `broadcast`.
+//! Imports histories of sets, as Jepsen's `set` and `set-full` check them, and Maelstrom's `g-set` and `broadcast`.
 //!
 //! ```text
 //! :add 3    :read #{1 3}                 one set; Maelstrom's broadcast has `:broadcast 3`
@@ -6,6 +6,10 @@
 //! ```
 //!
 //! Many sets are judged as one set of pairs, which is read once: the last read of each key is a part of that read.
+//!
+//! The file is read twice. `survey` says whether each request fits a set, `settle` then decides which reads are *final*
+//! (have to be complete), and `translate` turns each request into temblor's ops. A request's `asked` and `begin` are
+//! the value and position of its invocation; `answered` and `end` are those of its completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +28,11 @@ use crate::reader::LINE_MAX;
 #[derive(Default)]
 pub struct Set {
     is_broadcast: bool,
+    /// Decides which reads are final, and which node each client talks to.
     finals: Finals,
+    /// The structures of added and read elements. If they differ, the history is probably not of this model.
     structures: Structures,
+    /// Whether any add is not a pair, which rules out keys.
     has_plain_adds: bool,
     /// Whether an add that may have taken effect does not say its element.
     has_unknown_add: bool,
@@ -44,28 +51,75 @@ impl Set {
         Self { is_broadcast: true, ..Self::default() }
     }
 
+    /// Notes an add of the first reading. Returns whether it fits a set.
+    fn survey_add(&mut self, request: &Request) -> bool {
+        self.finals.take_change(request);
+        self.has_plain_adds |= pair(request.argument()).is_none();
+        self.has_other_elements |= request.argument().as_u64().is_none_or(|number| number > MAX_MESSAGE);
+        self.has_unknown_add |= request.outcome == Kind::Info && request.asked.is_null();
+
+        // An add does not fit if the system makes up its element, such as a row in Jepsen's test `monotonic`.
+        let is_row = request.answered.is_object() && items(&request.answered).is_none();
+        let is_left_open = has_only_key(&request.asked) || request.asked.is_null() && is_row;
+        !request.is_ok() || !is_left_open || request.answered == request.asked
+    }
+
+    /// Notes a read of the first reading. Returns whether it fits a set.
+    fn survey_read(&mut self, request: &Request) -> bool {
+        self.finals.take_read(request);
+        if !request.is_ok() {
+            return true;
+        }
+
+        if let Some(key) = key_of(request) {
+            // A reply like `[7 3]` is a key with a single value, unless earlier reads have shown sets.
+            let is_single_value = pair(&request.answered)
+                .is_some_and(|(first, second)| identity(first) == key && elements(second).is_none());
+            if is_single_value && self.last_reads.is_empty() {
+                return false;
+            }
+            if self.last_reads.get(&key).is_none_or(|last| last.begin < request.begin) {
+                self.last_reads.insert(key, request.clone());
+            }
+        }
+        elements(&request.answered).is_some()
+    }
+
+    /// Whether the last read of a key lacks an element that it has to return.
+    fn is_incomplete(&self, key: &str, read: &Request) -> bool {
+        let found: BTreeSet<String> = elements_of_key(read).iter().map(identity).collect();
+        self.due.get(key).is_some_and(|due| !due.is_subset(&found))
+    }
+
     /// The field of a read's reply.
     fn field(&self) -> &'static str {
         if self.is_broadcast && !self.has_other_elements { "messages" } else { "value" }
     }
 
     fn add(&mut self, request: &Request) -> Translation {
-        let (node, element) = (self.finals.node(request.client), request.argument());
-        self.structures.write(pair(element).filter(|_| self.is_keyed).map_or(element, |(_, element)| element));
-        if let Some((key, element)) = pair(element).filter(|_| self.is_keyed) {
+        let node = self.finals.node(request.client);
+        let element = request.argument();
+        let keyed = if self.is_keyed { pair(element) } else { None };
+        self.structures.write(keyed.map_or(element, |(_, element)| element));
+
+        if let Some((key, element)) = keyed {
             let key = identity(key);
             if self.last_reads.get(&key).is_none_or(|read| request.is_ok() && read.begin < request.end) {
                 return self.late_add(request, &key);
             }
-            self.due.entry(key).or_default().extend(request.is_ok().then(|| identity(element)));
+            let due = self.due.entry(key).or_default();
+            if request.is_ok() {
+                due.insert(identity(element));
+            }
         }
+
         match self.field() {
             "messages" => Translation::at(node, request, "broadcast", &[("message", element)], &[]),
             _ => Translation::at(node, request, "add", &[("element", element)], &[]),
         }
     }
 
-    /// An add that no read has to return.
+    /// Translates an add that no read has to return as `info`, so that its element is allowed but not required.
     fn late_add(&self, request: &Request, key: &str) -> Translation {
         let unsure = Request { outcome: Kind::Info, ..request.clone() };
         let why = if self.last_reads.contains_key(key) {
@@ -77,18 +131,27 @@ impl Set {
     }
 
     fn read(&mut self, request: &Request) -> Result<Translation, String> {
-        let found = if self.is_keyed { Some(elements_of_key(request)) } else { elements(&request.answered) };
-        let found = found.filter(|_| request.is_ok()).unwrap_or_default();
-        found.iter().for_each(|element| self.structures.read(request.line, element));
+        if request.is_ok() {
+            let found =
+                if self.is_keyed { elements_of_key(request) } else { elements(&request.answered).unwrap_or_default() };
+            for element in found {
+                self.structures.read(request.line, element);
+            }
+        }
+
+        // The last read of each key is emitted by `finish`.
         if self.is_keyed {
-            let is_last =
-                self.last_reads.get(&key_of(request).unwrap_or_default()).is_some_and(|of| of.begin == request.begin);
+            let is_last = self
+                .last_reads
+                .get(&key_of(request).unwrap_or_default())
+                .is_some_and(|last| last.begin == request.begin);
             return Ok(if is_last {
                 Translation::default()
             } else {
                 Translation::skipped("before the last one of its key")
             });
         }
+
         if let Some(why) = self.finals.excludes(request) {
             return Ok(Translation::skipped(why));
         }
@@ -105,6 +168,8 @@ impl Set {
         if whole.text.len() < LINE_MAX / 2 || elements.len() < 2 {
             return vec![whole];
         }
+
+        // Aim at parts of about a sixteenth of the limit.
         let mut parts = elements.chunks((elements.len() / (16 * whole.text.len() / LINE_MAX)).max(1));
         let last = Value::from(parts.next_back().unwrap_or_default());
         let part = |part| Line::part(client, &json!({ "node": node, self.field(): part }));
@@ -132,30 +197,9 @@ impl Model for Set {
     fn survey(&mut self, request: &Request) -> bool {
         match request.f.as_str() {
             "init" => false,
-            "add" | "broadcast" => {
-                self.finals.take_change(request);
-                self.has_plain_adds |= pair(request.argument()).is_none();
-                self.has_other_elements |= request.argument().as_u64().is_none_or(|number| number > MAX_MESSAGE);
-                self.has_unknown_add |= request.outcome == Kind::Info && request.asked.is_null();
-                // In the test `monotonic` the system makes up a row.
-                let is_row = request.answered.is_object() && items(&request.answered).is_none();
-                let is_left_open = has_only_key(&request.asked) || request.asked.is_null() && is_row;
-                !request.is_ok() || !is_left_open || request.answered == request.asked
-            }
+            "add" | "broadcast" => self.survey_add(request),
             _ if super::transactions::is_transaction(&request.asked) => false,
-            _ => {
-                self.finals.take_read(request);
-                if let Some(key) = key_of(request).filter(|_| request.is_ok()) {
-                    let is_single = |(of, inner): (&Value, &Value)| identity(of) == key && elements(inner).is_none();
-                    if pair(&request.answered).is_some_and(is_single) && self.last_reads.is_empty() {
-                        return false;
-                    }
-                    if self.last_reads.get(&key).is_none_or(|last| last.begin < request.begin) {
-                        self.last_reads.insert(key, request.clone());
-                    }
-                }
-                !request.is_ok() || elements(&request.answered).is_some()
-            }
+            _ => self.survey_read(request),
         }
     }
 
@@ -171,21 +215,29 @@ impl Model for Set {
             setup.assume("only the last read of each key has to be complete");
             return Ok(());
         }
+
+        // Maelstrom ends with a round in which each worker reads its node. It marks those reads with `:final?`, but
+        // tables and logs lose the marks.
         let has_round = self.finals.has_round();
         if self.is_broadcast && !context.has_marks && has_round {
             self.finals.choose_round(setup);
             return Ok(());
         }
         self.finals.choose(setup);
+        if setup.unsettled.is_some() {
+            return Ok(());
+        }
+
+        // Without final reads, an eventually consistent set is `unsettled`: a missing element proves nothing.
         let is_eventual = self.is_broadcast || context.test.is_maelstrom;
-        match (self.finals.has_marks() || self.finals.ends_with_read(), is_eventual) {
-            _ if setup.unsettled.is_some() => {}
-            (true, _) if context.is_unfinished && !has_round => {
-                setup.unsettled = Some("the log ends before the final reads".to_owned())
+        if self.finals.has_marks() || self.finals.ends_with_read() {
+            if context.is_unfinished && !has_round {
+                setup.unsettled = Some("the log ends before the final reads".to_owned());
             }
-            (true, _) => {}
-            (false, true) => setup.unsettled = Some("the history ends before the final reads".to_owned()),
-            (false, false) => setup.assume("an add that ends after the last read began need not be in it"),
+        } else if is_eventual {
+            setup.unsettled = Some("the history ends before the final reads".to_owned());
+        } else {
+            setup.assume("an add that ends after the last read began need not be in it");
         }
         Ok(())
     }
@@ -202,18 +254,21 @@ impl Model for Set {
         Some(&self.structures)
     }
 
+    /// With many sets, emits the one read that combines the last reads of all keys.
     fn finish(&mut self) -> Option<(u64, Vec<Line>)> {
-        let lacks = |(key, read): &(&String, &Request)| {
-            let found: BTreeSet<String> = elements_of_key(read).iter().map(identity).collect();
-            self.due.get(*key).is_some_and(|due| !due.is_subset(&found))
-        };
-        let reads = || self.last_reads.iter().filter(|_| self.is_keyed);
-        let (_, shown) = reads().filter(lacks).min_by_key(|(_, read)| read.begin).or(reads().next_back())?;
-        let pairs = |read: &Request| -> Vec<Value> {
+        if !self.is_keyed {
+            return None;
+        }
+
+        // Attribute the combined read to the earliest incomplete one, so that a violation points at the right line.
+        let incomplete = self.last_reads.iter().filter(|(key, read)| self.is_incomplete(key, read));
+        let (_, shown) = incomplete.min_by_key(|(_, read)| read.begin).or(self.last_reads.last_key_value())?;
+
+        let mut all = Vec::new();
+        for read in self.last_reads.values() {
             let key = pair(&read.asked).map(|(key, _)| key);
-            elements_of_key(read).iter().map(|element| json!([key, element])).collect()
-        };
-        let all: Vec<Value> = self.last_reads.values().flat_map(pairs).collect();
+            all.extend(elements_of_key(read).iter().map(|element| json!([key, element])));
+        }
         let mut lines = vec![Line::new(shown.client, Kind::Invoke, "read", NODE, &[])];
         lines.extend(self.reply(shown.client, NODE, &all));
         Some((shown.line, lines))

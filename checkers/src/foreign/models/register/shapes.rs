@@ -1,4 +1,8 @@
-//! What the values of all requests show about registers: whether they have keys, and versions.
+//! Infers from all requests of an imported Jepsen history whether its registers have keys, and versions.
+//!
+//! One request can't tell: `:write [7 3]` may write 3 to key 7 (`Layout::Pairs`), or a pair to the only register
+//! (`Layout::Single`). So the unambiguous requests are counted, and the majority decides. A request's `asked` is the
+//! value of its invocation, and `answered` that of its completion.
 
 use serde_json::{Value, json};
 
@@ -10,20 +14,23 @@ use crate::foreign::requests::Request;
 /// How many requests have each shape.
 #[derive(Default)]
 pub struct Shapes {
-    /// With `:key` beside the value.
+    /// Requests with `:key` beside the value.
     key_fields: u64,
-    /// Those that only make sense with keys: `:read [7 nil]`, `:cas [7 [3 4]]`.
+    /// Requests that only make sense with keys: `:read [7 nil]`, `:cas [7 [3 4]]`.
     keyed: u64,
-    /// Those that only make sense without: `:write 3`, `:cas [3 4]`, `:cas [[1 2] [3 4]]`.
+    /// Requests that only make sense without: `:write 3`, `:cas [3 4]`, `:cas [[1 2] [3 4]]`.
     unkeyed: u64,
     writes: u64,
-    /// Writes of `[nil 3]`, and of `[7 [nil 3]]`.
-    versioned: [u64; 2],
+    /// Writes like `[nil 3]`, which leave a place for a version.
+    versioned_writes: u64,
+    /// Writes like `[7 [nil 3]]`, which do so under a key.
+    keyed_versioned_writes: u64,
     /// The first part of a written pair, and whether another pair has another one.
     first_key: Option<Value>,
     has_several_keys: bool,
     writes_collections: bool,
     reads_collections: bool,
+    /// Whether a read returned something other than nil or a collection.
     reads_others: bool,
     reads_maps: bool,
     pub has_appends: bool,
@@ -31,12 +38,24 @@ pub struct Shapes {
 
 /// The two values of a compare-and-set.
 pub fn change(value: &Value) -> Option<(&Value, &Value)> {
-    let named = |[from, to]: [&str; 2]| value.get(from).zip(value.get(to));
-    let mut names = [["from", "to"], ["old", "new"], ["expected", "new"]].into_iter();
-    pair(value).filter(|_| value.is_array()).or_else(|| names.find_map(named))
+    if value.is_array() {
+        return pair(value);
+    }
+    let field_names = [["from", "to"], ["old", "new"], ["expected", "new"]];
+    field_names.into_iter().find_map(|[from, to]| value.get(from).zip(value.get(to)))
 }
 
-/// The request as `jepsen.independent` writes it, if it has its key in another way: `[7 3 4]`, `{:key 7, :from 3, :to 4}`, `{:key 7}`.
+/// Whether a value is `nil` or `[nil nil]`, which a read's invocation has in place of its result.
+fn is_placeholder(value: &Value) -> bool {
+    value.is_null() || pair(value).is_some_and(|(version, value)| version.is_null() && value.is_null())
+}
+
+fn has_version_slot(value: &Value) -> bool {
+    pair(value).is_some_and(|(version, _)| version.is_null())
+}
+
+/// The request as `jepsen.independent` writes it, if it has its key in another way: `[7 3 4]`, `{:key 7, :from 3, :to
+/// 4}`, `{:key 7}`.
 pub fn paired(request: &Request, access: Access) -> Option<Request> {
     let asked = match (access, &request.asked) {
         (Access::Cas, Value::Array(items)) if items.len() == 3 => json!([items[0], items[1..]]),
@@ -50,40 +69,52 @@ pub fn paired(request: &Request, access: Access) -> Option<Request> {
 }
 
 impl Shapes {
-    pub fn take(&mut self, request: &Request, access: Access) {
+    /// Counts the shape of one request.
+    pub fn record(&mut self, request: &Request, access: Access) {
         let value = request.argument();
         let keyed = pair(value).filter(|(key, _)| !key.is_null());
-        let is_unknown =
-            |value: &Value| value.is_null() || pair(value).is_some_and(|(a, b)| a.is_null() && b.is_null());
-        let has_version = |value: &Value| pair(value).is_some_and(|(version, _)| version.is_null());
-        self.key_fields += u64::from(!request.key.is_null());
+        if !request.key.is_null() {
+            self.key_fields += 1;
+        }
         self.has_appends |= access == Access::Append;
+
         match (access, keyed) {
-            (Access::Read, _) => {
-                self.keyed += u64::from(pair(&request.asked).is_some_and(|(key, of)| !key.is_null() && is_unknown(of)));
-                if request.is_ok() && !request.answered.is_null() {
-                    self.reads_maps |= request.answered.is_object();
-                    *(if items(&request.answered).is_some() {
-                        &mut self.reads_collections
-                    } else {
-                        &mut self.reads_others
-                    }) = true;
-                }
-            }
+            (Access::Read, _) => self.record_read(request),
             (Access::Delete, _) => {}
             (Access::Cas, Some((key, rest))) if change(rest).is_some() && change(key).is_none() => self.keyed += 1,
             (Access::Cas, _) | (_, None) => self.unkeyed += 1,
             (_, Some((key, _))) => self.has_several_keys |= self.first_key.get_or_insert_with(|| key.clone()) != key,
         }
+
         if access == Access::Write {
             self.writes += 1;
             self.writes_collections |= items(value).is_some();
-            self.versioned[0] += u64::from(has_version(value));
-            self.versioned[1] += u64::from(keyed.is_some_and(|(_, rest)| has_version(rest)));
+            if has_version_slot(value) {
+                self.versioned_writes += 1;
+            }
+            if keyed.is_some_and(|(_, rest)| has_version_slot(rest)) {
+                self.keyed_versioned_writes += 1;
+            }
         }
     }
 
-    /// A register that nobody writes returns no collections or maps. Those are the reads of a set or a bank.
+    fn record_read(&mut self, read: &Request) {
+        if pair(&read.asked).is_some_and(|(key, result)| !key.is_null() && is_placeholder(result)) {
+            self.keyed += 1;
+        }
+
+        if read.is_ok() && !read.answered.is_null() {
+            self.reads_maps |= read.answered.is_object();
+            if items(&read.answered).is_some() {
+                self.reads_collections = true;
+            } else {
+                self.reads_others = true;
+            }
+        }
+    }
+
+    /// Whether the requests can be a register's. If nothing writes, reads of collections or maps suggest a set or a
+    /// bank.
     pub fn is_plausible(&self) -> bool {
         self.writes + self.keyed + self.unkeyed > 0 || !(self.reads_collections || self.reads_maps)
     }
@@ -114,6 +145,10 @@ impl Shapes {
 
     /// Whether every write leaves a place for a version.
     pub fn is_versioned(&self, layout: Layout) -> bool {
-        self.writes > 0 && self.versioned[usize::from(layout == Layout::Pairs)] == self.writes
+        let versioned = match layout {
+            Layout::Single => self.versioned_writes,
+            Layout::Pairs => self.keyed_versioned_writes,
+        };
+        self.writes > 0 && versioned == self.writes
     }
 }
