@@ -140,7 +140,7 @@ impl Judge {
         let (crashes, ok) = header.as_ref().map_or_else(Default::default, |h| (h.crashes, h.ok));
         let mut ledger = Ledger::new(crashes, ok);
         if let Some(header) = &header {
-            ledger.begin(Members::new(header), header.nodes.len());
+            ledger.set_members(Members::new(header), header.nodes.len());
         }
         ledger.initially = header.as_ref().and_then(|header| header.initially.clone());
         ledger.service.has_own_requests = header.as_ref().is_some_and(|header| header.checker.is_some());
@@ -288,13 +288,13 @@ impl Judge {
             Kind::Invoke => {
                 self.counts.invoked += 1;
                 self.ledger.recovery.asked(message, self.last.time);
-                self.ledger.invoked(node, message, self.last);
+                self.ledger.record_request(node, message, self.last);
                 self.release(message);
                 return;
             }
             Kind::Ok => {
                 self.counts.acknowledged += 1;
-                self.ledger.acknowledged(node, message);
+                self.ledger.record_acknowledgement(node, message);
             }
             Kind::Fail => {
                 self.counts.failed += 1;
@@ -334,7 +334,7 @@ impl Judge {
                 self.recount_majority(names);
             }
             Event::Leader { term } => {
-                self.ledger.led(node, *term);
+                self.ledger.record_leader(node, *term);
                 self.report(node, ReportContent::Leads(*term));
             }
             Event::Other(other) => self.other(node, other, names),
@@ -393,7 +393,7 @@ impl Judge {
 
     fn start(&mut self, node: Node) {
         self.ledger.applied.restart(node, self.last);
-        if !self.ledger.started(node, self.last) {
+        if !self.ledger.record_start(node, self.last) {
             return;
         }
         if self.held.holds(node) {
@@ -411,10 +411,10 @@ impl Judge {
         // A log does not say when its events happened, so each may have met a fault.
         let disturbed = remote
             && (!self.ledger.faults.calm_since(id.at()) || self.ledger.logs.has_deliveries || self.has_met_fault);
-        let contested = disturbed || remote && self.ledger.nodes.get(node).late > id.at();
+        let contested = disturbed || remote && self.ledger.nodes.get(node).disturbed_before > id.at();
         if disturbed {
             self.ledger.disturbed.insert(id.at());
-            self.ledger.nodes.get_mut(node).late = self.ledger.messages.len();
+            self.ledger.nodes.get_mut(node).disturbed_before = self.ledger.messages.len();
         }
         let again = !self.ledger.nodes.deliver(node, id);
         if again {
@@ -439,7 +439,7 @@ impl Judge {
         let logs = &mut self.ledger.logs;
         logs.record(node, at, EventKind::Deliver(id));
 
-        let follows_gap = logs.delivered((node, at.index), id, sender, again);
+        let follows_gap = logs.record_delivery(node, at.index, id, sender, again);
         delivery.is_partial |= follows_gap || logs.is_ambiguous_before(node, at.index);
         delivery.follows_cut = logs.is_cut_before(node, at.index);
         delivery.again |= delivery.follows_cut && logs.lost.excuse(node, id).is_some();
@@ -448,7 +448,7 @@ impl Judge {
     fn restart(&mut self, node: Node) {
         match self.ledger.crashes {
             Crashes::Stop => {
-                self.ledger.left(node);
+                self.ledger.finish_life(node);
                 self.ledger.nodes.forget(node);
                 self.checkers.iter_mut().for_each(|checker| checker.restarted(node));
             }

@@ -1,20 +1,25 @@
-//! The rule for OK: a promise holds only if the history has the events that it is about.
+//! The rule for OK: a property holds only if the history has the events that it is about.
 //!
-//! Every finding passes through [`Evidence::weigh`]. Missing events make a property unknown, and a violation still wins. It
-//! stops being a proof only if the judge or a log has lost the lines that could refute it.
+//! Each checker needs one kind of events, its *feed*. If nodes supply them, `Feed::report` names that op, which may
+//! also be parsed from their logs by a pattern that the user *declares*. The *ledger* holds all that was read. A
+//! property is *promised* if the system claims it.
+//!
+//! Every checker's *finding* (its tally of violations) passes through [`Evidence::weigh`], which may set two fields:
+//! - `unknown`: why the lack of a violation proves nothing, such as missing events. A violation still wins.
+//! - `doubt`: why even a violation proves nothing, since the lines that could refute it are lost (see `doubts`).
+
+mod doubts;
 
 use crate::header::Header;
-use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
-use crate::ledger::nodes::MAX_NODES;
+use crate::ledger::logs::{BROADCAST, DELIVER};
 use crate::ledger::reads::ReadValue;
 use crate::ledger::streams::Reporting;
 use crate::messaging::Redelivery;
 use crate::op::Node;
 use crate::properties::applied_log;
 use crate::property::{Ending, Finding, Remark, listed};
-use crate::table::{Checker, Feed, PropertyKind, find};
+use crate::table::{Checker, Feed, find};
 use crate::tally::Tally;
-use crate::text::seconds;
 use crate::unknown::{Unknown, UnknownKind};
 use crate::verdict::OTHER_WORKLOAD;
 
@@ -30,8 +35,9 @@ pub(super) struct Evidence<'a> {
 pub(super) struct Limits {
     /// Whether the user chose the properties, so that each of them is owed.
     pub is_required: bool,
-    /// Why a converted history proves nothing, and why it proves nothing about liveness.
+    /// Why a history that was converted from another tool's format proves nothing.
     pub doubt: Option<String>,
+    /// Why a converted history proves nothing about liveness.
     pub unsettled: Option<String>,
     /// Whether there are more nodes than the judge supports.
     pub is_crowded: bool,
@@ -41,55 +47,73 @@ pub(super) struct Limits {
     pub lacks_indexes: bool,
     /// Reports that the nodes offered, and never made.
     pub offered: Vec<String>,
-    /// How long after the heal a replica still lacked data, and served no read, if it caught up only in extra time, us.
+    /// How long after the faults ended a replica still lacked data, if it caught up only in extra time.
     pub behind_us: Option<u64>,
+    /// How long after the faults ended reads still failed, if they succeeded only in extra time.
     pub unread_us: Option<u64>,
+}
+
+/// The finding for a property that does not apply to this run.
+fn not_judged(why: String) -> Finding {
+    Finding {
+        unknown: Some(why.clone().into()),
+        remark: Some(Remark::NotInForce(why)),
+        ..Finding::of_safety(Tally::new(), 0)
+    }
+}
+
+/// Whether a run with `other` events has tested enough without `feed`. Requests to objects outrank everything; messages
+/// and leaders outrank the nodes' reports about consensus.
+fn outranks(other: Feed, feed: Feed) -> bool {
+    let is_consensus_report = feed.report().is_some() && !feed.is_of_messages();
+    other.is_of_objects() || is_consensus_report && (other.is_of_messages() || other == Feed::Leaders)
 }
 
 impl Evidence<'_> {
     /// A checker's finding, with all that the history leaves open.
     pub fn weigh(&self, checker: &Checker, mut finding: Finding) -> Finding {
+        // If deliveries carry their index in a replicated log, they are compared by it, and stand in for commits.
         let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
         let feed = if is_by_index && checker.feed == Feed::Commits { Feed::DeliveryOrder } else { checker.feed };
         let checker = &Checker { feed, ..*checker };
-        let not_judged = |why: String| Finding {
-            unknown: Some(why.clone().into()),
-            remark: Some(Remark::NotInForce(why)),
-            ..Finding::of_safety(Tally::new(), 0)
-        };
         if self.is_of_other_workload(checker) {
             return not_judged(OTHER_WORKLOAD.to_owned());
         }
+
+        // Properties of messages need evidence even if not promised, since the verdict classifies the system by them.
         let is_promised = self.end.promises.contains_key(checker.name);
-        // The classification rests on the properties of messages, promised or not.
-        let is_classified = checker.feed.is_of_messages() && self.end.deliveries > 0;
-        if let Some(missing) = (is_promised || is_classified).then(|| self.missing(checker.feed)).flatten() {
-            if is_promised && finding.tally.count(|_| true) == 0 && self.is_optional(checker.feed) {
+        let is_classified = feed.is_of_messages() && self.end.deliveries > 0;
+        if (is_promised || is_classified)
+            && let Some(missing) = self.missing(feed)
+        {
+            let has_violations = finding.tally.count(|_| true) > 0;
+            if is_promised && !has_violations && self.is_optional(feed) {
                 return not_judged(missing.why);
             }
-            // A late harness or a cut history explains more than the missing events do.
-            let is_excused = finding.doubt.is_some() && finding.tally.count(|_| true) > 0;
-            finding.unknown = finding
-                .unknown
-                .filter(|_| is_excused || checker.feed.report().is_none())
-                .or((!is_excused).then_some(missing));
+            // Keep the reason of doubted violations: a late harness or a truncated history explains more than missing
+            // events do. Otherwise, only missing reports replace a reason that the checker gave.
+            let is_explained = has_violations && finding.doubt.is_some();
+            if !is_explained && (feed.report().is_some() || finding.unknown.is_none()) {
+                finding.unknown = Some(missing);
+            }
         }
-        let doubt = self.doubt(checker).map(Unknown::from);
-        finding.unknown = doubt.clone().or(finding.unknown).or_else(|| {
-            self.dropped(checker)
-                .or_else(|| self.uncompared(checker))
-                .or_else(|| self.uncovered(checker, is_by_index))
-                .or_else(|| self.overdue(checker).filter(|_| is_promised))
-                .map(Unknown::from)
-        });
-        finding.doubt = doubt.or(finding.doubt);
+
+        if let Some(doubt) = self.doubt(checker).map(Unknown::from) {
+            finding.unknown = Some(doubt.clone());
+            finding.doubt = Some(doubt);
+        } else if finding.unknown.is_none() {
+            finding.unknown = self.unproven(checker, is_by_index).map(Unknown::from);
+        }
+
+        // Reused ids and replayed deliveries can fake a violation, unless indexes identify the deliveries.
         if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
             finding = finding.or_doubt(self.end.ledger.logs.reused());
         }
         if feed.is_of_order() && !is_by_index {
             let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
             finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
-            finding = finding.noting([self.assumed_publishers(), self.redeliveries().filter(|_| is_promised)]);
+            let redeliveries = if is_promised { self.redeliveries() } else { None };
+            finding = finding.noting([self.assumed_publishers(), redeliveries]);
         }
         finding
     }
@@ -98,7 +122,7 @@ impl Evidence<'_> {
     pub fn is_of_other_workload(&self, checker: &Checker) -> bool {
         let Ending { ledger, promises, .. } = self.end;
         let is_promised = promises.contains_key(checker.name);
-        let is_listed = match ledger.guarantees.as_ref().and_then(|of| of.other_workloads.as_ref()) {
+        let is_listed = match ledger.guarantees.as_ref().and_then(|guarantees| guarantees.other_workloads.as_ref()) {
             Some(names) => names.iter().any(|name| name == checker.name),
             // Older histories of `up` have no such list.
             None => {
@@ -107,15 +131,17 @@ impl Evidence<'_> {
                     && (checker.feed.is_of_objects() || checker.feed == Feed::Assertions)
             }
         };
-        // A script that records such events takes the workload's place.
-        let has_run = || {
-            if checker.feed.is_of_messages() {
-                ledger.messages.len() > 0 || ledger.comparison.is_some()
-            } else {
-                self.has(checker.feed)
-            }
+        if !is_listed || self.limits.is_required {
+            return false;
+        }
+
+        // A user's script that records such events takes the workload's place.
+        let has_events = if checker.feed.is_of_messages() {
+            ledger.messages.len() > 0 || ledger.comparison.is_some()
+        } else {
+            self.has(checker.feed)
         };
-        is_listed && !self.limits.is_required && !(is_promised && has_run())
+        !(is_promised && has_events)
     }
 
     /// Whether the history has any of these events.
@@ -170,27 +196,40 @@ impl Evidence<'_> {
 
     /// What is missing although the history has some of these events.
     fn partly_missing(&self, feed: Feed) -> Option<String> {
-        let (end, logs) = (self.end, &self.end.ledger.logs);
+        let end = self.end;
+        let logs = &end.ledger.logs;
+        let messages = end.ledger.messages.len();
+
+        // Deliveries alone may not be enough. Sequence numbers in them give the order of a sender's messages, but don't
+        // show that it sent them.
         let needs_senders = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
-        let has_senders = end.ledger.messages.len() > logs.anonymous;
-        // Numbers give the order of a sender's messages, but don't show that it sent them.
-        let is_inferred = logs.summary.unlogged >= end.ledger.messages.len() as u64;
-        if feed.is_of_messages() && end.ledger.messages.len() == 0 && end.ledger.comparison.is_none()
-            || needs_senders && !has_senders
-            || feed == Feed::Broadcasts && is_inferred
-        {
+        let lacks_messages = feed.is_of_messages() && messages == 0 && end.ledger.comparison.is_none();
+        let lacks_senders = needs_senders && messages <= logs.anonymous;
+        let lacks_broadcasts = feed == Feed::Broadcasts && logs.summary.unlogged >= messages as u64;
+        if lacks_messages || lacks_senders || lacks_broadcasts {
             return Some(self.unreported(BROADCAST));
         }
+
+        // An order needs deliveries from every receiver. A node passes for a publisher only if enough others deliver.
         let mut silent = self.silent_nodes();
         let receivers = end.processes.iter().filter(|node| self.has_deliveries(**node)).count();
-        if receivers >= if feed == Feed::DeliveryOrder { 2 } else { 1 } {
+        let receivers_needed = if feed == Feed::DeliveryOrder { 2 } else { 1 };
+        if receivers >= receivers_needed {
             silent.retain(|node| !self.seems_to_only_send(*node));
         }
-        let silent = Vec::from_iter(silent.into_iter().map(|node| end.name(node).to_owned()));
         if feed.is_of_order() && !silent.is_empty() {
-            return Some(format!("the `deliver` pattern matched no known message in the log of {}", listed(silent)));
+            let names = silent.into_iter().map(|node| end.name(node).to_owned()).collect();
+            return Some(format!("the `deliver` pattern matched no known message in the log of {}", listed(names)));
         }
-        logs.unknown_name(if needs_senders { DELIVER } else { feed.report().filter(|_| feed.is_of_elections())? })
+
+        // Log lines that name an unknown node were not understood.
+        if needs_senders {
+            logs.unknown_name(DELIVER)
+        } else if feed.is_of_elections() {
+            logs.unknown_name(feed.report()?)
+        } else {
+            None
+        }
     }
 
     /// The correct nodes whose `deliver` pattern matched no known message.
@@ -206,7 +245,8 @@ impl Evidence<'_> {
         ledger.nodes.get(node).has_delivered() || ledger.applied.nodes.contains_key(&node)
     }
 
-    /// Whether a silent node has logged broadcasts. It may be a deaf peer, but then it breaks no order either.
+    /// Whether a node without deliveries has logged broadcasts. It may instead be a peer that receives nothing, but
+    /// then it breaks no order either.
     fn seems_to_only_send(&self, node: Node) -> bool {
         let ledger = self.end.ledger;
         ledger.logs.declares_at(BROADCAST, node) && ledger.stream(node).reporting == Reporting::Reports
@@ -233,178 +273,37 @@ impl Evidence<'_> {
         }
     }
 
+    /// Explains that no node reported the op `f`, with the likely remedy.
     fn unreported(&self, f: &str) -> String {
-        let (ledger, key) = (self.end.ledger, if f == "term" { "vote" } else { f });
+        let logs = &self.end.ledger.logs;
+        let key = if f == "term" { "vote" } else { f };
+        if key == DELIVER && logs.summary.ambiguous > 0 {
+            return "the number of each delivery fits several incarnations of its sender (log a unique <id>)"
+                .to_owned();
+        }
+
         let fact = if f == "leader" { "no node claimed to lead".to_owned() } else { format!("no node reported `{f}`") };
-        match ledger.guarantees {
-            _ if key == DELIVER && ledger.logs.summary.ambiguous > 0 => {
-                "the number of each delivery fits several incarnations of its sender (log a unique <id>)".to_owned()
-            }
-            _ if ledger.logs.declares(key) => ledger
-                .logs
-                .unknown_name(key)
-                .unwrap_or_else(|| format!("{fact} (no log line matched the `{key}` pattern)")),
-            Some(_) if !["append", "commit"].contains(&f) => {
-                format!("{fact} (report it, or give the log a `{key}` pattern)")
-            }
-            _ => fact,
+        let is_real_system = self.end.ledger.guarantees.is_some();
+        if logs.declares(key) {
+            logs.unknown_name(key).unwrap_or_else(|| format!("{fact} (no log line matched the `{key}` pattern)"))
+        } else if is_real_system && !["append", "commit"].contains(&f) {
+            format!("{fact} (report it, or give the log a `{key}` pattern)")
+        } else {
+            fact
         }
     }
 
     /// Whether a bundled model can do without these events: they are not its main subject, and no node offered them.
     fn is_optional(&self, feed: Feed) -> bool {
+        // Only temblor's own runs have a checksum, and only real systems have `guarantees`.
         let is_bundled =
             self.header.is_some_and(|header| header.checksum.is_some()) && self.end.ledger.guarantees.is_none();
         let is_offered = feed.report().is_some_and(|f| self.limits.offered.iter().any(|offered| offered == f));
-        let is_more_central = |other: Feed| {
-            other.is_of_objects()
-                || feed.report().is_some()
-                    && !feed.is_of_messages()
-                    && (other.is_of_messages() || other == Feed::Leaders)
-        };
+
         let mut others = self.end.promises.keys().filter_map(|name| find(name)).map(|checker| checker.feed);
         is_bundled
             && !self.limits.is_required
             && !is_offered
-            && others.any(|other| is_more_central(other) && self.has(other))
-    }
-
-    /// Why even a violation of this property would prove nothing.
-    fn doubt(&self, checker: &Checker) -> Option<String> {
-        let (Limits { doubt, unsettled, is_crowded, has_overflowed, .. }, ledger) = (self.limits, self.end.ledger);
-        let (feed, is_liveness) = (checker.feed, checker.kind == PropertyKind::Liveness);
-        if let Some(why) = ledger.guarantees.as_ref().and_then(|of| of.messaging.subscriptions.conflict(checker.name)) {
-            return Some(why);
-        }
-        let needs_all_lines = match checker.name {
-            "majority-serves" if ledger.faults.has_dropped => true,
-            "reads-invent-nothing" => *is_crowded,
-            _ => is_liveness && (*is_crowded || *has_overflowed && feed.is_of_messages()),
-        };
-        // A text that matches nowhere is more often a typo than a program that delivers nothing.
-        let is_unmatched = feed.is_of_messages() && ledger.logs.declares(DELIVER) && !self.has(feed);
-        if is_liveness && ledger.service.unstarted.is_some() {
-            return Some("the system never started".to_owned());
-        }
-        if feed == Feed::Leaders && ledger.logs.declares("leader") && !self.has(feed) && unsettled.is_none() {
-            return Some(self.unreported("leader"));
-        }
-        if feed.is_of_messages() && self.limits.lacks_indexes {
-            return Some("snapshots are reported with an index, but deliveries are not".to_owned());
-        }
-        if let Some(why) = ledger.logs.unclear_numbers().filter(|_| feed.is_of_messages()) {
-            return Some(why);
-        }
-        // Two leaders of a term, and two entries at an index, are wrong whatever other lines say.
-        let rests_on_absence = is_liveness
-            || feed.is_of_messages()
-                && !["total-order", "uniform-total-order", "one-order", "state-machine-safety"].contains(&checker.name);
-        let is_by_index = ledger.comparison.is_some() && ["gap-free-order", "stable-log"].contains(&checker.name);
-        if rests_on_absence
-            && !is_by_index
-            && let Some(why) = feed.report().and_then(|report| ledger.logs.skipped(report))
-        {
-            return Some(why);
-        }
-        let ordered: &[&str] = match feed {
-            Feed::SenderOrder => &[BROADCAST, DELIVER],
-            Feed::DeliveryOrder | Feed::Deliveries if !is_liveness => &[DELIVER],
-            Feed::Leaders if is_liveness => &["leader"],
-            Feed::Terms => &["vote"],
-            _ => &[],
-        };
-        (doubt.clone())
-            .or_else(|| unsettled.clone().filter(|_| is_liveness))
-            .or_else(|| self.dropped(checker).filter(|_| needs_all_lines))
-            .or_else(|| is_unmatched.then(|| self.unreported(DELIVER)))
-            .or_else(|| ordered.iter().find_map(|key| ledger.logs.unordered(key)))
-            .or_else(|| {
-                feed.report()
-                    .and_then(|_| ledger.logs.misnumbered().or_else(|| ledger.logs.unread().filter(|_| is_liveness)))
-            })
-    }
-
-    /// Why a property that compares nodes can't hold: the log files show only one.
-    fn uncompared(&self, checker: &Checker) -> Option<String> {
-        let compares_nodes = checker.feed == Feed::DeliveryOrder
-            || [
-                "agreement",
-                "uniform-agreement",
-                "causal-order",
-                "consensus-agreement",
-                "one-leader-per-term",
-                "one-leader-in-the-end",
-            ]
-            .contains(&checker.name);
-        let why = "it compares nodes, but the logs show only one (if nodes share a file, add --text 'node=PATTERN' with <node>)";
-        (compares_nodes && self.end.ledger.logs.summary.single_node).then(|| why.to_owned())
-    }
-
-    /// Why a property can't hold: the logs don't cover all that it is about.
-    fn uncovered(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
-        let (logs, feed) = (&self.end.ledger.logs, checker.feed);
-        let summary = &logs.summary;
-        if summary.hole.is_some() && feed.report().is_some() {
-            return summary.hole.clone();
-        }
-        if !feed.is_of_messages() || is_by_index {
-            return None;
-        }
-        if summary.of_files && summary.has_invention && !self.end.promises.contains_key("no-creation") {
-            let why = "it skips deliveries whose broadcast is in no log (if logs lack lines, add --cut; if not, check no-creation)";
-            return Some(why.to_owned());
-        }
-        if summary.ambiguous > 0 && !logs.gaps.is_empty() {
-            return logs.left_out();
-        }
-        if let Some(why) = summary.undecided.get(checker.name) {
-            return Some(why.clone());
-        }
-        if logs.lost.possible_repeats > 0 && feed.is_of_order() {
-            return Some(format!(
-                "deliveries after a restart are out of order ({}), unless they repeat lines that the kill cut off (if the \
-                 system never delivers a message again, require no-duplication too)",
-                logs.lost.possible_repeats
-            ));
-        }
-        let needs_broadcasts = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
-        gaps::unproven(summary.in_gaps, "broadcasts").filter(|_| needs_broadcasts)
-    }
-
-    /// Why a property that needs replicas to catch up has not held in time.
-    fn overdue(&self, checker: &Checker) -> Option<String> {
-        let (us, what) = match checker.name {
-            "recovers" => (self.limits.unread_us?, "reads still failed"),
-            "validity" | "agreement" | "uniform-agreement" | "reads-complete" | "reads-lose-nothing"
-            | "counter-sums" | "log-complete" | "watch-complete" => {
-                (self.limits.behind_us?, "a replica was still behind")
-            }
-            _ => return None,
-        };
-        Some(format!("{what} {} after the heal, but the machine was busy", seconds(us.saturating_mul(1_000))))
-    }
-
-    /// What the judge has dropped at a bound of its own, if this property needed it.
-    fn dropped(&self, checker: &Checker) -> Option<String> {
-        let (ledger, feed) = (self.end.ledger, checker.feed);
-        let why = match checker.name {
-            _ if self.limits.is_crowded => return Some(format!("temblor can check at most {MAX_NODES} nodes")),
-            _ if self.limits.has_overflowed && feed.is_of_messages() => {
-                "too many deliveries came before their broadcasts, so the rest was not checked"
-            }
-            _ if feed == Feed::SenderOrder && ledger.straggled => {
-                "a broadcast was recorded too long after its delivery to check the order there"
-            }
-            _ if feed == Feed::SenderOrder && ledger.has_too_many_lives() => {
-                "temblor can order the broadcasts of at most 255 incarnations of a node"
-            }
-            _ if feed == Feed::Elements && ledger.reads.elements.has_dropped => {
-                "reads returned more unknown elements than temblor can keep"
-            }
-            "recovers" if ledger.parts.has_dropped => "there are more keys, locks and logs than temblor can follow",
-            "majority-serves" if ledger.faults.has_dropped => "more faults were in force than temblor can follow",
-            _ => return feed.report().and_then(|report| ledger.logs.unread().or_else(|| ledger.logs.skipped(report))),
-        };
-        Some(why.to_owned())
+            && others.any(|other| outranks(other, feed) && self.has(other))
     }
 }

@@ -1,7 +1,9 @@
-//! The ends of nodes and daemons, and forbidden lines in their logs: which of them a fault excuses.
+//! Decides whether a fault excuses the exit of a node or of one of its daemons, or a forbidden line in its log. This is
+//! part of the `Judge`, the pass over a history; `report` hands the result to the checkers.
 //!
-//! A node may exit after SIGTERM, while it is no member, and while a daemon beside it is killed. It must not crash then. Only a
-//! fault of its disk excuses that too. If the system is `memory_safe`, an I/O error excuses no memory error.
+//! A node may exit after SIGTERM, while it is not a member, and when it has lost a daemon to a fault (`lacks_process`).
+//! It must not *crash* then, that is, die of a signal such as SIGABRT. Only a fault of its disk (an `impairment`)
+//! excuses that too. If the system claims to be `memory_safe`, a mere I/O error excuses no memory error.
 
 use serde_json::Value;
 
@@ -18,26 +20,35 @@ use crate::text::{quoted, shortened};
 const LINES: usize = 6;
 
 impl Judge {
-    /// Takes the value of a node's `exit`.
+    /// Handles a node's `exit` op.
     pub(super) fn exit(&mut self, node: Node, value: &Value, names: &Names) {
-        let (status, daemon) = (value["status"].as_str(), value["process"].as_str().map(shortened));
+        let status = value["status"].as_str();
+        let daemon = value["process"].as_str().map(shortened);
         let by_kill = self.ledger.faults.explains_exit(names.name(node), status.map(ProcessStatus::parse));
-        let (status, may_stop) = (status.unwrap_or("status unknown"), self.ledger.may_stop(node));
+        let status = status.unwrap_or("status unknown");
+        let may_stop = self.ledger.may_stop(node);
         let crash = self.crash(node, daemon.as_deref(), status);
         let crash = crash.or_else(|| self.memory_error(node, daemon.as_deref(), status, value));
+
+        // A node gives up if it exits again after a disk error that is over, and that the system claims to recover
+        // from. The exit itself is reported as excused, but the node is not faulty, so the property `recovers` judges
+        // it.
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
-        // It was restarted after an error that the system claims to recover from, so `recovers` judges it.
         let gives_up = !by_kill && may_stop && is_member && !state.is_excused() && !state.lacks_process;
         let cause = if by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
-        (state.gave_up, state.is_terminating) = (gives_up.then(|| (self.last, status.to_owned())), false);
-        self.ledger.exited(node, if gives_up { ExitCause::Itself } else { cause });
+        state.gave_up = gives_up.then(|| (self.last, status.to_owned()));
+        state.is_terminating = false;
+        self.ledger.record_exit(node, if gives_up { ExitCause::Itself } else { cause });
         self.ledger.faults.exited(names.name(node), self.position());
+
+        // If deliveries of the node still wait for their broadcasts to be read, the exit queues up behind them.
         if self.held.holds(node) {
             self.held.push(node, WaitingLine::Exit);
         } else {
-            self.ledger.left(node);
+            self.ledger.finish_life(node);
         }
+
         self.report(node, ReportContent::Exited(cause, status.to_owned(), daemon));
         if let Some(crash) = crash {
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, crash));
@@ -45,30 +56,43 @@ impl Judge {
         self.recount_majority(names);
     }
 
-    /// Takes the exit of a daemon that is restarted. Its policy does not excuse a crash that its log shows.
+    /// Handles the exit of a daemon that has a restart policy. That policy does not excuse a crash that its log shows.
     pub(super) fn process_exit(&mut self, node: Node, value: &Value) {
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
         let status = shortened(value["status"].as_str().unwrap_or("status unknown"));
-        if let Some(line) = value["crash"].as_str().filter(|_| !self.excuses_lines(node, &daemon)) {
+        if let Some(line) = value["crash"].as_str()
+            && !self.excuses_lines(node, &daemon)
+        {
             let what = format!("crashed ({daemon}: {status}): {}", quoted(line));
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
         } else if let Some(what) = self.memory_error(node, Some(&daemon), &status, value) {
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
         }
+
+        // The daemon starts anew, so its next crash is a different one.
         self.ledger.nodes.get_mut(node).crashed_life = None;
-        let (error, steps_down) = (value["error"].as_str().map(quoted), value["steps_down"] == true);
+        let error = value["error"].as_str().map(quoted);
+        let steps_down = value["steps_down"] == true;
         self.report(node, ReportContent::ProcessExited { daemon, status, error, steps_down });
     }
 
     /// The crash of a node that was allowed to exit, in words.
     fn crash(&mut self, node: Node, daemon: Option<&str>, status: &str) -> Option<String> {
-        let (crashed, members) = (crashed(daemon, status)?, &self.ledger.members);
+        let crashed = crashed(daemon, status)?;
+        let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
-        let when = match members.has(node) {
-            _ if state.impairment.is_some() => return None,
-            true => state.lacks_process.then_some("after another of its daemons was killed")?,
-            false if members.has_left(node) => "while it was leaving",
-            false => self.crashes_again(node).then_some("again while it was joining")?,
+        if state.impairment.is_some() || is_member && !state.lacks_process {
+            return None;
+        }
+
+        let when = if is_member {
+            "after another of its daemons was killed"
+        } else if self.ledger.members.has_left(node) {
+            "while it was leaving"
+        } else if self.crashes_again(node) {
+            "again while it was joining"
+        } else {
+            return None;
         };
         Some(format!("{crashed} {when}"))
     }
@@ -87,32 +111,40 @@ impl Judge {
     fn io_error_without_excuse(&self, node: Node) -> Option<&str> {
         let state = self.ledger.nodes.get(node);
         let is_memory_safe = self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.memory_safe);
-        let impairment =
-            state.impairment.as_ref().filter(|_| is_memory_safe && !state.disk_excuse.has_damaged_files())?;
-        Some(&impairment.fault)
+        if !is_memory_safe || state.disk_excuse.has_damaged_files() {
+            return None;
+        }
+        Some(&state.impairment.as_ref()?.fault)
     }
 
-    /// Counts a crash of a joining node, and returns whether it is a further one. Some systems abort to give up an attempt to join.
+    /// Counts a crash of a joining node, and returns whether it is a further one. The first is tolerated, because some
+    /// systems abort to give up an attempt to join.
     fn crashes_again(&mut self, node: Node) -> bool {
         let state = self.ledger.nodes.get_mut(node);
-        // One crash may show in several lines, and in the status too.
-        let is_new = state.crashed_life.replace(state.started) != Some(state.started);
-        state.crashes_in_join += u32::from(is_new);
-        is_new && state.crashes_in_join > 1
+        // One crash may show in several lines and in the status, so count at most one for each start.
+        if state.crashed_life == Some(state.started) {
+            return false;
+        }
+
+        state.crashed_life = Some(state.started);
+        state.crashes_in_join += 1;
+        state.crashes_in_join > 1
     }
 
-    /// Takes an op of the nemesis about a node, which may send SIGTERM, or say what became of the daemons.
+    /// Handles a shutdown, upgrade or downgrade. Its invocation sends SIGTERM, and its completion lists the exit
+    /// statuses.
     pub(super) fn termination(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {
         if f != "shutdown" && VersionChange::of(f, value).is_none() {
             return;
         }
         let state = self.ledger.nodes.get_mut(node);
         state.is_terminating = kind == Kind::Invoke;
+
         let is_impaired = state.impairment.is_some();
         for (daemon, status) in value["statuses"].as_object().into_iter().flatten() {
             let status = status.as_str().unwrap_or_default();
             let counts = !is_impaired || is_segmentation_fault(status) && self.io_error_without_excuse(node).is_some();
-            if let Some(crashed) = crashed(Some(&shortened(daemon)), status).filter(|_| counts) {
+            if counts && let Some(crashed) = crashed(Some(&shortened(daemon)), status) {
                 self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, format!("{crashed} after SIGTERM")));
             }
         }
@@ -122,11 +154,15 @@ impl Judge {
     pub(super) fn forbidden_line(&mut self, node: Node, value: &Value) -> Option<ReportContent> {
         let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(LINES).map(quoted);
         let lines = Vec::from_iter(lines);
-        let (daemon, members) = (shortened(value["process"].as_str().unwrap_or("a process")), &self.ledger.members);
-        if let Some(fault) = self.io_error_without_excuse(node).filter(|_| value["memory_error"] == true) {
+        let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
+        let members = &self.ledger.members;
+        if let Some(fault) = self.io_error_without_excuse(node)
+            && value["memory_error"] == true
+        {
             let what = format!("has a memory error in the log of {daemon} after {fault}: {}", lines.first()?);
             return Some(ReportContent::Logged(what, lines));
         }
+
         let is_joining = members.is_changing(node) && !members.has_left(node);
         if is_joining && value["crash"] == true && !self.is_disturbed(node, &daemon) {
             let what = format!("crashed ({daemon}) again while it was joining: {}", lines.first()?);
@@ -139,7 +175,8 @@ impl Judge {
         if !is_memory_error && self.excuses_lines(node, &daemon) {
             return None;
         }
-        // With `crash`, the description forbids the line too.
+
+        // `crash` marks a line that also matches one of the user's forbidden patterns.
         let is_only_memory_error = value["memory_error"] == true && value["crash"] != true;
         let what = if is_only_memory_error { "a memory error" } else { "a forbidden line" };
         Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines))

@@ -1,4 +1,9 @@
-//! Findings: the result of one reading. It has the verdict, except for earlier ops that the witnesses mention.
+//! Assembles the verdict once the `Judge` has read a history to its end.
+//!
+//! Each checker returns a *finding*, which is *weighed*: made unknown if the history lacks the evidence for it. A
+//! violation comes with a *proof*, which refers to earlier ops that were not kept in memory. A second reading of the
+//! history locates them, and so turns each proof into the *witness* that the user sees. [`Findings`] is the state
+//! between the two readings. The *ledger* holds the facts that the first one gathered.
 
 use std::collections::BTreeMap;
 
@@ -39,13 +44,15 @@ pub struct Findings {
     /// The property of the verdict that each proof belongs to.
     owners: Vec<usize>,
     faults: Vec<RecordedFault>,
+    /// How many nemesis ops had an effect, by class and name.
     effects: BTreeMap<(String, String), u64>,
+    /// The search for the ops that the proofs refer to.
     search: PointSearch,
     /// The members in the end.
     members: Members,
     /// The members as far as the second reading has got.
     members_so_far: Members,
-    /// The shape of the violation that the history's own checker found. Its proof is the first.
+    /// The kind of violation that the user's custom checker found. Its proof is the first.
     own_shape: Option<String>,
     outages: Option<Vec<Outage>>,
     down: DownNodes,
@@ -59,13 +66,14 @@ impl Findings {
         self.search.goes_on()
     }
 
-    /// Takes the next op of the second reading.
+    /// Matches the next op of the second reading against the ops that the proofs refer to.
     pub fn locate(&mut self, op: &Op, names: &Names) {
+        // Replay the membership changes, so that a name means the same member as in the first reading.
         let renamed = self.members_so_far.renamed();
         let names = renamed.as_deref().unwrap_or(names);
         self.search.take(&self.members_so_far.translated(op).into_owned().without_index(), &mut self.proofs, names);
         if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
-            self.members_so_far.take(op.kind, other, names);
+            self.members_so_far.record_op(op.kind, other, names);
         }
     }
 
@@ -75,7 +83,8 @@ impl Findings {
     }
 
     pub(crate) fn into_typed(mut self, names: &Names) -> TypedVerdict {
-        let (mut verdict, mut steps) = (self.verdict, Vec::new());
+        let mut verdict = self.verdict;
+        let mut steps = Vec::new();
         let names = self.members.with_successors(names);
         for (proof, owner) in self.proofs.into_iter().zip(self.owners) {
             let (mut witness, typed) = proof.into_witness(&self.faults, &self.members, &names);
@@ -97,20 +106,50 @@ impl Findings {
     }
 }
 
-/// The outcome with a mistake in the set-up, if the history shows one.
+/// Replaces the outcome by "nothing to judge" if the system never started or was set up wrongly. A violation stands.
 fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
-    let never_started = |why: &String| Conclusion::Nothing(Reason::NeverStarted { why: why.clone() });
-    let mistake = ledger.copies.mistake().or_else(|| ledger.executions.mistake.clone());
-    match (conclusion, mistake, &ledger.service.unstarted) {
-        (Conclusion::Violation, ..) => Conclusion::Violation,
-        (Conclusion::Nothing(_), _, Some(why)) => never_started(why),
-        (_, _, Some(why)) if !ledger.executions.spans.is_empty() => never_started(why),
-        (_, Some(why), _) => Conclusion::Nothing(Reason::WrongSetUp { why }),
-        (conclusion, ..) => conclusion,
+    if matches!(conclusion, Conclusion::Violation) {
+        return conclusion;
+    }
+
+    let has_run_tests = !ledger.executions.spans.is_empty();
+    if let Some(why) = &ledger.service.unstarted
+        && (has_run_tests || matches!(conclusion, Conclusion::Nothing(_)))
+    {
+        return Conclusion::Nothing(Reason::NeverStarted { why: why.clone() });
+    }
+    match ledger.copies.mistake().or_else(|| ledger.executions.mistake.clone()) {
+        Some(why) => Conclusion::Nothing(Reason::WrongSetUp { why }),
+        None => conclusion,
     }
 }
 
+/// The outcome of the run, given the verdicts on all properties and the `reasons` that make it inconclusive anyway.
+fn conclude_run(judge: &Judge, judged: &[Judged], mut reasons: Vec<Reason>, evidence: &Evidence<'_>) -> Conclusion {
+    // Recovery can only be expected if the system was given time to settle.
+    if evidence.end.settle_us.is_some() {
+        reasons.extend(judged.iter().find_map(unrecovered));
+    }
+    match conclude(judged, &judge.counts, reasons.clone(), judge.conducted, evidence) {
+        // The harness ended the run, on a busy host or at a limit of its own, so the lack of events proves nothing.
+        Conclusion::Nothing(_) if judge.starved => Conclusion::Inconclusive(reasons),
+        conclusion => with_set_up(conclusion, &judge.ledger),
+    }
+}
+
+/// Moves all proofs into one list. The second list has the index in `judged` that each came from.
+fn extract_proofs(judged: &mut [Judged]) -> (Vec<Proof>, Vec<usize>) {
+    let mut proofs = Vec::new();
+    let mut owners = Vec::new();
+    for (index, property) in judged.iter_mut().enumerate() {
+        proofs.append(&mut property.proofs);
+        owners.resize(proofs.len(), index);
+    }
+    (proofs, owners)
+}
+
 impl Judge {
+    /// Which variant of the order properties was checked.
     fn order_form(&self) -> OrderForm {
         let subscriptions = self.ledger.guarantees.as_ref().map(|guarantees| guarantees.messaging.subscriptions);
         match (self.fifo_gaps, subscriptions) {
@@ -151,41 +190,46 @@ impl Judge {
 
 /// Asks every checker for its finding, and weighs it.
 pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Findings {
-    let mut reasons = reasons(&judge, processes);
-    let (checkers, own) = (std::mem::take(&mut judge.checkers), judge.own.take());
-    let own_shape = own.as_ref().and_then(Own::shape);
-    let mut of_groups = judge.judge_groups(processes, names);
+    let reasons = reasons(&judge, processes);
+    let checkers = std::mem::take(&mut judge.checkers);
+    let custom_checker = judge.own.take();
+    let own_shape = custom_checker.as_ref().and_then(Own::shape);
+
+    // Some parts of the history are also judged by themselves: each group of messages (a topic or session), and the
+    // *first ending*, which is the run up to the return of the nodes that were left faulty.
+    let mut group_findings = judge.judge_groups(processes, names);
     let first_findings = judge.judge_first_ending(processes, names);
     let violated_before_return = first_findings.violated();
+
     let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
-        let (end, header) = (evidence.end, evidence.header);
-        let found = CHECKERS.iter().zip(checkers).map(|(checker, state)| of_groups.weighed(checker, state, evidence));
-        let of_own =
-            |own: Own| judged(&own.checker.property.clone(), PropertyKind::Safety, own.finish(end), header, end);
-        let mut judged: Vec<_> = own.map(of_own).into_iter().chain(found).collect();
-        first_findings.merge_into(&mut judged);
-        reasons.extend(judged.iter().find_map(unrecovered).filter(|_| end.settle_us.is_some()));
-        let conclusion = match conclude(&judged, &judge.counts, reasons.clone(), judge.conducted, evidence) {
-            Conclusion::Nothing(_) if judge.starved => Conclusion::Inconclusive(reasons),
-            conclusion => with_set_up(conclusion, &judge.ledger),
-        };
-        (judged, conclusion)
+        let mut all = Vec::new();
+        if let Some(custom) = custom_checker {
+            let name = custom.checker.property.clone();
+            all.push(judged(&name, PropertyKind::Safety, custom.finish(evidence.end), evidence.header, evidence.end));
+        }
+        for (checker, state) in CHECKERS.iter().zip(checkers) {
+            all.push(group_findings.weighed(checker, state, evidence));
+        }
+        first_findings.merge_into(&mut all);
+        let conclusion = conclude_run(&judge, &all, reasons, evidence);
+        (all, conclusion)
     });
     let (outcome, reasons) = conclusion.into_parts();
     let checker_error = judged.iter().find_map(Judged::checker_error);
-    // Without deliveries there is nothing to classify.
+
+    // Classify the system by the isolation levels that held, or else by the kinds of broadcast, if it delivered any.
     let classification = if judge.counts.deliveries == 0 { Vec::new() } else { classification(&judged) };
-    let proofs: Vec<Vec<Proof>> = judged.iter_mut().map(|j| std::mem::take(&mut j.proofs)).collect();
-    let owners = proofs.iter().enumerate().flat_map(|(at, of)| of.iter().map(move |_| at)).collect();
-    let proofs: Vec<Proof> = proofs.into_iter().flatten().collect();
-    let properties: Vec<_> = judged.into_iter().map(|j| j.verdict).collect();
-    // The deliveries below a transactional store matter less than its transactions.
+    let (proofs, owners) = extract_proofs(&mut judged);
+    let properties: Vec<_> = judged.into_iter().map(|property| property.verdict).collect();
     let levels = isolation::classification(&properties);
     let classification = if levels.is_empty() { classification } else { levels };
     let statistics = statistics(&judge.ledger, names);
-    // This changes which nodes are faulty, so it comes after all that depends on them.
+
+    // Find the violations that nodes which stayed down explain. This changes which nodes are faulty, so it comes after
+    // all that depends on them.
     let mut down = down_nodes(&mut judge, &properties, processes, names);
     down.properties.retain(|property| !violated_before_return.contains(property));
+
     let order_form = judge.order_form();
     let Judge { header, ledger, counts, held, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
@@ -193,7 +237,9 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let effects = ledger.faults.effects.ops.clone();
-    let (search, faults, members) = (PointSearch::of(&proofs, held.longest), ledger.faults.into_all(), ledger.members);
+    let search = PointSearch::of(&proofs, held.longest);
+    let faults = ledger.faults.into_all();
+    let members = ledger.members;
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
     Findings {
         verdict,
@@ -213,6 +259,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     }
 }
 
+/// Finishes one checker, and weighs its finding.
 pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
     weigh_finding(checker, finding_of(checker, state, evidence.end), evidence)
 }
@@ -226,6 +273,7 @@ pub(super) fn finding_of(checker: &Checker, state: Box<dyn Property>, end: &Endi
     }
 }
 
+/// Turns a finding into the verdict on its property. One that only another workload promises is not in force.
 pub(super) fn weigh_finding(checker: &Checker, finding: Finding, evidence: &Evidence<'_>) -> Judged {
     let finding = evidence.weigh(checker, finding);
     let mut judged = judged(checker.name, checker.kind, finding, evidence.header, evidence.end);
@@ -236,12 +284,13 @@ pub(super) fn weigh_finding(checker: &Checker, finding: Finding, evidence: &Evid
     judged
 }
 
-/// The members whose role serves.
+/// The members that get client requests.
 fn replicas(members: &Members, processes: &[Node]) -> Vec<Node> {
     processes.iter().copied().filter(|node| members.has(*node) && members.serves(*node)).collect()
 }
 
-/// A system that did not come back has not shown what the faults did to it. So its run is never clean, whatever was promised.
+/// Makes a run inconclusive if the system did not recover, even if it never promised to: it has not shown what the
+/// faults did to it.
 fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<Reason> {
     if verdict.property != recovers::NAME || verdict.standing == Standing::Promised {
         return None;
@@ -250,7 +299,7 @@ fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<Reason> {
     Some(Reason::Unresolved { why })
 }
 
-/// The last line that a history lacks, if somebody else recorded it and may not know.
+/// A hint to add the closing `drained` line, for a history that temblor did not record itself.
 fn missing_line(judge: &Judge) -> Option<String> {
     let is_own = judge.header.as_ref().is_some_and(|header| header.checksum.is_some());
     let line = format!(
@@ -276,6 +325,8 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     if !processes.is_empty() && replicas(&judge.ledger.members, processes).is_empty() {
         reasons.push(Reason::Unresolved { why: "no member that serves is left".to_owned() });
     }
+
+    // Each requested kind of fault must have had an effect, and so must at least one of the planned faults.
     let requested = judge.header.iter().flat_map(|header| &header.requested);
     let faults = &judge.ledger.faults.effects;
     let missed = Vec::from_iter(requested.filter(|name| !faults.has(name)));
@@ -287,7 +338,9 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
         let why = if why.is_empty() { "none began in time".to_owned() } else { why };
         reasons.push(Reason::NoFaultHadEffect { why });
     }
-    // An election serves no clients, and consensus on a single value refuses all proposals but one.
+
+    // Enough requests must have been answered, with two exceptions: an election serves no clients, and consensus on a
+    // single value refuses all proposals but one.
     let promises = |name: &str| judge.header.as_ref().is_some_and(|header| header.promises.contains_key(name));
     let refuses = promises("termination") || promises("eventual-leadership") && judge.counts.acknowledged == 0;
     if judge.conducted && !refuses {

@@ -260,7 +260,7 @@ impl Judge {
             (WaitingLine::Covered(covered), _) => self.uncover(node, *covered),
             (WaitingLine::Applied(_), _) => unreachable!("they have become deliveries"),
             (WaitingLine::Cut, _) => {}
-            (WaitingLine::Exit, _) => self.ledger.left(node),
+            (WaitingLine::Exit, _) => self.ledger.finish_life(node),
             (WaitingLine::Restart, _) => self.restart(node),
             (WaitingLine::Broadcast(id), _) => self.pass_broadcast(node, id),
             (WaitingLine::Delivery(_, at), Some(id)) => {

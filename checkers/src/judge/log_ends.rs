@@ -119,7 +119,7 @@ impl Judge {
                 }
                 self.ledger.logs.anonymous += 1;
             }
-            let id = self.ledger.messages.named(message, node);
+            let id = self.ledger.messages.find_or_insert(message, node);
             self.ledger.logs.record(node, at, EventKind::Deliver(id));
         }
         self.ledger.logs.summary.has_invention |= !invented.is_empty();

@@ -1,4 +1,10 @@
-//! The ops of the nemesis: faults, changes of members and versions, the heal and the end.
+//! Handles the nemesis's ops for the `Judge`, the pass over a history, by updating the *ledger* (the checkers' shared
+//! state). `self.last` is the current line.
+//!
+//! Besides faults and changes of members or versions, these ops carry the harness's notes and the phases of the run:
+//! `run` is the header, `heal` lifts the faults, and `drained` ends the time in which the system could settle.
+//! `self.follows` is set if the system must serve again after the heal, and `self.conducted` once a heal shows that
+//! temblor made the run. In an op's value, `of` is the id of the fault that caused it.
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -17,65 +23,23 @@ use crate::property::Close;
 use crate::text::{quoted, shortened};
 
 impl Judge {
-    /// Takes an op of the nemesis.
+    /// Handles an op of the nemesis.
     pub(super) fn nemesis(&mut self, op: &Op, other: &Other, names: &Names) {
-        match (other.f.as_str(), op.kind) {
-            ("run", _) if op.index == 0 => {
-                self.first_line(&other.value, names);
-                self.expect_return(op, &other.value, names);
-            }
-            (logs::STOP, Kind::Info) => return self.ledger.logs.stopped = Some(op.index),
-            (logs::SUMMARY, Kind::Info) => return self.logs_read(&other.value),
-            ("late", Kind::Info) if self.follows => {
-                let since_ns =
-                    op.time.saturating_sub(other.value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000));
-                return self.ledger.service.late.push((since_ns, op.time));
-            }
-            ("rewrite", Kind::Info) if self.follows => {
-                self.ledger.copies.restart_final_rounds();
-                return self.ledger.parts.rewrite = Some(self.last);
-            }
-            (RETURN, Kind::Info) if self.follows && self.conducted => {
-                self.take_return(&other.value, names);
-                return self.follow_fault(op.kind, other, names);
-            }
-            ("first-start", Kind::Info) if self.follows => {
-                return self.ledger.service.is_first_start = other.value["complete"] == false;
-            }
-            ("drained", Kind::Ok) => {
-                [self.limits.doubt, self.limits.unsettled] =
-                    ["doubt", "unsettled"].map(|key| other.value[key].as_str().map(str::to_owned));
-                self.guess = other.value["guess"].as_str().map(str::to_owned);
-                self.drained(Close::Drained, &other.value, names);
-            }
-            ("drained", Kind::Info) => {
-                let late_us = other.value.get("late_us").and_then(Value::as_u64).unwrap_or_default();
-                self.ledger.service.overloaded = other.value["overloaded"].as_str().and_then(|name| names.find(name));
-                self.drained(Close::Late { late_us }, &other.value, names);
-            }
-            ("heal", Kind::Ok | Kind::Info) => self.heal(&other.value, names),
-            ("interrupted", _) => self.interruption(&other.value),
-            ("restart", kind) if other.value.get("of").is_some() => self.restart_op(kind, &other.value, names),
-            ("impaired", Kind::Info) => return self.impairment(&other.value, names),
-            (FILES_INTACT, Kind::Info) => {
-                let Some(node) = node_in(&other.value["node"], names) else { return };
-                return self.recover(node, RecoveryStep::FilesIntact);
-            }
-            ("upgrade-command" | "quiet" | "late-reply" | "client-timeout" | "background", Kind::Info) => return,
-            (copies::END, Kind::Info) => return self.ledger.copies.take_end(self.last, &other.value),
-            (copies::ROUND, Kind::Info) => return self.ledger.copies.take_round(self.last, &other.value),
-            (CONTACT, Kind::Info) if other.value["test"].is_string() => {
-                return self.ledger.executions.contacts.take(&other.value, names);
-            }
-            ("part", _) => return self.part(other),
-            (_, Kind::Invoke) => self.ledger.service.disturbed(),
-            _ => {}
+        // A `part` is a piece of a client's reply that is too long for one line.
+        if other.f == "part" {
+            return self.part(other);
         }
+        if op.kind == Kind::Info && self.record_note(op, other, names) {
+            return;
+        }
+        self.advance_phase(op, other, names);
+
         if let Some(node) = node_in(&other.value["node"], names) {
             self.fault_of_node(node, op.kind, other);
+            // Check how the daemons ended, if the fault sent them SIGTERM.
             self.termination(node, op.kind, other);
         }
-        if let Some(transition) = self.ledger.members.take(op.kind, other, names) {
+        if let Some(transition) = self.ledger.members.record_op(op.kind, other, names) {
             if let (Transition::Joins(_), Some(name)) = (transition, other.value["node"].as_str()) {
                 self.ledger.faults.forget_kills(name);
             }
@@ -84,13 +48,83 @@ impl Judge {
         self.follow_fault(op.kind, other, names);
     }
 
+    /// Records an `info` op if it is a note of the harness. Returns whether it was, and so needs no further handling.
+    fn record_note(&mut self, op: &Op, other: &Other, names: &Names) -> bool {
+        let value = &other.value;
+        match other.f.as_str() {
+            // The programs whose logs are parsed got SIGTERM, or their logs have been read.
+            logs::STOP => self.ledger.logs.stopped = Some(op.index),
+            logs::SUMMARY => self.logs_read(value),
+            // The harness or a node had to wait for a processor.
+            "late" if self.follows => {
+                let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
+                self.ledger.service.late.push((op.time.saturating_sub(during_ns), op.time));
+            }
+            // The final writes begin, so the replicas have to be compared anew.
+            "rewrite" if self.follows => {
+                self.ledger.copies.restart_final_rounds();
+                self.ledger.parts.rewrite = Some(self.last);
+            }
+            // The nodes that the heal left out come back.
+            RETURN if self.follows && self.conducted => {
+                self.take_return(value, names);
+                self.follow_fault(op.kind, other, names);
+            }
+            "first-start" if self.follows => self.ledger.service.is_first_start = value["complete"] == false,
+            "impaired" => self.impairment(value, names),
+            FILES_INTACT => {
+                if let Some(node) = node_in(&value["node"], names) {
+                    self.recover(node, RecoveryStep::FilesIntact);
+                }
+            }
+            // The harness has compared the nodes' copies of the data.
+            copies::END => self.ledger.copies.take_end(self.last, value),
+            copies::ROUND => self.ledger.copies.take_round(self.last, value),
+            // When one of the system's own tests used which nodes.
+            CONTACT if value["test"].is_string() => self.ledger.executions.contacts.take(value, names),
+            "upgrade-command" | "quiet" | "late-reply" | "client-timeout" | "background" => {}
+            _ => return false,
+        }
+        true
+    }
+
+    /// Handles the ops that begin or end a phase of the run, or a restart.
+    fn advance_phase(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
+        match (f.as_str(), op.kind) {
+            ("run", _) if op.index == 0 => {
+                self.first_line(value, names);
+                self.expect_return(op, value, names);
+            }
+            ("drained", Kind::Ok) => {
+                // The importer of another tool's history notes here why that may prove less than it seems to.
+                self.limits.doubt = value["doubt"].as_str().map(str::to_owned);
+                self.limits.unsettled = value["unsettled"].as_str().map(str::to_owned);
+                self.guess = value["guess"].as_str().map(str::to_owned);
+                self.drained(Close::Drained, value, names);
+            }
+            // The harness was late, so missing events prove nothing.
+            ("drained", Kind::Info) => {
+                let late_us = value["late_us"].as_u64().unwrap_or_default();
+                self.ledger.service.overloaded = value["overloaded"].as_str().and_then(|name| names.find(name));
+                self.drained(Close::Late { late_us }, value, names);
+            }
+            ("heal", Kind::Ok | Kind::Info) => self.heal(value, names),
+            ("interrupted", _) => self.interruption(value),
+            ("restart", kind) if value.get("of").is_some() => self.restart_op(kind, value, names),
+            // Any other invocation ends the fault-free beginning of the run.
+            (_, Kind::Invoke) => self.ledger.service.disturbed(),
+            _ => {}
+        }
+    }
+
     /// Passes an op to the ledger of faults, and begins to measure the recovery from a fault that it lifts.
     fn follow_fault(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) {
-        for change in self.ledger.faults.take(kind, &FaultOp::read(f, value), value, self.position(), names) {
+        for change in self.ledger.faults.record_op(kind, &FaultOp::read(f, value), value, self.position(), names) {
             let FaultChange::Ended(fault, by) = change else { continue };
             self.ledger.nodes.end_fault(fault.id);
 
-            // There is no recovery from a fault without an effect, and a killed node recovers from its kill.
+            // Time the recovery after a resume, or after a fault that had an effect. That from a kill counts from the
+            // kill.
             if by == EndedBy::Resume || by == EndedBy::Completion && fault.effect == Effect::Observed {
                 self.ledger.recovery.over(&fault.f, self.last.time);
             }
@@ -102,6 +136,7 @@ impl Judge {
         Position { line: self.last, messages: self.ledger.messages.len() }
     }
 
+    /// Records the end of the run, with the harness's last observations of each node.
     pub(super) fn drained(&mut self, close: Close, value: &Value, names: &Names) {
         for (name, error) in value["errors"].as_object().into_iter().flatten() {
             if let Some((node, error)) = names.find(name).filter(|node| node.at() < MAX_NODES).zip(error.as_str()) {
@@ -111,28 +146,33 @@ impl Judge {
         let unready = value["unready"].as_object().into_iter().flatten();
         let unready = unready.filter_map(|(name, reason)| Some((names.find(name)?, quoted(reason.as_str()?))));
         self.ledger.service.failed_checks = unready.collect();
-        let silent = value["maybe_silent"].as_array().into_iter().flatten();
-        self.ledger.service.maybe_silent = silent.filter_map(|name| node_in(name, names)).collect();
+        self.ledger.service.maybe_silent = nodes_in(&value["maybe_silent"], names).collect();
         self.ledger.service.unanswered_final = value["unanswered"].as_str().map(str::to_owned);
-        [self.limits.behind_us, self.limits.unread_us] = ["behind_us", "unread_us"].map(|key| value[key].as_u64());
+
+        // How long replicas lagged beyond the time to settle, and which events the nodes were able to report.
+        self.limits.behind_us = value["behind_us"].as_u64();
+        self.limits.unread_us = value["unread_us"].as_u64();
         self.limits.offered = Vec::deserialize(&value["offered"]).unwrap_or_default();
-        for node in value["senders_only"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names)) {
+        for node in nodes_in(&value["senders_only"], names) {
             self.ledger.nodes.get_mut(node).only_sends = true;
         }
         // An assertion that must never be reached has no op while all is well.
         self.ledger.reported.assertions |= value["declared_assertions"].as_u64() > Some(0);
         self.ledger.executions.unread_assertions = value["unread_assertions"].as_u64().unwrap_or(0);
+
+        // No more broadcasts will come, so pass on the deliveries that were held back for theirs.
         self.close = Some(close);
         self.release_all(None);
     }
 
     fn logs_read(&mut self, value: &Value) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
-            (self.ledger.logs.summary, self.ledger.logs.has_summary) = (summary, true);
+            self.ledger.logs.summary = summary;
+            self.ledger.logs.has_summary = true;
         }
     }
 
-    /// Takes the beginning or the end of a restart that a fault makes.
+    /// Handles the beginning or the end of a restart that a fault makes.
     fn restart_op(&mut self, kind: Kind, value: &Value, names: &Names) {
         let Some(node) = node_in(&value["node"], names) else { return };
         match kind {
@@ -147,6 +187,7 @@ impl Judge {
         }
     }
 
+    /// Marks a node as not ready. If it had not become ready since its previous start, that incarnation is noted.
     fn begin_restart(&mut self, node: Node) {
         let service = &mut self.ledger.service;
         if service.unready.insert(node, self.last).is_some() || service.is_first_start {
@@ -156,17 +197,23 @@ impl Judge {
     }
 
     fn heal(&mut self, value: &Value, names: &Names) {
-        self.ledger.logs.named_at_heal = Some(self.ledger.messages.len());
-        (self.conducted, self.quotes_errors) = (true, self.follows);
+        self.conducted = true;
+        self.quotes_errors = self.follows;
         if let Some(count) = value["planned_faults"].as_u64() {
             self.ledger.service.planned_faults = count;
         }
-        let left = value["faulty"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names));
-        left.for_each(|node| self.ledger.nodes.get_mut(node).unhealed = true);
+        for node in nodes_in(&value["faulty"], names) {
+            self.ledger.nodes.get_mut(node).unhealed = true;
+        }
+
+        // Mark this line in each record that distinguishes the events after the heal.
+        self.ledger.logs.named_at_heal = Some(self.ledger.messages.len());
         self.ledger.applied.heal = Some(self.last.index);
         self.ledger.reads.healed(self.last.index);
         self.ledger.requests.heal(self.last.index);
         self.ledger.service.heal(self.last);
+
+        // Don't expect the final reads that the harness won't send, or requests that the system does not offer.
         if value["unasked"] == true {
             self.ledger.service.unread.clear();
         }
@@ -174,6 +221,7 @@ impl Judge {
         self.ledger.service.unsupported = unsupported.map(str::to_owned).collect();
     }
 
+    /// Records that the run ended early. It counts as `starved` if the harness or a busy host is to blame.
     fn interruption(&mut self, value: &Value) {
         let reason = value["reason"].as_str().unwrap_or("unknown reason");
         self.interrupted = Some(reason.to_owned());
@@ -190,30 +238,37 @@ impl Judge {
         }
     }
 
-    /// A fault of a disk excuses a node until it has recovered. The fault of one process only excuses this life.
+    /// Records that a fault gives a node a reason to stop: a disk fault until the node has recovered, and the fault of
+    /// one daemon until the node's next start.
     fn impairment(&mut self, value: &Value, names: &Names) {
         let Some(node) = node_in(&value["node"], names) else { return };
-        let (ledger, id) = (&mut self.ledger, value["of"].as_u64());
+        let ledger = &mut self.ledger;
+        let id = value["of"].as_u64();
         let state = ledger.nodes.get_mut(node);
         if id.is_some_and(|id| ledger.faults.is_of_process(id)) {
             state.lacks_process = true;
             return;
         }
+
         let fault = id.and_then(|id| Some((id, ledger.faults.name(id)?)));
         // An unknown fault may have done anything to the files.
         let (id, name) = fault.unwrap_or_default();
         state.disk_excuse.begin(id, name);
 
-        let is_claimed = |f: &str| ledger.guarantees.iter().flat_map(|of| &of.recovers_from).any(|name| name == f);
+        // A fault that the system claims to recover from excuses the node only until it restarts after the fault.
+        let is_claimed =
+            |f: &str| ledger.guarantees.iter().flat_map(|guarantees| &guarantees.recovers_from).any(|name| name == f);
         match fault.filter(|(_, f)| is_claimed(f)) {
             Some((id, _)) => state.passing_errors.push(id),
             None => state.is_damaged = true,
         }
+
         let fault = fault.map_or("a fault of its disk".to_owned(), |(id, f)| format!("{} #{id}", shortened(f)));
         state.impairment = Some(Impairment { at: self.last, fault });
         self.quotes_errors = self.follows;
     }
 
+    /// Records the kill of a single daemon, or the version that a node will run after its next start.
     fn fault_of_node(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {
         let change = VersionChange::of(f, value);
         match (f.as_str(), kind) {
@@ -230,6 +285,7 @@ impl Judge {
         }
     }
 
+    /// Updates what a node owes when it leaves or joins the cluster.
     fn transition(&mut self, transition: Transition) {
         let ledger = &mut self.ledger;
         match transition {
@@ -246,14 +302,24 @@ impl Judge {
                 ledger.logs.inherit(ledger.members.first(node), node);
             }
             Transition::Joined(node) => {
-                let (named, state) = (ledger.messages.len(), ledger.nodes.get_mut(node));
-                state.owes_from = state.owes_from.map(|_| named);
-                // It is ready, so whatever happened on the way is no excuse.
-                (state.crashes, state.unhealed) = (0, false);
+                // A node that is spared old messages has to deliver those from now on.
+                let state = ledger.nodes.get_mut(node);
+                if let Some(first_owed) = &mut state.owes_from {
+                    *first_owed = ledger.messages.len();
+                }
+
+                // The node is ready, so whatever happened on the way is no excuse.
+                state.crashes = 0;
+                state.unhealed = false;
                 ledger.service.unready.remove(&node);
             }
         }
     }
+}
+
+/// The supported nodes in a list of names.
+fn nodes_in(list: &Value, names: &Names) -> impl Iterator<Item = Node> {
+    list.as_array().into_iter().flatten().filter_map(|name| node_in(name, names))
 }
 
 /// The node with this name, if the judge supports it.

@@ -1,9 +1,18 @@
-//! From findings to a verdict: which promises were in force, and the outcome of the run.
+//! Turns the checkers' findings into a verdict on each property, and these into the outcome of the run.
 //!
-//! A violation of a promise in force always wins. Without one, a run in which nothing happened has nothing to judge. A run
-//! is inconclusive if a promise is undecided or lacks its events (`evidence.rs`),
-//! the history is cut short, or a requested fault had no effect. If nothing could
-//! have broken what clients were promised, there is nothing to judge either. Otherwise the run is clean.
+//! A *finding* has a tally of violations, each with a proof and perhaps the sender of its message. It also says how
+//! often the property was *exercised* (could have been violated). The *judgement* is valid, invalid or unknown. The
+//! *standing* says whether that counts: the system has to promise the property, and the promise has to be in force (see
+//! `standing`). A property's *feed* is the kind of events that it needs.
+//!
+//! The first of these rules that applies gives the outcome:
+//! 1. A promise in force was violated: violation.
+//! 2. Nothing happened: nothing to judge.
+//! 3. A promise is undecided, the history is cut short, or a requested fault had no effect: inconclusive.
+//! 4. No promise to clients was exercised: nothing to judge.
+//! 5. Otherwise the run is clean.
+
+mod standing;
 
 use super::evidence::Evidence;
 use crate::copies;
@@ -11,7 +20,7 @@ use crate::header::{Condition, Header};
 use crate::ledger::Ledger;
 use crate::op::Node;
 use crate::proof::Proof;
-use crate::properties::{majority, test_commands};
+use crate::properties::test_commands;
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::reason::Reason;
 use crate::spread::{Spread, spread};
@@ -19,6 +28,7 @@ use crate::table::{Feed, PropertyKind, find};
 use crate::tally::KEPT;
 use crate::unknown::{Unknown, UnknownKind};
 use crate::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing};
+use standing::{outside_the_model, standing};
 
 /// One property, judged.
 pub struct Judged {
@@ -28,7 +38,7 @@ pub struct Judged {
     pub proofs: Vec<Proof>,
     /// What the history shows, promised or not.
     pub overall: Judgement,
-    /// The same, for messages whose senders never crashed.
+    /// What the history shows for the messages whose senders never crashed.
     pub of_living_senders: Judgement,
     /// Whether missing deliveries had to be excused.
     pub has_excused_loss: bool,
@@ -71,25 +81,31 @@ impl Conclusion {
 /// Judges one property by the finding of its checker.
 pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&Header>, end: &Ending<'_>) -> Judged {
     let promised = end.promises.get(name).copied();
-    let lived = |sender: Option<Node>| sender.is_none_or(|node| end.ledger.nodes.get(node).crashes == 0);
+    let never_crashed = |sender: Option<Node>| sender.is_none_or(|node| end.ledger.nodes.get(node).crashes == 0);
     let overall = judgement(&finding, |_| true);
-    let of_living_senders = judgement(&finding, lived);
+    let of_living_senders = judgement(&finding, never_crashed);
     let mut standing = standing(name, kind, promised, header, end);
-    let by_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
-    let lost_by_crashes = (of_living_senders, overall) == (Judgement::Valid, Judgement::Invalid);
-    let counts = |sender| !by_sender || lost_by_crashes || lived(sender);
+
+    // If the promise only covers senders that never crash, only their violations count. If all violations are of
+    // crashed senders, they are shown after all, but the promise is not in force.
+    let needs_living_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
+    let only_crashed_senders = of_living_senders == Judgement::Valid && overall == Judgement::Invalid;
+    let counts = |sender| !needs_living_sender || only_crashed_senders || never_crashed(sender);
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
     let Finding { tally, doubt, unknown, exercised, remark } = finding;
     let kept = tally.into_causes(counts);
-    if by_sender && lost_by_crashes {
+    if needs_living_sender && only_crashed_senders {
         standing = Standing::NotInForce(sender_crashed(&kept, end));
     }
-    // A silent node or stream is lost liveness, whatever property reports it.
+
+    // A silent node or stuck stream violates liveness, so it is excused if the faults exceeded the system's model.
     let is_silence = !kept.is_empty() && kept.iter().all(|(_, proof)| matches!(proof.shape, "silent" | "stuck"));
     if kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }
+
+    // Choose the explanation that the verdict shows.
     let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
@@ -100,6 +116,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
         Some(Remark::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
         _ => {}
     }
+
     let verdict = PropertyVerdict {
         property: name.to_owned(),
         promised,
@@ -116,47 +133,62 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     if promised == Some(Condition::AsStatistic) { as_statistic(judged, header, end) } else { judged }
 }
 
-/// Judges a promise that holds only with a certain probability.
+/// Judges gossip, which reaches all nodes only with a probability: do more messages miss a node than its fanout
+/// explains?
 fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -> Judged {
     let spread = match header.and_then(|header| header.fanout) {
         Some(fanout) => spread(end, fanout),
         None => Spread::Unknown("the history does not record the fanout".to_owned()),
     };
+
     judged.unknown = UnknownKind::Other;
     let verdict = &mut judged.verdict;
-    (verdict.judgement, verdict.violations, verdict.reason) = match &spread {
-        Spread::Plausible(0, _) => (Judgement::Valid, 0, None),
-        Spread::Plausible(missed, messages) => {
-            let reason = format!("{missed} of {messages} messages missed a node, which chance explains");
-            (Judgement::Valid, 0, Some(reason))
-        }
-        Spread::Implausible(missed, _) => (Judgement::Invalid, *missed, None),
-        Spread::Unknown(reason) | Spread::Disturbed(reason) => (Judgement::Unknown, 0, Some(reason.clone())),
-    };
-    let in_force = verdict.standing == Standing::Promised;
+    verdict.violations = 0;
+    verdict.reason = None;
+
+    // Single missed deliveries are violations only if there are too many of them.
+    if !matches!(spread, Spread::Implausible(..)) {
+        judged.proofs.clear();
+    }
     match spread {
-        Spread::Plausible(_, messages) => {
+        Spread::Plausible(missed, messages) => {
+            verdict.judgement = Judgement::Valid;
             verdict.exercised = messages;
-            judged.proofs.clear();
+            if missed > 0 {
+                verdict.reason = Some(format!("{missed} of {messages} messages missed a node, which chance explains"));
+            }
         }
-        Spread::Implausible(_, sentence) => {
-            let fact = "no more deliveries will come".to_owned();
-            let (nodes, messages) = (Vec::new(), Vec::new());
-            let points = vec![end.last_point(fact)];
-            let proof = Proof { sentence, points, nodes, messages, shape: "statistic", consequence_of: None };
+        Spread::Implausible(missed, sentence) => {
+            verdict.judgement = Judgement::Invalid;
+            verdict.violations = missed;
+            let points = vec![end.last_point("no more deliveries will come".to_owned())];
+            let proof = Proof {
+                sentence,
+                points,
+                nodes: Vec::new(),
+                messages: Vec::new(),
+                shape: "statistic",
+                consequence_of: None,
+            };
             judged.proofs.insert(0, proof);
             judged.proofs.truncate(KEPT);
         }
-        Spread::Disturbed(reason) if in_force => {
+        // Faults left too few undisturbed messages for a statistic.
+        Spread::Disturbed(reason) if verdict.standing == Standing::Promised => {
+            verdict.judgement = Judgement::Unknown;
+            verdict.reason = Some(reason.clone());
             verdict.standing = Standing::NotInForce(reason);
-            judged.proofs.clear();
         }
-        _ => judged.proofs.clear(),
+        Spread::Disturbed(reason) | Spread::Unknown(reason) => {
+            verdict.judgement = Judgement::Unknown;
+            verdict.reason = Some(reason);
+        }
     }
     judged
 }
 
-/// The outcome of the run. One that temblor has conducted has to test something.
+/// Decides the outcome of the run. `reasons` already make it inconclusive. A run that temblor itself has `conducted`,
+/// unlike an imported history, has to exercise something.
 pub(super) fn conclude(
     judged: &[Judged],
     counts: &Counts,
@@ -164,78 +196,105 @@ pub(super) fn conclude(
     conducted: bool,
     evidence: &Evidence<'_>,
 ) -> Conclusion {
-    let properties = || judged.iter().map(|judged| &judged.verdict);
-    let counted = || properties().filter(|p| p.standing == Standing::Promised);
-    if counted().any(|p| p.judgement == Judgement::Invalid) {
+    let ledger = evidence.end.ledger;
+    if in_force(judged).any(|verdict| verdict.judgement == Judgement::Invalid) {
         return Conclusion::Violation;
     }
-    // A system that promises nothing about messages, such as a leader election, may have none.
-    let speaks_of_messages = counted().any(|p| p.property == "no-creation");
-    let feeds = || counted().filter_map(|p| feed(&p.property));
-    let elected = feeds().any(|feed| feed.is_of_elections() && evidence.has(feed))
-        || properties().any(|p| p.exercised > 0 && feed(&p.property) == Some(Feed::Leaders));
-    // Without clients, the missing text says more than the missing requests.
-    let ledger = evidence.end.ledger;
-    let lacks_lines = counts.invoked == 0
-        && ledger.logs.are_declared()
-        && ledger.service.unstarted.is_none()
-        && feeds().all(|feed| !feed.is_of_objects())
-        && feeds().any(|feed| feed.report().is_some() && !evidence.has(feed));
-    let has_started = ledger.service.unstarted.is_none();
-    // These two judge load that the history has no requests of.
-    let has_tests = counted().any(|p| {
-        [test_commands::NAME, copies::PROPERTY].contains(&&*p.property)
-            && (p.exercised > 0 || has_started && p.judgement == Judgement::Unknown)
-    });
-    if counts.acknowledged == 0
-        && counts.deliveries == 0
-        && (speaks_of_messages || !elected || !has_started)
-        && !has_tests
-        && !lacks_lines
-    {
-        let why = match ledger.copies.are_all_answers_empty() {
-            true => "the `replicas` command printed nothing on any node, so there were no copies to compare",
-            false => "no request was acknowledged and nothing was delivered",
+
+    if has_nothing_happened(judged, counts, evidence) {
+        let why = if ledger.copies.are_all_answers_empty() {
+            "the `replicas` command printed nothing on any node, so there were no copies to compare"
+        } else {
+            "no request was acknowledged and nothing was delivered"
         };
         return Conclusion::Nothing(Reason::NothingHappened { why: why.to_owned() });
     }
+
     for Judged { verdict, unknown, .. } in judged {
         if verdict.standing == Standing::Promised && verdict.judgement == Judgement::Unknown {
             reasons.push(reason(verdict, *unknown, counts, ledger));
         }
     }
-    // Of messages, what was delivered shows that something happened.
-    match untested(counted()).filter(|_| conducted && counts.deliveries == 0) {
-        _ if !reasons.is_empty() => Conclusion::Inconclusive(reasons),
-        Some(names) => {
-            Conclusion::Nothing(Reason::NothingHappened { why: format!("nothing happened that could break {names}") })
-        }
-        None => Conclusion::Clean,
+    if !reasons.is_empty() {
+        return Conclusion::Inconclusive(reasons);
     }
+
+    // For properties of messages, any delivery shows that something was tested.
+    if conducted
+        && counts.deliveries == 0
+        && let Some(names) = untested(in_force(judged))
+    {
+        return Conclusion::Nothing(Reason::NothingHappened {
+            why: format!("nothing happened that could break {names}"),
+        });
+    }
+    Conclusion::Clean
 }
 
-/// What an unknown property means for the run. Lost replies and deliveries are only harmless if a fault can explain them.
+/// The verdicts on the promises in force.
+fn in_force(judged: &[Judged]) -> impl Iterator<Item = &PropertyVerdict> {
+    judged.iter().map(|judged| &judged.verdict).filter(|verdict| verdict.standing == Standing::Promised)
+}
+
+/// Whether the run shows no activity at all that its promises are about.
+fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<'_>) -> bool {
+    if counts.acknowledged > 0 || counts.deliveries > 0 {
+        return false;
+    }
+    let ledger = evidence.end.ledger;
+    let has_started = ledger.service.unstarted.is_none();
+    let feeds = Vec::from_iter(in_force(judged).filter_map(|verdict| feed(&verdict.property)));
+
+    // An election is enough for a system that promises nothing about messages.
+    let promises_messages = in_force(judged).any(|verdict| verdict.property == "no-creation");
+    let has_election = feeds.iter().any(|feed| feed.is_of_elections() && evidence.has(*feed))
+        || judged
+            .iter()
+            .any(|Judged { verdict, .. }| verdict.exercised > 0 && feed(&verdict.property) == Some(Feed::Leaders));
+    if has_started && has_election && !promises_messages {
+        return false;
+    }
+
+    // The system's own tests and the comparison of replicas judge load whose requests are not in the history.
+    let has_tests = in_force(judged).any(|verdict| {
+        [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property)
+            && (verdict.exercised > 0 || has_started && verdict.judgement == Judgement::Unknown)
+    });
+
+    // Without clients, a log pattern that never matched is the better explanation, and makes the run inconclusive.
+    let lacks_log_lines = counts.invoked == 0
+        && ledger.logs.are_declared()
+        && has_started
+        && feeds.iter().all(|feed| !feed.is_of_objects())
+        && feeds.iter().any(|feed| feed.report().is_some() && !evidence.has(*feed));
+    !has_tests && !lacks_log_lines
+}
+
+/// What an unknown property means for the run. Lost replies and deliveries are only harmless if a fault can explain
+/// them.
 fn reason(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
     let property = verdict.property.clone();
     let why = verdict.reason.clone().unwrap_or_default();
-    let has_faults = !counts.bites.is_empty();
+    let has_effective_faults = !counts.bites.is_empty();
     // A crash may fall between storing a snapshot and reporting the deliveries in it.
     let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
     match kind {
         UnknownKind::FaultsMissedTests => Reason::FaultsMissedTests { why },
         UnknownKind::UnreportedSnapshot if may_lack_reports => Reason::HiddenByFaults { property, why },
-        UnknownKind::LostReplies if has_faults => Reason::HiddenByFaults { property, why },
+        UnknownKind::LostReplies if has_effective_faults => Reason::HiddenByFaults { property, why },
         UnknownKind::NoRequests => Reason::NoEvents { property, why },
-        UnknownKind::NoDeliveries if has_faults => Reason::NoEvents { property, why },
+        UnknownKind::NoDeliveries if has_effective_faults => Reason::NoEvents { property, why },
         _ => Reason::Unknown { property, why },
     }
 }
 
-/// The promises to clients, if nothing could have broken any of them. That nodes survive and agree on a leader is not enough.
+/// The promises to clients, if nothing could have broken any of them. That nodes survive and agree on a leader is not
+/// enough.
 fn untested<'a>(counted: impl Iterator<Item = &'a PropertyVerdict>) -> Option<String> {
-    let to_clients = |p: &&PropertyVerdict| is_of_clients(&p.property);
-    let (tested, idle): (Vec<_>, Vec<_>) = counted.filter(to_clients).partition(|p| p.exercised > 0);
-    (tested.is_empty() && !idle.is_empty()).then(|| listed(idle.iter().map(|p| p.property.clone()).collect()))
+    let to_clients = |verdict: &&PropertyVerdict| is_of_clients(&verdict.property);
+    let (tested, idle): (Vec<_>, Vec<_>) = counted.filter(to_clients).partition(|verdict| verdict.exercised > 0);
+    (tested.is_empty() && !idle.is_empty())
+        .then(|| listed(idle.iter().map(|verdict| verdict.property.clone()).collect()))
 }
 
 /// Whether a property is about what clients get.
@@ -247,6 +306,8 @@ fn feed(name: &str) -> Option<Feed> {
     find(name).map(|checker| checker.feed)
 }
 
+/// Judges a finding by the violations whose sender `counts`. Its `doubt` makes a violation unknown, and its `unknown`
+/// does so for the lack of one.
 fn judgement(finding: &Finding, counts: impl Fn(Option<Node>) -> bool) -> Judgement {
     match (finding.tally.count(counts), &finding.doubt, &finding.unknown) {
         (0, _, None) => Judgement::Valid,
@@ -269,82 +330,4 @@ fn sender_crashed(kept: &[(Option<Node>, Proof)], end: &Ending<'_>) -> String {
     let sender = end.name(sender.expect("a message of nobody is in force"));
     let messages: Vec<_> = proof.messages.iter().map(|number| format!("m{number}")).collect();
     format!("{sender}, the sender of {}, crashed", listed(messages))
-}
-
-/// Whether a promise was in force for the whole run.
-fn standing(
-    name: &str,
-    kind: PropertyKind,
-    promised: Option<Condition>,
-    header: Option<&Header>,
-    end: &Ending<'_>,
-) -> Standing {
-    let Some(condition) = promised else { return Standing::NotPromised };
-    let broken = condition_broken(condition, end);
-    let outside = || {
-        let header = header.filter(|_| kind == PropertyKind::Liveness)?;
-        let why = outside_the_model(header, end)?;
-        (!majority::was_violated_by(name, within_model_until(header, end), end)).then_some(why)
-    };
-    match broken.or_else(outside) {
-        Some(why) => Standing::NotInForce(why),
-        None => Standing::Promised,
-    }
-}
-
-fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
-    let crashed = |node: &&Node| end.ledger.nodes.get(**node).crashes > 0;
-    match condition {
-        Condition::Always | Condition::WhileSenderLives | Condition::AsStatistic => None,
-        Condition::WhileLeaderLives => {
-            let (leaders, what) = leaders(end);
-            let leader = leaders.iter().find(|node| end.ledger.faulty(**node))?;
-            let fate = if end.ledger.members.has_left(*leader) { "left" } else { "crashed" };
-            Some(format!("{}, {what}, {fate}", end.name(*leader)))
-        }
-        Condition::WhileNobodyCrashes => {
-            let crashed: Vec<_> = end.processes.iter().filter(crashed).map(|n| end.name(*n).to_owned()).collect();
-            (!crashed.is_empty()).then(|| format!("{} crashed", listed(crashed)))
-        }
-        Condition::WhileMajorityLives => {
-            let role = end.censuses.iter().find(|role| !role.has_majority())?;
-            Some(format!("only {} of {} {} are correct", role.size - role.faulty.len(), role.size, role.nodes()))
-        }
-    }
-}
-
-/// The leaders at the end, and how to call them. If no node ever claimed to lead, the first node is the leader.
-fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
-    match &end.ledger.led {
-        Some((term, leaders)) => (leaders.clone(), format!("the leader of term {term}")),
-        None => (end.founders().take(1).collect(), "the leader".to_owned()),
-    }
-}
-
-/// A line up to which the run was certainly within the model: no fault beyond it had begun, and none had hit a faulty node.
-fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
-    let faults = &end.ledger.faults;
-    let beyond = header.beyond.iter().filter(|name| faults.effects.has(name));
-    let beyond = beyond.map(|name| faults.first_lines.get(name).copied().unwrap_or(0));
-
-    let has_faulty = end.processes.iter().any(|node| end.ledger.faulty(*node));
-    let of_faulty =
-        faults.all().filter(|fault| fault.node.map_or(has_faulty && fault.has_killed, |node| end.ledger.faulty(node)));
-    beyond.chain(of_faulty.map(|fault| fault.began.index)).min().unwrap_or(0)
-}
-
-fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
-    let names = |nodes: &[Node]| listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
-    if let Some(role) = end.censuses.iter().find(|role| role.is_exceeded()) {
-        let fate = if role.faulty.iter().all(|node| end.ledger.members.has(*node)) { "crashed" } else { "dropped out" };
-        let (who, allowed) = (names(&role.faulty), role.allowed.unwrap_or_default());
-        return Some(format!("outside the model: {who} {fate}, but at most {allowed} {} may", role.nodes()));
-    }
-    let has_stopped = |node: &Node| end.ledger.nodes.get(*node).impairment.is_some();
-    if let Some(role) = end.censuses.iter().find(|role| role.faulty.iter().any(has_stopped) && !role.has_majority()) {
-        let who = names(&role.faulty);
-        return Some(format!("outside the model: without {who}, no majority is left after the faults of disks"));
-    }
-    let bitten = header.beyond.iter().find(|class| end.ledger.faults.effects.has(class))?;
-    Some(format!("outside the model: {bitten}"))
 }

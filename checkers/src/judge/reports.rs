@@ -1,4 +1,8 @@
-//! Reports other than broadcasts and deliveries: exits, terms, logs and misbehaviour.
+//! Dispatches the ops of nodes other than broadcasts and deliveries: exits, terms, log entries and misbehaviour.
+//!
+//! This is part of the `Judge`, the single pass over a history; `self.last` is its current line. Some ops only update
+//! the *ledger*, the state that checkers share. The others become a [`NodeReport`], which every checker receives. If
+//! the user has *declared* patterns to parse events from programs' output, further ops mark where that is incomplete.
 
 use serde_json::Value;
 
@@ -15,11 +19,11 @@ use crate::op::{Names, Node, Other};
 use crate::property::{Misbehaviour, NodeReport, ReportContent};
 
 impl Judge {
-    /// Takes a report that is kept as JSON.
+    /// Handles a node's op that the parser has left as JSON.
     pub(super) fn other(&mut self, node: Node, other: &Other, names: &Names) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str);
-        let misbehaved = |misdeed: Misbehaviour, what: String| Some(ReportContent::Misbehaved(misdeed, what));
         let what = match other.f.as_str() {
+            // The op names an index of a replicated log. Such ops are collected, and compared at the end.
             f if applied::has_index(f, &other.value) => return self.applied(node, other),
             applied::START => return self.program_started(node),
             "process-start" => return self.process_started(node, &other.value),
@@ -28,6 +32,7 @@ impl Judge {
             "forbidden-line" => self.forbidden_line(node, &other.value),
             copies::COPY => return self.ledger.copies.take_copy(names.name(node), self.last, &other.value),
             "assertion" => Some(ReportContent::Asserted(other.value.clone())),
+            // Lines are missing here, so the node's applied entries may resume anywhere, as after a restart.
             logs::GAP if self.ledger.logs.are_declared() => {
                 self.ledger.logs.gaps.add(node, self.last.index, other.value["anywhere"] == true);
                 return self.ledger.applied.restart(node, self.last);
@@ -35,6 +40,9 @@ impl Judge {
             logs::CUT | logs::AMBIGUOUS | logs::NEW_SEQUENCE if self.ledger.logs.are_declared() => {
                 return self.log_mark(node, other);
             }
+
+            // A snapshot stands for earlier deliveries. It is ignored if messages are checked by topic or session, or
+            // no longer at all.
             "installed" if self.expects_groups() => None,
             "installed" if self.ledger.members.serves(node) && !self.limits.has_overflowed => {
                 let hash = text("hash").and_then(|digits| u64::from_str_radix(digits, 16).ok());
@@ -48,23 +56,15 @@ impl Judge {
                 None
             }
             "nonsense" => Some(ReportContent::Nonsense(text("line").unwrap_or_default().to_owned())),
+            // A fault has given the node a reason to stop.
             "silent" if self.ledger.may_stop(node) => None,
-            "silent" => {
-                let reason = text("reason").unwrap_or("unknown reason");
-                misbehaved(Misbehaviour::Silent, format!("did not reply: {reason}"))
+            f => {
+                misbehaviour(f, &other.value).or_else(|| consensus_report(f, &other.value, names, &self.ledger.members))
             }
-            "breach" => misbehaved(
-                Misbehaviour::Breach,
-                text("reason").unwrap_or("broke the contract of a virtual clock").to_owned(),
-            ),
-            "flood" => misbehaved(Misbehaviour::Flood, "wrote more output than temblor accepts".to_owned()),
-            f => replicated(f, &other.value, names, &self.ledger.members),
         };
+
         if let Some(what) = what {
-            let is_of_election = ["leader", "follows", "vote", "term", "steps-down"].contains(&other.f.as_str());
-            let group = other.value.get("group").filter(|_| is_of_election);
-            let group = group.map(|group| group.as_str().map_or_else(|| group.to_string(), str::to_owned));
-            self.pass_report(&NodeReport { node, at: self.last, what, group });
+            self.notify_checkers(&NodeReport { node, at: self.last, what, group: election_group(other) });
         }
     }
 
@@ -73,20 +73,24 @@ impl Judge {
     }
 
     pub(super) fn report_at(&mut self, node: Node, at: Moment, what: ReportContent) {
-        self.pass_report(&NodeReport { node, at, what, group: None });
+        self.notify_checkers(&NodeReport { node, at, what, group: None });
     }
 
-    fn pass_report(&mut self, report: &NodeReport) {
+    fn notify_checkers(&mut self, report: &NodeReport) {
         for checker in &mut self.checkers {
             checker.reported(&self.ledger, report);
         }
-        self.ledger.reported.take(&report.what);
+        self.ledger.reported.record(&report.what);
+
+        // After a failure without an excuse, the node has to restart and serve again to count as recovered.
         if let ReportContent::Exited(ExitCause::Itself, ..)
         | ReportContent::Logged(..)
         | ReportContent::Misbehaved(..) = report.what
         {
             self.ledger.nodes.get_mut(report.node).comeback = Comeback::NotRestarted;
         }
+
+        // Remember the last line that says whether the node leads, since a later gap in its output may hide a change.
         if self.ledger.logs.are_declared()
             && let ReportContent::Leads(_)
             | ReportContent::Claims { .. }
@@ -95,19 +99,26 @@ impl Judge {
         {
             self.ledger.logs.gaps.note_role(report.node, report.at.index);
         }
-        // A leader may name itself as the one that it follows.
-        let follows_itself = matches!(report.what, ReportContent::Follows(_, leader) if leader == self.ledger.members.first(report.node));
+
+        // Track terms and logs, unless there are several groups. A leader that names itself as leader is no follower.
+        let follows_itself = match report.what {
+            ReportContent::Follows(_, leader) => leader == self.ledger.members.first(report.node),
+            _ => false,
+        };
         if report.group.is_none() && !follows_itself {
             self.ledger.replicas.take(report.node, &report.what);
         }
     }
 
+    /// Records the start of one daemon of a node.
     fn process_started(&mut self, node: Node, value: &Value) {
-        // Of several daemons, another one may have got the error of the disk.
+        // Only the restart of a node's sole daemon counts as recovery from a disk error. Of several, another one may
+        // have got the error.
         if value["only"] == true {
             self.recover(node, RecoveryStep::Started);
         }
 
+        // As with a restart of the whole node, unsent broadcasts may be lost, and entries may be applied again.
         self.ledger.nodes.get_mut(node).comeback.restart();
         self.ledger.daemon_restarts(node);
         if !self.ledger.logs.has_deliveries {
@@ -115,8 +126,11 @@ impl Judge {
         }
     }
 
+    /// Records a mark in a program's output: a *cut* (unflushed lines may be lost), the first delivery that was left
+    /// out as ambiguous, or the start of a new sequence of broadcasts.
     fn log_mark(&mut self, node: Node, Other { f, value }: &Other) {
-        let (log, line) = (self.ledger.logs.get_mut(node), self.last.index);
+        let log = self.ledger.logs.get_mut(node);
+        let line = self.last.index;
         match f.as_str() {
             logs::CUT if value["final"] == true => log.is_unflushed = true,
             logs::CUT => self.cut_log(node, value),
@@ -126,23 +140,50 @@ impl Judge {
     }
 }
 
-/// A report about a replica's term or log; `None` if it is something else.
-fn replicated(f: &str, value: &Value, names: &Names, members: &Members) -> Option<ReportContent> {
-    let number = |key: &str| value.get(key).and_then(Value::as_u64);
-    let node = |key: &str| Some(members.first(names.find(value.get(key)?.as_str()?)?));
-    let entry = || {
-        let hash = u64::from_str_radix(value.get("hash")?.as_str()?, 16).ok()?;
-        Some(Entry { index: number("index").filter(|index| *index > 0)?, term: number("term")?, hash })
+/// The consensus group that an op about an election names, in a system that has several.
+fn election_group(Other { f, value }: &Other) -> Option<String> {
+    if !["leader", "follows", "vote", "term", "steps-down"].contains(&f.as_str()) {
+        return None;
+    }
+    let group = value.get("group")?;
+    Some(group.as_str().map_or_else(|| group.to_string(), str::to_owned))
+}
+
+/// Parses the harness's observation that a node broke the protocol; `None` for any other op.
+fn misbehaviour(f: &str, value: &Value) -> Option<ReportContent> {
+    let reason_or = |default| value["reason"].as_str().unwrap_or(default);
+    let (kind, what) = match f {
+        "silent" => (Misbehaviour::Silent, format!("did not reply: {}", reason_or("unknown reason"))),
+        "breach" => (Misbehaviour::Breach, reason_or("broke the contract of a virtual clock").to_owned()),
+        "flood" => (Misbehaviour::Flood, "wrote more output than temblor accepts".to_owned()),
+        _ => return None,
     };
+    Some(ReportContent::Misbehaved(kind, what))
+}
+
+/// Parses an entry of a replicated log, whose indexes count from 1.
+fn log_entry(value: &Value) -> Option<Entry> {
+    let hash = u64::from_str_radix(value["hash"].as_str()?, 16).ok()?;
+    let index = value["index"].as_u64().filter(|index| *index > 0)?;
+    Some(Entry { index, term: value["term"].as_u64()?, hash })
+}
+
+/// A report about a replica's term or log; `None` if it is something else.
+fn consensus_report(f: &str, value: &Value, names: &Names, members: &Members) -> Option<ReportContent> {
+    let number = |key: &str| value.get(key).and_then(Value::as_u64);
+
+    // Peers know a node only by its name, so a name always maps to the first member that had it.
+    let node = |key: &str| Some(members.first(names.find(value.get(key)?.as_str()?)?));
+
     Some(match f {
         "leader" => ReportContent::Claims { term: number("term") },
         "steps-down" => ReportContent::StepsDown(number("term")),
         "follows" => ReportContent::Follows(number("term")?, node("leader")?),
         "term" => ReportContent::Term(number("term")?),
         "vote" => ReportContent::Voted(number("term")?, node("for")?),
-        "append" => ReportContent::Appended(entry()?),
+        "append" => ReportContent::Appended(log_entry(value)?),
         "truncate" => ReportContent::Truncated(number("from")?),
-        "snapshot" => ReportContent::Snapshot(entry()?),
+        "snapshot" => ReportContent::Snapshot(log_entry(value)?),
         "commit" => ReportContent::Committed(number("index")?),
         _ => return None,
     })

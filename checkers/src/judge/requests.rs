@@ -50,7 +50,7 @@ impl Judge {
         }
         let (node, faults) = (node_of(&other.value, names), self.ledger.faults.all().next());
         if node.at() < MAX_NODES {
-            self.ledger.executions.take((client, node), (op.kind, self.last), &other.value, faults.is_some());
+            self.ledger.executions.record(client, node, op.kind, self.last, &other.value, faults.is_some());
         }
         node.at() < MAX_NODES
     }

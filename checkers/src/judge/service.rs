@@ -1,4 +1,9 @@
-//! Follows each request of a system that has to come back: for its keys, its outages and its healthy majority.
+//! Follows each client request of a system that must serve again after the *heal*, when the run lifts its faults.
+//!
+//! This is part of the `Judge`, the pass over a history. It pairs each invocation (an `Attempt`) with its completion,
+//! and feeds three records of the *ledger*, the checkers' shared state: `parts` (whether each key, lock or log is
+//! served again), `outages` (when no node answered) and `majorities` (when a healthy majority did not). An *answer* is
+//! a success, or a refusal because of the data, such as a failed compare-and-set.
 
 use serde_json::Value;
 
@@ -12,59 +17,80 @@ use crate::ledger::transactions::micro_ops::MicroOps;
 use crate::op::{Kind, Names, Node, Op, Process};
 
 impl Judge {
-    /// Takes the value of the first line.
+    /// Reads what a real system guarantees, and its log patterns, from the history's header.
     pub(super) fn first_line(&mut self, value: &Value, names: &Names) {
         self.ledger.guarantees = Guarantees::read(value).ok().flatten();
         if let Some(guarantees) = &self.ledger.guarantees {
             self.ledger.logs.declare(&guarantees.logs, names);
+
+            // With sessions or rules for redelivery, messages are checked group by group at the end.
             if !guarantees.messaging.is_default() {
                 self.expect_groups();
             }
         }
     }
 
-    /// Takes the error of the op that comes next, if a witness may quote it.
+    /// Stores the error text of the next op, if the verdict may quote it. `error` is lazy, since it parses the line
+    /// again.
     #[inline]
     pub(crate) fn take_error(&mut self, op: &Op, error: impl FnOnce() -> Option<String>) {
         let (Process::Client(client), Kind::Fail | Kind::Info) = (op.process, op.kind) else { return };
         if self.quotes_errors || self.follows && self.ledger.service.lacks_error(client) {
             self.error = error();
+
+            // If faulty nodes return later, a second judge checks the history up to that point, and needs it too.
             if let Some(earlier) = self.first_ending.judge() {
                 earlier.error.clone_from(&self.error);
             }
         }
     }
 
-    /// Takes a client's op, and what its reply was worth if it is one.
+    /// Records a client's op. `reply` classifies it, if it is a completion.
     pub(super) fn follow(&mut self, op: &Op, client: u32, reply: Option<Reply>, names: &Names) {
-        let (at, bound_ns, error) = (self.last, self.ledger.serves_within_ns(), self.error.take());
-        let ledger = &mut self.ledger;
+        let error = self.error.take();
         if op.kind == Kind::Invoke {
-            let is_own = ledger.service.has_own_requests;
-            let Some(attempt) = Attempt::of(at, &op.event, names, is_own) else { return };
-            let lacks_node =
-                || !ledger.service.unready.is_empty() || ledger.nodes.iter().any(|(_, of)| of.down.is_some());
-            ledger.outages.sent(&attempt, lacks_node);
-            ledger.majorities.sent(&attempt);
-            ledger.attempts.insert(client, attempt);
-            return;
+            self.follow_invocation(op, client, names);
+        } else {
+            self.follow_completion(op, client, reply, error);
         }
+    }
+
+    fn follow_invocation(&mut self, op: &Op, client: u32, names: &Names) {
+        let ledger = &mut self.ledger;
+        let is_user_defined = ledger.service.has_own_requests;
+        let Some(attempt) = Attempt::of(self.last, &op.event, names, is_user_defined) else { return };
+
+        let is_any_node_away =
+            || !ledger.service.unready.is_empty() || ledger.nodes.iter().any(|(_, state)| state.down.is_some());
+        ledger.outages.sent(&attempt, is_any_node_away);
+        ledger.majorities.sent(&attempt);
+        ledger.attempts.insert(client, attempt);
+    }
+
+    fn follow_completion(&mut self, op: &Op, client: u32, reply: Option<Reply>, error: Option<String>) {
+        let at = self.last;
+        let ledger = &mut self.ledger;
         let Some(attempt) = ledger.attempts.remove(&client) else { return };
         let is_ok = op.kind == Kind::Ok;
         let is_answer = reply.map_or(is_ok, |reply| reply.is_answer);
         let is_success = reply.map_or(is_ok, |reply| reply.is_success);
-        if let Some(reply) = reply.filter(|_| ledger.service.healed.is_none()) {
+
+        // Refusals before the heal explain a run that tested too little.
+        if let Some(reply) = reply
+            && ledger.service.healed.is_none()
+        {
             ledger.service.refusals.record(reply, attempt.node, error.as_deref());
         }
 
-        let error = error.filter(|_| self.quotes_errors);
-        if let Some(error) = error.as_ref().filter(|_| !is_answer && attempt.node.at() < MAX_NODES) {
-            ledger.nodes.get_mut(attempt.node).take_error(error);
-        }
+        let error = if self.quotes_errors { error } else { None };
         if attempt.node.at() < MAX_NODES {
-            let step = if is_ok { RecoveryStep::RequestSucceeded } else { RecoveryStep::RequestFailed };
             let state = ledger.nodes.get_mut(attempt.node);
-            state.recover(step);
+            if !is_answer && let Some(error) = &error {
+                state.record_error(error);
+            }
+
+            // A success may complete the node's recovery from a disk fault, and a write its comeback from a crash.
+            state.recover(if is_ok { RecoveryStep::RequestSucceeded } else { RecoveryStep::RequestFailed });
             if is_ok && state.comeback == Comeback::Restarted && reply.is_some_and(|reply| reply.is_write) {
                 state.comeback = Comeback::Served(at.time);
             }
@@ -73,8 +99,8 @@ impl Judge {
         let completion = Completion { attempt, at, kind: op.kind, is_answer, is_success, error };
         ledger.parts.take(&completion, ledger.service.healed);
         ledger.outages.take(&completion, ledger.service.healed);
-        if let Some(bound_ns) = bound_ns {
-            ledger.majorities.take(&completion, &ledger.attempts, bound_ns);
+        if let Some(bound_ns) = ledger.serves_within_ns() {
+            ledger.majorities.completed(&completion, &ledger.attempts, bound_ns);
         }
     }
 

@@ -33,7 +33,7 @@ impl Judge {
 
     fn micro_ops(&mut self, op: &Op, client: u32, node: Node, ops: Option<&MicroOps>) {
         let request = self.track(op, Sent { client, node, f: TXN, only_reads: ops.is_some_and(MicroOps::only_read) });
-        self.ledger.transactions.take(&request, ops);
+        self.ledger.transactions.record(&request, ops);
         if let Some(ops) = ops.filter(|_| self.follows && op.kind == Kind::Invoke) {
             self.follow_transaction(client, node, ops);
         }

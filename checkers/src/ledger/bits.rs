@@ -1,4 +1,4 @@
-//! A set of small numbers, one bit each, that grows as needed.
+//! A growable bit set. Checkers use it for sets of messages or nodes, and compare those 64 members at a time.
 
 /// A set of small numbers, one bit each.
 #[derive(Clone, Debug, Default)]
@@ -8,11 +8,13 @@ pub struct Bits {
 
 impl Bits {
     /// Inserts a number. Returns whether it was absent.
-    pub fn insert(&mut self, at: usize) -> bool {
-        let (word, bit) = (at / 64, 1 << (at % 64));
+    pub fn insert(&mut self, number: usize) -> bool {
+        let word = number / 64;
+        let bit = 1 << (number % 64);
         if word >= self.words.len() {
             self.words.resize(word + 1, 0);
         }
+
         let absent = self.words[word] & bit == 0;
         self.words[word] |= bit;
         absent
@@ -23,8 +25,8 @@ impl Bits {
     }
 
     /// Whether the set contains a number.
-    pub fn contains(&self, at: usize) -> bool {
-        self.word(at / 64) >> (at % 64) & 1 == 1
+    pub fn contains(&self, number: usize) -> bool {
+        self.word(number / 64) >> (number % 64) & 1 == 1
     }
 
     /// The numbers from 64 * `word` on, as bits; 0 beyond the end.
@@ -50,8 +52,10 @@ pub fn ones(mut word: u64) -> impl Iterator<Item = usize> {
         if word == 0 {
             return None;
         }
-        let at = word.trailing_zeros() as usize;
+        let number = word.trailing_zeros() as usize;
+
+        // Clear the lowest one.
         word &= word - 1;
-        Some(at)
+        Some(number)
     })
 }

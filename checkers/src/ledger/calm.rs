@@ -1,9 +1,10 @@
-//! Calm: which messages spread while no fault could have stopped them.
+//! Selects the broadcast messages that spread while no fault could have lost them. A message is *named* when the
+//! history first mentions it, and messages are indexed in that order.
 //!
-//! Statistics about how messages spread hold only for messages that met no crash and no link fault. Choosing them by how they
-//! fared would skew the statistics, so we choose by time alone: a message counts if no such fault was in force when the file
-//! first named it, nor within [`HORIZON_NS`] after that. A paused node loses nothing, but its messages may wait longer than the
-//! horizon, so a pause counts as part of the fault that follows it.
+//! Statistics about how messages spread hold only for messages that met no crash and no link fault. Choosing them by
+//! how they fared would skew the statistics, so we choose by time alone: a message counts if no such fault was in force
+//! when the file first named it, nor within [`HORIZON_NS`] after that. A paused node loses nothing, but its messages
+//! may wait longer than the horizon, so a pause counts as part of the fault that follows it.
 //!
 //! The times of messages are approximate: we keep at most [`MARKS_MAX`] time marks. A message between two marks counts
 //! if it would count at any time between them.
@@ -22,27 +23,34 @@ const OPEN_MAX: usize = 1_024;
 /// Whether a fault can lose a message for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harm {
-    /// It can.
+    /// The fault can lose messages.
     Loses,
-    /// It only makes messages late.
+    /// The fault only makes messages late.
     Delays,
 }
 
 /// Faults that disturbed the spread of messages, and when messages were first named.
 pub struct Calm {
-    /// A time, and how many messages had been named before it.
-    marks: Vec<(u64, usize)>,
+    marks: Vec<Mark>,
+    /// The least distance between two new marks.
     step_ns: u64,
     /// The next mark is due at this time.
     due_ns: u64,
-    troubles: Vec<Trouble>,
-    /// The place among `troubles` of each fault in force, by its id.
+    disturbances: Vec<Disturbance>,
+    /// The place among `disturbances` of each fault in force, by its id.
     open: BTreeMap<u64, usize>,
 }
 
-/// A disturbance.
+/// A time, and how many messages had been named before it.
+#[derive(Clone, Copy)]
+struct Mark {
+    time_ns: u64,
+    named: usize,
+}
+
+/// The period of one fault or crash.
 #[derive(Clone, Copy, Debug)]
-struct Trouble {
+struct Disturbance {
     harm: Harm,
     from_ns: u64,
     /// `u64::MAX` while it lasts.
@@ -51,8 +59,13 @@ struct Trouble {
 
 impl Default for Calm {
     fn default() -> Self {
-        let (marks, troubles, open) = (vec![(0, 0)], Vec::new(), BTreeMap::new());
-        Calm { marks, step_ns: STEP_NS, due_ns: STEP_NS, troubles, open }
+        Calm {
+            marks: vec![Mark { time_ns: 0, named: 0 }],
+            step_ns: STEP_NS,
+            due_ns: STEP_NS,
+            disturbances: Vec::new(),
+            open: BTreeMap::new(),
+        }
     }
 }
 
@@ -67,44 +80,55 @@ impl Calm {
 
     /// A disturbance begins: a fault with this id, or one that is never lifted.
     pub fn begins(&mut self, id: Option<u64>, harm: Harm, time_ns: u64) {
-        if let Some(id) = id.filter(|_| self.open.len() < OPEN_MAX) {
-            self.open.insert(id, self.troubles.len());
+        if let Some(id) = id
+            && self.open.len() < OPEN_MAX
+        {
+            self.open.insert(id, self.disturbances.len());
         }
-        self.troubles.push(Trouble { harm, from_ns: time_ns, to_ns: u64::MAX });
+        self.disturbances.push(Disturbance { harm, from_ns: time_ns, to_ns: u64::MAX });
     }
 
     /// A fault is lifted.
     pub fn ends(&mut self, id: u64, time_ns: u64) {
         if let Some(at) = self.open.remove(&id) {
-            self.troubles[at].to_ns = time_ns;
+            self.disturbances[at].to_ns = time_ns;
         }
     }
 
-    /// A fault was never in force.
+    /// Neutralizes a fault that turns out never to have been applied.
     pub fn cancelled(&mut self, id: u64) {
         if let Some(at) = self.open.remove(&id) {
-            self.troubles[at].to_ns = self.troubles[at].from_ns;
-            self.troubles[at].harm = Harm::Delays;
+            self.disturbances[at].to_ns = self.disturbances[at].from_ns;
+            self.disturbances[at].harm = Harm::Delays;
         }
     }
 
     /// Whether no fault could have lost a message.
     pub fn is_unbroken(&self) -> bool {
-        self.troubles.iter().all(|trouble| trouble.harm == Harm::Delays)
+        self.disturbances.iter().all(|disturbance| disturbance.harm == Harm::Delays)
     }
 
     /// The messages that count among the first `named`, as ranges of positions in the order of the file.
     pub fn stretches(&self, named: usize) -> Vec<std::ops::Range<usize>> {
-        let zones = self.zones();
-        let ends = self.marks.iter().skip(1).copied().chain([(u64::MAX, named)]);
-        let spans = self.marks.iter().zip(ends).map(|(from, to)| (from.0..=to.0, from.1..to.1.min(named)));
-        let met = |from_ns: u64, to_ns: u64| zones.iter().any(|zone| from_ns <= zone.1 && to_ns >= zone.0);
-        spans.filter(|(times, _)| !met(*times.start(), *times.end())).map(|(_, places)| places).collect()
+        let excluded = self.excluded_periods();
+        let ends = self.marks.iter().skip(1).copied().chain([Mark { time_ns: u64::MAX, named }]);
+
+        let mut stretches = Vec::new();
+        for (start, end) in self.marks.iter().zip(ends) {
+            let is_disturbed =
+                excluded.iter().any(|&(from_ns, to_ns)| start.time_ns <= to_ns && end.time_ns >= from_ns);
+            if !is_disturbed {
+                stretches.push(start.named..end.named.min(named));
+            }
+        }
+        stretches
     }
 
     #[cold]
     fn mark(&mut self, time_ns: u64, named: usize) {
-        self.marks.push((time_ns, named));
+        self.marks.push(Mark { time_ns, named });
+
+        // Halve the resolution, to bound the memory.
         if self.marks.len() == MARKS_MAX {
             let mut nth = 0;
             self.marks.retain(|_| {
@@ -116,17 +140,21 @@ impl Calm {
         self.due_ns = time_ns.saturating_add(self.step_ns);
     }
 
-    /// The periods in which messages do not count: runs of closely following faults, up to the last one that can lose messages.
-    fn zones(&self) -> Vec<(u64, u64)> {
-        let mut troubles = self.troubles.clone();
-        troubles.sort_by_key(|trouble| trouble.from_ns);
+    /// The periods in which messages do not count: runs of closely following faults, up to the last one that can lose
+    /// messages.
+    fn excluded_periods(&self) -> Vec<(u64, u64)> {
+        let mut disturbances = self.disturbances.clone();
+        disturbances.sort_by_key(|disturbance| disturbance.from_ns);
+
         let mut zones: Vec<Zone> = Vec::new();
-        for trouble in troubles {
+        for disturbance in disturbances {
             match zones.last_mut() {
-                Some(zone) if trouble.from_ns <= zone.to_ns.saturating_add(HORIZON_NS) => zone.take(trouble),
-                _ => zones.push(Zone::of(trouble)),
+                Some(zone) if disturbance.from_ns <= zone.to_ns.saturating_add(HORIZON_NS) => zone.extend(disturbance),
+                _ => zones.push(Zone::new(disturbance)),
             }
         }
+
+        // A message named up to one horizon earlier may still be travelling. A zone of mere delays excludes nothing.
         zones.iter().filter_map(|zone| Some((zone.from_ns.saturating_sub(HORIZON_NS), zone.lost_to_ns?))).collect()
     }
 }
@@ -140,16 +168,16 @@ struct Zone {
 }
 
 impl Zone {
-    fn of(trouble: Trouble) -> Zone {
-        let mut zone = Zone { from_ns: trouble.from_ns, to_ns: trouble.to_ns, lost_to_ns: None };
-        zone.take(trouble);
+    fn new(disturbance: Disturbance) -> Zone {
+        let mut zone = Zone { from_ns: disturbance.from_ns, to_ns: disturbance.to_ns, lost_to_ns: None };
+        zone.extend(disturbance);
         zone
     }
 
-    fn take(&mut self, trouble: Trouble) {
-        self.to_ns = self.to_ns.max(trouble.to_ns);
-        if trouble.harm == Harm::Loses {
-            self.lost_to_ns = self.lost_to_ns.max(Some(trouble.to_ns));
+    fn extend(&mut self, disturbance: Disturbance) {
+        self.to_ns = self.to_ns.max(disturbance.to_ns);
+        if disturbance.harm == Harm::Loses {
+            self.lost_to_ns = self.lost_to_ns.max(Some(disturbance.to_ns));
         }
     }
 }

@@ -1,23 +1,24 @@
-//! A node's delivery log in crash mode `recover`: the message that it reported at each position, over all its lives.
+//! The sequence of messages that one node has delivered, across its restarts, in the crash-recovery model.
 //!
-//! **Why is the delivery log judged, and not deliveries?** Exactly-once reports are impossible over a pipe: a restarted node
-//! can't know which of its reports were read, so it reports some positions again. Only the log counts: each position keeps its
-//! message for good, and no position is skipped.
+//! The node reports each delivery with its *position* in that sequence. Exactly-once reports are impossible over a
+//! pipe: a restarted node can't know which of its reports were read, so it repeats some. The checker therefore judges
+//! this log rather than the reports. Each position must keep its message for good, and none may be skipped, unless the
+//! node installs a snapshot that covers it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use crate::op::Message;
 
-/// The positions of one node, from 1.
+/// The deliveries of one node, by position. Positions count from 1.
 #[derive(Debug, Default)]
 pub struct DeliveryLog {
-    /// Runs of reported positions, by the first position of each. They never overlap.
+    /// The messages at consecutive positions, by the first position of each such run. Runs never overlap.
     runs: BTreeMap<u64, Vec<Message>>,
     /// The highest position that was reported or is covered by a snapshot.
     last: u64,
     /// Ranges of positions that only a snapshot covered when it was installed, in rising order.
-    covered: Vec<(u64, u64)>,
+    snapshot_ranges: Vec<RangeInclusive<u64>>,
     /// Messages that were reported at a position that already held another. Such a report is not a delivery.
     conflicting: BTreeSet<Message>,
 }
@@ -25,15 +26,15 @@ pub struct DeliveryLog {
 /// How a reported position fits the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PositionFit {
-    /// It is the next one.
+    /// The position is the next one, or fills a gap for which `Skipped` was already returned.
     Next,
-    /// It was reported before, with the same message.
+    /// The position was reported before, with the same message.
     Again,
-    /// It was reported before, with this other message.
+    /// The position was reported before, with this other message.
     Other(Message),
-    /// It was never reported, but a snapshot of an earlier life covers it.
+    /// The position was never reported, but an earlier snapshot covers it.
     Covered,
-    /// It skips this position, which was next.
+    /// The report leaves a gap, which begins at this position.
     Skipped(u64),
 }
 
@@ -43,25 +44,30 @@ impl DeliveryLog {
         self.last.saturating_add(1)
     }
 
-    /// Takes the report of a position.
+    /// Records that the node reported `message` at `position`, and returns how that fits its earlier reports.
     pub fn report(&mut self, position: u64, message: Message) -> PositionFit {
         let next = self.next();
-        let there = if position < next { self.at(position) } else { None };
-        match there {
-            Some(there) if there == message => return PositionFit::Again,
-            Some(there) => {
-                self.note_conflict(message);
-                return PositionFit::Other(there);
+
+        // The first report of a position stands.
+        if position < next
+            && let Some(earlier) = self.at(position)
+        {
+            if earlier == message {
+                return PositionFit::Again;
             }
-            None => self.put(position, message),
+            self.note_conflict(message);
+            return PositionFit::Other(earlier);
         }
+
+        self.insert(position, message);
         self.last = self.last.max(position);
-        let is_covered = |(first, last): &(u64, u64)| (*first..=*last).contains(&position);
-        match position {
-            _ if position > next => PositionFit::Skipped(next),
-            _ if position < next && self.covered.iter().any(is_covered) => PositionFit::Covered,
-            // It is the next one, or follows a gap that was already reported.
-            _ => PositionFit::Next,
+
+        if position > next {
+            PositionFit::Skipped(next)
+        } else if position < next && self.snapshot_ranges.iter().any(|range| range.contains(&position)) {
+            PositionFit::Covered
+        } else {
+            PositionFit::Next
         }
     }
 
@@ -75,10 +81,10 @@ impl DeliveryLog {
         self.conflicting.contains(&message)
     }
 
-    /// A snapshot covers the positions up to `through`. Their messages are not known.
+    /// Records a snapshot that covers the positions up to `through`. Their messages are not known.
     pub fn install(&mut self, through: u64) {
         if through > self.last {
-            self.covered.push((self.next(), through));
+            self.snapshot_ranges.push(self.next()..=through);
             self.last = through;
         }
     }
@@ -96,10 +102,12 @@ impl DeliveryLog {
     }
 
     /// Records the message at a position that had no report yet.
-    fn put(&mut self, position: u64, message: Message) {
+    fn insert(&mut self, position: u64, message: Message) {
         match self.runs.range_mut(..=position).next_back() {
             Some((first, messages)) if first + messages.len() as u64 == position => messages.push(message),
-            _ => drop(self.runs.insert(position, vec![message])),
+            _ => {
+                self.runs.insert(position, vec![message]);
+            }
         }
     }
 }

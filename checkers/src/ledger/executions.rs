@@ -1,4 +1,10 @@
-//! The executions of a system's own tests: which of them count, and which have failed.
+//! Records the results of the system's own test commands, and decides which failures are violations.
+//!
+//! An *execution* is one run of such a command, which the history shows as a client's op. Its `when` is the phase of
+//! the run, such as `before` or `during` the faults, or `script` for the user's command under `temblor up`.
+//!
+//! A *judging* test has to pass. Any other test is *load*, which may fail under faults, unless the harness has marked
+//! that failure with `counts`. A test that fails before any fault and has never passed shows a mistake in the set-up.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +16,7 @@ use crate::op::{Kind, Node, Other};
 use crate::status::ProcessStatus;
 use crate::text::{quoted, shortened};
 
-/// The `f` of their ops.
+/// The `f` of an execution's ops.
 const TEST: &str = "test";
 
 /// How many failures are kept even if they are alike, and how many in all.
@@ -31,32 +37,33 @@ const OWN_ERRORS: [&str; 9] = [
     ": command not found",
 ];
 
-/// All of them.
+/// All executions of a history.
 #[derive(Debug, Default)]
 pub struct Executions {
-    /// By client: the beginning of its open one, and its name if it judges.
+    /// By client: the beginning of its running execution, and the test's name if it judges.
     open: BTreeMap<u32, (Moment, Option<String>)>,
     /// The beginning of the latest success of each test, by its name. A fault may have come after its last request.
     passed: BTreeMap<String, Moment>,
-    /// The first and the last line of each that has ended.
+    /// The first and the last history line of each execution that has ended.
     pub spans: Vec<(u64, u64)>,
-    /// Whether any was meant to run during the faults, and whether any was meant to judge what they did.
+    /// Whether any test was meant to run during the faults.
     pub has_load: bool,
+    /// Whether any test was meant to judge what the faults did.
     pub has_judge: bool,
-    /// Whether one was the script of `temblor up`.
+    /// Whether the script of `temblor up` was executed.
     pub has_script: bool,
-    /// The last lines of those that judge and have run to their ends.
+    /// The completion lines of the executions that decided something.
     pub judged: Vec<u64>,
-    /// How many of the others passed, failed, and had no known outcome.
+    /// How many executions of load passed, failed, and had no known outcome.
     pub load: [u64; 3],
-    /// The latest one that judges and had no known outcome, in words.
+    /// The latest judging execution without a known outcome, in words.
     pub undecided: Option<String>,
-    /// Whether that was so for one that has no second chance.
+    /// Whether a judging test that is not repeated had no known outcome.
     pub lacks_final: bool,
     /// The first violations, and the number of all.
     pub failures: Vec<Failure>,
     pub failure_count: u64,
-    /// The first one that failed before any fault and had never passed, in words.
+    /// The first mistake in the set-up, in words.
     pub mistake: Option<String>,
     /// Why the first execution that neither passed nor failed leaves the run open.
     pub doubt: Option<String>,
@@ -66,6 +73,7 @@ pub struct Executions {
     own_errors: BTreeMap<String, String>,
     /// The load that has failed since any last passed.
     streak: Option<Streak>,
+    /// When tests used which nodes, if the history records that.
     pub contacts: Contacts,
     /// How many lines of the Antithesis SDK could not be read.
     pub unread_assertions: u64,
@@ -102,18 +110,42 @@ pub struct Failure {
     pub ended: Moment,
     /// `code 1`, or `timeout`.
     pub status: String,
-    /// The end of its output.
+    /// The end of the test's output.
     pub lines: Vec<String>,
     pub part: Part,
     /// The line that says why, if the harness has picked one.
     pub cause: Option<String>,
     /// The signal that it crashed with.
     pub crash: Option<String>,
+    /// For a judging test: the load that was failing at that time.
     pub streak: Option<Streak>,
     /// The beginning of the latest success of the same test.
     pub passed: Option<Moment>,
     /// Whether a fault had begun.
     pub is_disturbed: bool,
+}
+
+/// The invocation or completion of an execution.
+struct TestOp<'a> {
+    name: &'a str,
+    when: &'a str,
+    judges: bool,
+    node: Node,
+    kind: Kind,
+    at: Moment,
+    value: &'a Value,
+}
+
+impl TestOp<'_> {
+    /// Whether the command only prepares the ground for tests.
+    fn is_helper(&self) -> bool {
+        ["cleanup", "settled"].contains(&self.when)
+    }
+
+    /// Whether the execution, or one of its cases, failed in a way that no fault excuses.
+    fn counts_under_faults(&self) -> bool {
+        self.value["counts"] == true || cases(self.value).any(|case| case["counts"] == true)
+    }
 }
 
 /// Whether a client's op is part of an execution.
@@ -122,76 +154,90 @@ pub fn is_execution(Other { f, value }: &Other) -> bool {
 }
 
 impl Executions {
-    /// Takes such an op. `is_disturbed` says whether any fault has begun.
-    pub fn take(&mut self, (client, node): (u32, Node), (kind, at): (Kind, Moment), value: &Value, is_disturbed: bool) {
-        let text = |key: &str| value[key].as_str().unwrap_or_default();
-        let (name, when, judges) = (text("name"), text("when"), value["judges"] == true);
-        // These commands only prepare the ground for tests.
-        let is_helper = ["cleanup", "settled"].contains(&when);
+    /// Records the invocation or completion of an execution. `is_disturbed` says whether any fault has begun.
+    pub fn record(&mut self, client: u32, node: Node, kind: Kind, at: Moment, value: &Value, is_disturbed: bool) {
+        let name = text(value, "name");
+        let when = text(value, "when");
+        let judges = value["judges"] == true;
+        let op = TestOp { name, when, judges, node, kind, at, value };
         if kind == Kind::Invoke {
             self.has_load |= when == "during";
             self.has_script |= name == "script" && when == "script";
-            self.has_judge |= judges && when != "before" && !is_helper;
+            self.has_judge |= judges && when != "before" && !op.is_helper();
             self.open.insert(client, (at, judges.then(|| name.to_owned())));
             return;
         }
+
         let Some((began, _)) = self.open.remove(&client) else { return };
         self.spans.push((began.index, at.index));
         if let Some(doubt) = value["doubt"].as_str() {
             self.doubt.get_or_insert_with(|| format!("the test {} {doubt}", shortened(name)));
         }
-        let cases = || value["cases"].as_array().into_iter().flatten();
-        let counts = value["counts"] == true || cases().any(|case| case["counts"] == true);
-        self.judged.extend((!judges && (counts || kind == Kind::Ok && value["fail_on"] == true)).then_some(at.index));
-        match (judges, kind) {
-            _ if is_helper => {}
-            (true, Kind::Info) => {
-                let what = if ProcessStatus::parse(text("status")).is_success() {
-                    "decided nothing"
-                } else {
-                    "did not run to its end"
-                };
-                self.undecided = Some(format!("{what} ({}: {})", shortened(name), text("reason")));
-                self.lacks_final |= when != "during";
-            }
-            (true, _) => self.judged.push(at.index),
-            (false, kind) => self.load[usize::from(kind != Kind::Ok) + usize::from(kind == Kind::Info)] += 1,
+        self.count_outcome(&op);
+
+        // A script that does not judge is what a person types at a shell, so its failure is ignored.
+        let is_load = when != "script" && !op.is_helper();
+        if kind == Kind::Ok {
+            self.passed.insert(name.to_owned(), began);
+        } else if kind == Kind::Fail && (judges || is_load && (op.counts_under_faults() || !is_disturbed)) {
+            self.record_failure(&op, began, is_disturbed);
         }
-        // What a person types at a shell is no test.
-        let is_test = judges || when != "script" && !is_helper;
-        match (kind, self.passed.get(name).copied()) {
-            (Kind::Ok, _) => drop(self.passed.insert(name.to_owned(), began)),
-            (Kind::Fail, passed) if is_test && (judges || counts || !is_disturbed) => {
-                let lines = Vec::from_iter(text("output").lines().filter(|line| !line.trim().is_empty()));
-                let lines = lines[lines.len().saturating_sub(LINES)..].iter().map(|line| (*line).to_owned()).collect();
-                let (name, status) = (name.to_owned(), text("status").to_owned());
-                let ([cause, crash], streak) =
-                    (["cause", "crash"].map(|key| owned(&value[key])), self.streak.clone().filter(|_| judges));
-                let failure = Failure {
-                    name,
-                    node,
-                    began,
-                    ended: at,
-                    status,
-                    lines,
-                    part: Part::Whole,
-                    cause,
-                    crash,
-                    streak,
-                    passed,
-                    is_disturbed,
-                };
-                match is_disturbed || passed.is_some() || when == "script" {
-                    true => self.add(&failure, value, judges || !is_disturbed),
-                    false => {
-                        _ = self.mistake.get_or_insert_with(|| failure.as_mistake(value["cases"][0]["name"].as_str()));
-                    }
-                }
-            }
-            _ => {}
-        }
+
         if !judges && when == "during" {
-            self.follow_load((name, node), (kind, at), value);
+            self.follow_load(&op);
+        }
+    }
+
+    /// Counts a completion, to show later whether the tests decided anything.
+    fn count_outcome(&mut self, op: &TestOp<'_>) {
+        // Load decides something too if it fails in a way that counts, or passes although it could have (`fail_on`).
+        if !op.judges && (op.counts_under_faults() || op.kind == Kind::Ok && op.value["fail_on"] == true) {
+            self.judged.push(op.at.index);
+        }
+        if op.is_helper() {
+            return;
+        }
+
+        if !op.judges {
+            let [passed, failed, unknown] = &mut self.load;
+            match op.kind {
+                Kind::Ok => *passed += 1,
+                Kind::Info => *unknown += 1,
+                _ => *failed += 1,
+            }
+        } else if op.kind == Kind::Info {
+            let has_exited_cleanly = ProcessStatus::parse(text(op.value, "status")).is_success();
+            let what = if has_exited_cleanly { "decided nothing" } else { "did not run to its end" };
+            self.undecided = Some(format!("{what} ({}: {})", shortened(op.name), text(op.value, "reason")));
+            self.lacks_final |= op.when != "during";
+        } else {
+            self.judged.push(op.at.index);
+        }
+    }
+
+    /// Records a failure that no fault excuses, as a violation or as a mistake in the set-up.
+    fn record_failure(&mut self, op: &TestOp<'_>, began: Moment, is_disturbed: bool) {
+        let value = op.value;
+        let output = Vec::from_iter(text(value, "output").lines().filter(|line| !line.trim().is_empty()));
+        let failure = Failure {
+            name: op.name.to_owned(),
+            node: op.node,
+            began,
+            ended: op.at,
+            status: text(value, "status").to_owned(),
+            lines: output[output.len().saturating_sub(LINES)..].iter().map(|line| (*line).to_owned()).collect(),
+            part: Part::Whole,
+            cause: owned(&value["cause"]),
+            crash: owned(&value["crash"]),
+            streak: if op.judges { self.streak.clone() } else { None },
+            passed: self.passed.get(op.name).copied(),
+            is_disturbed,
+        };
+
+        if is_disturbed || failure.passed.is_some() || op.when == "script" {
+            self.add(&failure, value, op.judges || !is_disturbed);
+        } else {
+            self.mistake.get_or_insert_with(|| failure.as_mistake(value["cases"][0]["name"].as_str()));
         }
     }
 
@@ -200,49 +246,55 @@ impl Executions {
         self.own_errors.iter().find(|(name, _)| !self.passed.contains_key(*name))
     }
 
-    /// Keeps what explains a later failure.
-    fn follow_load(&mut self, (name, node): (&str, Node), (kind, at): (Kind, Moment), value: &Value) {
-        match kind {
-            Kind::Ok => drop(self.streak.take_if(|streak| streak.name == name)),
-            _ => {
-                let assertion = value["cases"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .chain([value])
-                    .find(|of| of["kind"] == "assertion")
-                    .and_then(|of| owned(&of["cause"]));
-                if let Some(cause) =
-                    value["cause"].as_str().filter(|cause| OWN_ERRORS.iter().any(|error| cause.contains(error)))
-                {
-                    self.own_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
-                }
-                self.load_assertion = self.load_assertion.take().or(assertion);
-                let cause = owned(&value["cause"]).or(owned(&value["reason"])).filter(|_| self.contacts.are_recorded);
-                let first = cause.map(|cause| Streak { name: name.to_owned(), node, ended: at, cause, count: 0 });
-                self.streak = self.streak.take().or(first);
-                self.streak.iter_mut().filter(|streak| streak.name == name).for_each(|streak| streak.count += 1);
-            }
+    /// Keeps the errors of load, which may explain a later failure of a judging test.
+    fn follow_load(&mut self, op: &TestOp<'_>) {
+        let TestOp { name, node, at, value, .. } = *op;
+        if op.kind == Kind::Ok {
+            self.streak.take_if(|streak| streak.name == name);
+            return;
+        }
+
+        if let Some(cause) = value["cause"].as_str()
+            && OWN_ERRORS.iter().any(|error| cause.contains(error))
+        {
+            self.own_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
+        }
+        if self.load_assertion.is_none()
+            && let Some(assertion) = cases(value).chain([value]).find(|result| result["kind"] == "assertion")
+        {
+            self.load_assertion = owned(&assertion["cause"]);
+        }
+
+        // Only one test's streak is followed at a time.
+        if self.streak.is_none()
+            && self.contacts.are_recorded
+            && let Some(cause) = owned(&value["cause"]).or_else(|| owned(&value["reason"]))
+        {
+            self.streak = Some(Streak { name: name.to_owned(), node, ended: at, cause, count: 0 });
+        }
+        if let Some(streak) = &mut self.streak
+            && streak.name == name
+        {
+            streak.count += 1;
         }
     }
 
-    /// The first lines of those that never ended, and the name of each that judges.
+    /// The invocation line of each execution that never ended, with the test's name if it judges.
     pub fn unended(&self) -> impl Iterator<Item = (u64, Option<&str>)> {
         self.open.values().map(|(began, name)| (began.index, name.as_deref()))
     }
 
     /// Adds all failures of an execution, or only those that count under faults.
-    fn add(&mut self, whole: &Failure, value: &Value, takes_all: bool) {
-        let counts = |of: &Value| takes_all || of["counts"] == true;
+    fn add(&mut self, whole: &Failure, value: &Value, all_count: bool) {
+        let counts = |failure: &Value| all_count || failure["counts"] == true;
         let before = self.failure_count;
-        for case in value["cases"].as_array().into_iter().flatten().filter(|case| counts(case)) {
-            let [Some(name), message, cause, crash] =
-                ["name", "message", "cause", "crash"].map(|key| owned(&case[key]))
-            else {
-                continue;
-            };
-            self.keep(Failure { part: Part::Case(name, message.unwrap_or_default()), cause, crash, ..whole.clone() });
+        for case in cases(value).filter(|case| counts(case)) {
+            let Some(name) = owned(&case["name"]) else { continue };
+            let part = Part::Case(name, text(case, "message").to_owned());
+            self.keep(Failure { part, cause: owned(&case["cause"]), crash: owned(&case["crash"]), ..whole.clone() });
         }
+
+        // The execution itself is a failure if no case accounts for it.
         if self.failure_count == before {
             self.keep(whole.clone());
         } else if counts(value) && value["killed"] == true {
@@ -253,27 +305,30 @@ impl Executions {
         }
     }
 
-    /// Keeps the first few, and then each that differs, so that an expected failure hides no other.
+    /// Keeps the first few failures, and then each that differs, so that an expected failure hides no other.
     fn keep(&mut self, mut failure: Failure) {
         self.failure_count += 1;
         let is_new = !self.failures.iter().any(|known| known.is_like(&failure));
         if self.failures.len() + 1 == SHAPES {
             failure.part = Part::Rest;
         }
-        if self.failures.len() < if is_new { SHAPES } else { KEPT } {
+
+        let limit = if is_new { SHAPES } else { KEPT };
+        if self.failures.len() < limit {
             self.failures.push(failure);
         }
     }
 }
 
 impl Failure {
-    /// Whether it was ended at its limit.
+    /// Whether the test was stopped at its time limit.
     pub fn is_timeout(&self) -> bool {
         self.status == "timeout"
     }
 
+    /// Whether two failures differ only in the numbers in their messages.
     fn is_like(&self, other: &Self) -> bool {
-        let words = |of: &Self| of.words().replace(|c: char| c.is_ascii_digit(), "");
+        let words = |failure: &Self| failure.words().replace(|c: char| c.is_ascii_digit(), "");
         let is_same_part = match (&self.part, &other.part) {
             (Part::Case(one, _), Part::Case(other, _)) => one == other,
             (one, other) => one == other,
@@ -285,15 +340,16 @@ impl Failure {
             && words(self) == words(other)
     }
 
-    /// `failed (code 1)`
+    /// How the execution ended, such as `failed (code 1)`.
     pub fn how(&self) -> String {
-        match self.is_timeout() {
-            true => "did not end within its limit".to_owned(),
-            false => format!("failed ({})", shortened(&self.status)),
+        if self.is_timeout() {
+            "did not end within its limit".to_owned()
+        } else {
+            format!("failed ({})", shortened(&self.status))
         }
     }
 
-    /// Why it failed, to follow a sentence.
+    /// Why the test failed, as a suffix for a sentence.
     pub fn words(&self) -> String {
         match (self.message(), &self.crash) {
             (Some(message), _) => format!(": {}", quoted(message)),
@@ -302,22 +358,32 @@ impl Failure {
         }
     }
 
-    /// The line of its output that says why it failed.
+    /// The line of output that says why the test failed.
     pub fn message(&self) -> Option<&String> {
-        let of_case = match &self.part {
+        let case_message = match &self.part {
             Part::Case(_, message) => Some(message).filter(|message| !message.is_empty()),
             Part::Whole => None,
             // The output is about the cases, and might match what is expected of them.
             Part::End | Part::Rest => return None,
         };
-        self.crash.as_ref().or(self.cause.as_ref()).or(of_case).or(self.lines.last())
+        self.crash.as_ref().or(self.cause.as_ref()).or(case_message).or(self.lines.last())
     }
 
     fn as_mistake(&self, case: Option<&str>) -> String {
         let case = case.map_or(String::new(), |case| format!(" in {case}"));
-        let (name, how) = (shortened(&self.name), self.how());
+        let name = shortened(&self.name);
+        let how = self.how();
         format!("the test {name} {how} before any fault, so the set-up is wrong{}{case}", self.words())
     }
+}
+
+/// The test cases that a completion lists.
+fn cases(value: &Value) -> impl Iterator<Item = &Value> {
+    value["cases"].as_array().into_iter().flatten()
+}
+
+fn text<'a>(value: &'a Value, key: &str) -> &'a str {
+    value[key].as_str().unwrap_or_default()
 }
 
 fn owned(text: &Value) -> Option<String> {

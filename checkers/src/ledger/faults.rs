@@ -1,4 +1,9 @@
-//! What the checker keeps of the [`FaultTimeline`]: the faults for witnesses and excuses, and the exits that kills explain.
+//! The checkers' record of what the nemesis did: which faults are in force, which had an effect, and which exits a kill
+//! explains. Checkers use it to excuse a system, and to list the faults in the *witness* of a violation.
+//!
+//! A nemesis op is an `invoke` when a fault begins, `ok` if it had an effect, `info` if none was seen, and `fail` if it
+//! was not applied. [`FaultTimeline`] turns these ops, and the starts and exits of nodes, into [`FaultChange`]s, which
+//! this file applies. A fault has a name (its `f`, such as `loss`) and a *class* (such as `link`).
 
 mod effects;
 mod recorded;
@@ -23,27 +28,30 @@ const KEPT: usize = 1024;
 #[derive(Default)]
 pub struct FaultLedger {
     timeline: FaultTimeline,
+    /// The faults in force, by id.
     open: BTreeMap<u64, RecordedFault>,
+    /// The first faults that have ended.
     past: Vec<RecordedFault>,
     /// Whether more faults were in force at once than the ledger tracks.
     pub has_dropped: bool,
+    /// Counts the faults that had an effect, and keeps the reasons of those that had none.
     pub effects: Effects,
     /// The beginnings of the faults that may have made a clock wrong, by their names and ids.
     pub of_clocks: BTreeMap<String, BTreeMap<u64, Moment>>,
     /// The line of the first fault with each name, and of the first one in each class.
     pub first_lines: BTreeMap<String, u64>,
-    /// When faults could have lost messages.
+    /// The periods in which faults could have lost messages, which statistics leave out.
     pub calm: Calm,
     /// Kills without an exit so far, by the node's name.
     kills: BTreeMap<String, u64>,
-    /// The ids of the faults of single processes.
-    of_processes: BTreeSet<u64>,
-    /// The ids of the changes of members and versions.
-    changes: BTreeSet<u64>,
+    /// The ids of the faults that hit a single daemon rather than a whole node.
+    process_faults: BTreeSet<u64>,
+    /// The ids of the faults that change the membership or a node's version.
+    reconfigurations: BTreeSet<u64>,
     /// How many faults have begun.
     begun: u64,
-    /// The first message that the file named after the last fault ended.
-    calm_from: usize,
+    /// The index of the first message that the history mentioned after the last fault ended.
+    first_undisturbed: usize,
 }
 
 /// What faults do at some moment.
@@ -64,10 +72,10 @@ pub struct Position {
 }
 
 impl FaultLedger {
-    /// Whether no fault was in force since the file first named the message at this position.
+    /// Whether no fault has been in force since the history first mentioned this message.
     #[inline]
-    pub fn calm_since(&self, place: usize) -> bool {
-        self.open.is_empty() && place >= self.calm_from
+    pub fn calm_since(&self, message_index: usize) -> bool {
+        self.open.is_empty() && message_index >= self.first_undisturbed
     }
 
     /// What faults do at this moment.
@@ -92,7 +100,7 @@ impl FaultLedger {
 
     /// Whether the fault with this id hit a single process.
     pub fn is_of_process(&self, id: u64) -> bool {
-        self.of_processes.contains(&id)
+        self.process_faults.contains(&id)
     }
 
     /// All faults so far.
@@ -120,12 +128,12 @@ impl FaultLedger {
         }
     }
 
-    /// A new process has this name. No earlier kill explains its exit.
+    /// Forgets the pending kills of a node whose name a new member has taken over.
     pub fn forget_kills(&mut self, node: &str) {
         self.kills.remove(node);
     }
 
-    /// Records the end of a life, by a fault or not. The messages that it still had to forward are lost.
+    /// Records the exit of a node, by a fault or not. The messages that it still had to forward are lost.
     pub fn exited(&mut self, node: &str, at: Position) {
         self.calm.begins(None, Harm::Loses, at.line.time);
         for change in self.timeline.observe_exit(node) {
@@ -133,7 +141,7 @@ impl FaultLedger {
         }
     }
 
-    /// Records the beginning of a life.
+    /// Records the start of a node, which may end the fault that kept it down.
     pub fn started(&mut self, node: &str, incarnation: u32, at: Position) {
         for change in self.timeline.observe_start(node, incarnation.into()) {
             self.apply(&change, at);
@@ -141,11 +149,18 @@ impl FaultLedger {
     }
 
     /// Records an op of the nemesis, whose evidence is in `value`. Returns what it has changed.
-    pub fn take(&mut self, kind: Kind, op: &FaultOp, value: &Value, at: Position, names: &Names) -> Vec<FaultChange> {
+    pub fn record_op(
+        &mut self,
+        kind: Kind,
+        op: &FaultOp,
+        value: &Value,
+        at: Position,
+        names: &Names,
+    ) -> Vec<FaultChange> {
         if op.kind().is_fault() {
             match kind {
                 Kind::Invoke => self.count_invocation(op, at.line),
-                Kind::Ok => self.take_evidence(op, value, names),
+                Kind::Ok => self.record_effect(op, value, names),
                 Kind::Info => self.effects.add_miss(op, value),
                 Kind::Fail => {
                     self.effects.add_miss(op, value);
@@ -181,16 +196,23 @@ impl FaultLedger {
         }
     }
 
+    /// Withdraws a kill that failed, so that it explains no exit.
     fn cancel_kill(&mut self, op: &FaultOp) {
-        let kills = op.node.as_ref().and_then(|node| self.kills.get_mut(node));
-        if let (FaultKind::Kill, Some(kills)) = (op.kind(), kills) {
+        if op.kind() == FaultKind::Kill
+            && let Some(node) = &op.node
+            && let Some(kills) = self.kills.get_mut(node)
+        {
             *kills = kills.saturating_sub(1);
         }
     }
 
-    fn take_evidence(&mut self, op: &FaultOp, value: &Value, names: &Names) {
-        // The steps of a change are no faults of their own. In particular, its kill is not a requested one.
-        if op.of.is_some_and(|id| self.changes.contains(&id)) {
+    /// Records an `ok`. The op may be a step of a parent fault, such as one kill of a crash loop.
+    fn record_effect(&mut self, op: &FaultOp, value: &Value, names: &Names) {
+        let parent_id = op.of;
+
+        // A step of a reconfiguration is not counted as a fault. Its names are marked as exercised, except for a kill,
+        // which is not one that the user asked for.
+        if parent_id.is_some_and(|id| self.reconfigurations.contains(&id)) {
             if op.kind() != FaultKind::Kill {
                 self.effects.add_names(op);
             }
@@ -198,10 +220,11 @@ impl FaultLedger {
         }
 
         self.effects.add(op);
-        if let Some(whole) = op.of.and_then(|id| self.open.get_mut(&id)) {
-            whole.has_killed = true;
+        if let Some(parent) = parent_id.and_then(|id| self.open.get_mut(&id)) {
+            parent.has_killed = true;
         }
         if let Some(fault) = op.id.and_then(|id| self.open.get_mut(&id)) {
+            // A fault that waited for a call on many links now knows the one that it hit.
             fault.narrow_to_call(value, names);
         }
     }
@@ -209,12 +232,12 @@ impl FaultLedger {
     fn begin(&mut self, fault: RecordedFault, op: &FaultOp) {
         self.calm.begins(Some(fault.id), harm(fault.kind), fault.began.time);
         if fault.kind.is_change() {
-            self.changes.insert(fault.id);
+            self.reconfigurations.insert(fault.id);
         }
 
         // The fault of one process excuses lines in the logs of the others, so it is never dropped.
         if fault.process.is_some() {
-            self.of_processes.insert(fault.id);
+            self.process_faults.insert(fault.id);
         } else if self.open.len() >= KEPT {
             self.has_dropped = true;
             return;
@@ -237,7 +260,9 @@ impl FaultLedger {
                     self.forget_clock_fault(*id);
                 }
             }
-            // Only faulty nodes are behind a cut that outlasts the heal, and it excuses nothing at the others.
+
+            // A partition that the final heal leaves in force is treated as ended: only faulty nodes are behind it, and
+            // it excuses nothing at the others.
             FaultChange::LeftInForce(fault) => {
                 self.open.entry(fault.id).and_modify(|fault| fault.outlasts_heal = true);
                 self.end(fault.id, at);
@@ -263,7 +288,7 @@ impl FaultLedger {
         let Some(mut fault) = self.open.remove(&id) else { return };
 
         fault.ended = Some(at.line);
-        self.calm_from = at.messages;
+        self.first_undisturbed = at.messages;
         if self.past.len() < KEPT {
             self.past.push(fault);
         }

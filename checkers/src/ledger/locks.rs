@@ -1,11 +1,16 @@
-//! Locks with leases: which client holds each lock, as far as the clients can know.
+//! Tracks which client holds each lock, as far as the clients can know, for the checkers of mutual exclusion, leases
+//! and fencing (each grant must have a higher token than all before it).
 //!
-//! A client holds a lock from the reply to its request until it requests the release, or until its lease expires. It counts the
-//! lease from its request: whatever the nodes' clocks say, the lease can't expire earlier. A client without a reply may hold the
-//! lock too, but that proves nothing, so it is ignored. A successful renewal proves that the client has held the lock ever since the
-//! grant, and extends the lease from its own request on.
+//! A client holds a lock from the reply to its request until it requests the release, or until its lease expires. It
+//! counts the lease from its request: whatever the nodes' clocks say, the lease can't expire earlier. A client without
+//! a reply may hold the lock too, but that proves nothing, so it is ignored. A successful renewal proves that the
+//! client has held the lock ever since the grant, and extends the lease from its own request on.
 //!
-//! A client is retired after a renewal with an unknown outcome. From then on, whoever presents its token acts on its behalf.
+//! A client is retired after a renewal with an unknown outcome. From then on, whoever presents its token acts on its
+//! behalf.
+//!
+//! A `RecordedRequest` is one op of a client: `at` is its own history line and time, and `asked` that of its
+//! invocation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,22 +77,22 @@ pub struct StaleToken {
     pub line: u64,
     /// The node that sent it.
     pub node: Node,
-    /// Its token.
+    /// The offending token.
     pub token: i64,
     /// The token that rules it out, and the line that granted that one.
     pub newer: (i64, u64),
-    /// What happened to it.
+    /// How the token breaks fencing.
     pub misuse: Misuse,
 }
 
 /// How a token breaks fencing.
 #[derive(Clone, Copy, Debug)]
 pub enum Misuse {
-    /// It was granted, and is not higher than one from before the request.
+    /// The token was granted, and is not higher than one from before the request.
     NotHigher,
-    /// It was granted to two requests that overlapped.
+    /// The token was granted to two requests that overlapped.
     Shared,
-    /// It was accepted, though there was a higher one before the request.
+    /// The token was accepted, though there was a higher one before the request.
     Accepted,
 }
 
@@ -140,31 +145,33 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Takes a client's request for a lock, or its reply.
+    /// Records a client's request for a lock, or its reply.
     pub fn acquire(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
-        let (RecordedRequest { at, client, node, .. }, line) = (*request, request.at.index);
+        let RecordedRequest { at, client, node, .. } = *request;
+        let line = at.index;
         lock.holders.retain(|_, until_ns| *until_ns > at.time);
         if request.kind == Kind::Invoke {
-            return lock.ask(client);
+            return lock.open_request(client);
         }
-        let open = lock.open.remove(&client).unwrap_or_else(|| lock.opened(client));
-        self.contested += u64::from(open.is_contested && request.kind != Kind::Info);
+
+        let open = lock.open.remove(&client).unwrap_or_else(|| lock.new_request(client));
+        if open.is_contested && request.kind != Kind::Info {
+            self.contested += 1;
+        }
         if request.kind != Kind::Ok {
             return;
         }
-        let (token, until_ns) = (value.get("token").and_then(whole), lease_end_ns(request, value));
+
+        let token = token_in(value);
         if let Some(token) = token {
-            self.fenced += u64::from(lock.highest.is_some());
-            let (first, _) = *lock.tokens.entry(token).or_insert((line, client));
-            lock.reused.extend((first != line).then_some(token));
-            let not_higher = open.highest.filter(|(highest, _)| *highest >= token).map(|of| (of, Misuse::NotHigher));
-            let wrong = not_higher.or((first != line).then_some(((token, first), Misuse::Shared)));
-            lock.unfenced.extend(wrong.map(|(newer, misuse)| StaleToken { line, node, token, newer, misuse }));
-            if lock.highest.is_none_or(|(highest, _)| highest < token) {
-                lock.highest = Some((token, line));
+            if lock.highest.is_some() {
+                self.fenced += 1;
             }
+            lock.grant_token(token, request, open);
         }
+
+        let until_ns = lease_end_ns(request, value);
         lock.unreleased.entry(client).or_default().push(lock.grants.len());
         lock.grants.push(Hold {
             client,
@@ -181,12 +188,12 @@ impl Locks {
         lock.hold(client, at, until_ns);
     }
 
-    /// Takes a client's release of a lock, or its reply.
+    /// Records a client's release of a lock, or its reply.
     pub fn release(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
         if request.kind == Kind::Invoke {
-            // If tokens repeat, it may be on behalf of any of these.
-            let retired = value.get("token").and_then(whole).and_then(|token| lock.retired.remove(&token));
+            // The release also counts for the retired clients with this token. If tokens repeat, there may be several.
+            let retired = token_in(value).and_then(|token| lock.retired.remove(&token));
             for client in retired.into_iter().flatten().chain([request.client]) {
                 lock.holders.remove(&client);
                 for at in lock.unreleased.remove(&client).into_iter().flatten() {
@@ -194,18 +201,26 @@ impl Locks {
                 }
             }
         }
-        self.fenced += u64::from(lock.present_token(request, value));
+        if lock.check_fencing(request, value) {
+            self.fenced += 1;
+        }
     }
 
-    /// Takes a client's renewal of its lease, or its reply.
+    /// Records a client's renewal of its lease, or its reply.
     pub fn renew(&mut self, request: &RecordedRequest, value: &Value) {
-        self.present(request, value, &[NO_SUCH_KEY, MISMATCH]);
+        self.check_lease(request, value, &[NO_SUCH_KEY, MISMATCH]);
         let lock = lock(&mut self.locks, value);
-        self.fenced += u64::from(lock.present_token(request, value));
-        let (token, holder) = (value.get("token").and_then(whole), lock.holder(request, value));
+        if lock.check_fencing(request, value) {
+            self.fenced += 1;
+        }
+
+        let token = token_in(value);
+        let holder = lock.holder(request, value);
         if let (Kind::Info, Some(token)) = (request.kind, token) {
             lock.retired.entry(token).or_default().insert(request.client);
         }
+
+        // A successful renewal extends the holder's latest grant, if the token is that grant's.
         let latest = lock.unreleased.get(&holder).and_then(|grants| grants.last());
         let Some(hold) = latest.map(|at| &mut lock.grants[*at]) else { return };
         let until_ns = lease_end_ns(request, value);
@@ -215,35 +230,41 @@ impl Locks {
         hold.is_taken_over |= holder != request.client;
         hold.lease = (request.at.index, until_ns);
         if hold.until_ns < until_ns {
-            (hold.until_ns, hold.renewed) = (until_ns, Some(request.at.index));
+            hold.until_ns = until_ns;
+            hold.renewed = Some(request.at.index);
             lock.hold(holder, request.at, until_ns);
         }
     }
 
-    /// Takes a client's request to the resource of a lock, or its reply.
+    /// Records a client's request to the resource of a lock, or its reply.
     pub fn access(&mut self, request: &RecordedRequest, value: &Value) {
-        self.present(request, value, &[MISMATCH]);
+        self.check_lease(request, value, &[MISMATCH]);
     }
 
-    /// Takes an op with a token. These codes of errors mean that the token does not hold the lock.
-    fn present(&mut self, request: &RecordedRequest, value: &Value, refusals: &[u64]) {
+    /// Checks that a holder's token is not refused within its lease. `refusals` are the error codes which mean that the
+    /// token does not hold the lock.
+    fn check_lease(&mut self, request: &RecordedRequest, value: &Value, refusals: &[u64]) {
         let is_refused =
-            request.kind == Kind::Fail && value[ERROR_CODE].as_u64().is_some_and(|it| refusals.contains(&it));
-        let lock = self.locks.get_mut(&value["key"].to_string()).filter(|_| is_refused || request.kind == Kind::Ok);
-        let Some(lock) = lock else { return };
+            request.kind == Kind::Fail && value[ERROR_CODE].as_u64().is_some_and(|code| refusals.contains(&code));
+        if !is_refused && request.kind != Kind::Ok {
+            return;
+        }
+
+        let Some(lock) = self.locks.get_mut(&value["key"].to_string()) else { return };
         let holder = lock.holder(request, value);
-        let latest = lock.unreleased.get(&holder).and_then(|grants| grants.last()).map(|at| lock.grants[*at]);
-        // A system may accept a token only from the client that got it.
-        let latest = latest.filter(|hold| holder == request.client || hold.is_taken_over);
-        let token = value.get("token").and_then(whole);
-        if let Some(hold) = latest.filter(|hold| hold.token == token && request.at.time < hold.lease.1) {
+        let Some(&latest) = lock.unreleased.get(&holder).and_then(|grants| grants.last()) else { return };
+        let hold = lock.grants[latest];
+        // A system may accept a token only from the client that got it, so a refusal of another client proves nothing.
+        if holder != request.client && !hold.is_taken_over {
+            return;
+        }
+
+        let (_, lease_end_ns) = hold.lease;
+        if hold.token == token_in(value) && request.at.time < lease_end_ns {
             self.presented += 1;
-            lock.revoked.extend(is_refused.then_some(Loss {
-                hold,
-                at: request.at,
-                node: request.node,
-                is_refusal: true,
-            }));
+            if is_refused {
+                lock.revoked.push(Loss { hold, at: request.at, node: request.node, is_refusal: true });
+            }
         }
     }
 }
@@ -251,19 +272,26 @@ impl Locks {
 impl LockHistory {
     /// Each reply that shows a lock lost within its lease.
     pub fn losses(&self) -> Vec<Loss> {
-        let taken = self.clashes().into_iter().filter(|clash| clash.second.since_ns < clash.first.lease.1);
-        let loss = |Clash { first, second }| {
-            let at = Moment { index: second.line, time: second.since_ns };
-            Loss { hold: first, at, node: second.node, is_refusal: false }
-        };
-        self.revoked.iter().copied().chain(taken.map(loss)).collect()
+        let mut losses = self.revoked.clone();
+        for Clash { first, second } in self.clashes() {
+            let (_, lease_end_ns) = first.lease;
+            if second.since_ns < lease_end_ns {
+                let at = Moment { index: second.line, time: second.since_ns };
+                losses.push(Loss { hold: first, at, node: second.node, is_refusal: false });
+            }
+        }
+        losses
     }
 
     /// Each grant to a client while another one held the lock.
     pub fn clashes(&self) -> Vec<Clash> {
-        let (mut clashes, mut holds) = (Vec::new(), Vec::<Hold>::new());
+        let mut clashes = Vec::new();
+        let mut holds = Vec::<Hold>::new();
+        // A grant that arrived after the end of its lease was never held.
         for &second in self.grants.iter().filter(|grant| grant.until_ns > grant.since_ns) {
-            holds.retain(|of| of.client != second.client && of.until_ns > second.since_ns && of.released > second.line);
+            holds.retain(|hold| {
+                hold.client != second.client && hold.until_ns > second.since_ns && hold.released > second.line
+            });
             clashes.extend(holds.iter().map(|&first| Clash { first, second }));
             holds.push(second);
         }
@@ -272,44 +300,86 @@ impl LockHistory {
 
     /// The client on whose behalf a request presents its token.
     fn holder(&self, request: &RecordedRequest, value: &Value) -> u32 {
-        let token = value.get("token").and_then(whole).filter(|token| !self.reused.contains(token));
-        let retired_owner = token.and_then(|token| self.retired.get(&token)?.get(&self.tokens.get(&token)?.1));
-        retired_owner.copied().unwrap_or(request.client)
+        if let Some(token) = token_in(value)
+            && !self.reused.contains(&token)
+            && let Some(retired) = self.retired.get(&token)
+            && let Some((_, owner)) = self.tokens.get(&token)
+            && retired.contains(owner)
+        {
+            return *owner;
+        }
+        request.client
     }
 
-    /// Takes a request that needs the current token, or its reply. Returns whether it is the reply to an old token.
-    fn present_token(&mut self, request: &RecordedRequest, value: &Value) -> bool {
+    /// Records a granted token. It must be unique, and higher than all that were granted before the request.
+    fn grant_token(&mut self, token: i64, reply: &RecordedRequest, open: Open) {
+        let line = reply.at.index;
+        let node = reply.node;
+        let (first_line, _) = *self.tokens.entry(token).or_insert((line, reply.client));
+        let is_reused = first_line != line;
+        if is_reused {
+            self.reused.insert(token);
+        }
+
+        if let Some(newer) = open.highest.filter(|(highest, _)| *highest >= token) {
+            self.unfenced.push(StaleToken { line, node, token, newer, misuse: Misuse::NotHigher });
+        } else if is_reused {
+            self.unfenced.push(StaleToken { line, node, token, newer: (token, first_line), misuse: Misuse::Shared });
+        }
+
+        if self.highest.is_none_or(|(highest, _)| highest < token) {
+            self.highest = Some((token, line));
+        }
+    }
+
+    /// Records a request that needs the current token, or its reply. Returns whether it is the reply to an old token.
+    fn check_fencing(&mut self, request: &RecordedRequest, value: &Value) -> bool {
         if request.kind == Kind::Invoke {
-            self.ask(request.client);
+            self.open_request(request.client);
             return false;
         }
+
         let highest = self.open.remove(&request.client).and_then(|open| open.highest);
-        let Some((token, newer)) = value.get("token").and_then(whole).zip(highest) else { return false };
-        if token < newer.0 && request.kind == Kind::Ok {
-            let (line, node) = (request.at.index, request.node);
-            self.unfenced.push(StaleToken { line, node, token, newer, misuse: Misuse::Accepted });
+        let Some((token, newer)) = token_in(value).zip(highest) else { return false };
+        let is_stale = token < newer.0;
+        if is_stale && request.kind == Kind::Ok {
+            self.unfenced.push(StaleToken {
+                line: request.at.index,
+                node: request.node,
+                token,
+                newer,
+                misuse: Misuse::Accepted,
+            });
         }
-        token < newer.0 && request.kind != Kind::Info
+        is_stale && request.kind != Kind::Info
     }
 
-    fn ask(&mut self, client: u32) {
-        let open = self.opened(client);
+    fn open_request(&mut self, client: u32) {
+        let open = self.new_request(client);
         self.open.insert(client, open);
     }
 
-    fn opened(&self, client: u32) -> Open {
+    fn new_request(&self, client: u32) -> Open {
         let is_contested = self.holders.keys().any(|holder| *holder != client);
         Open { is_contested, highest: self.highest }
     }
 
-    /// A reply shows that this client holds the lock, unless its lease has expired already.
+    /// Makes a client a current holder, unless its lease has expired already. All other open requests become contested.
     fn hold(&mut self, holder: u32, reply: Moment, until_ns: u64) {
         if until_ns > reply.time {
             self.holders.insert(holder, until_ns);
-            let others = self.open.iter_mut().filter(|(client, _)| **client != holder);
-            others.for_each(|(_, open)| open.is_contested = true);
+            for (client, open) in &mut self.open {
+                if *client != holder {
+                    open.is_contested = true;
+                }
+            }
         }
     }
+}
+
+/// The fencing token of an op, if it is a whole number.
+fn token_in(value: &Value) -> Option<i64> {
+    value.get("token").and_then(whole)
 }
 
 /// The earliest end of the lease that a request asked for, ns.

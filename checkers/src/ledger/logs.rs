@@ -1,6 +1,17 @@
-//! What the logs of programs leave open. A killed program's log is only a prefix of what it did.
+//! Tracks how far a history can be trusted when its events were parsed from programs' log output.
+//!
+//! The user *declares* a pattern for each *key*, or kind of event: `broadcast`, `deliver`, `leader` and so on. A log is
+//! weaker evidence than a direct report, so checkers consult this state before they blame a node:
+//! - At a *cut*, the program was killed, and may have lost the lines that it had not flushed.
+//! - At a *gap*, lines are missing although the program went on. A *stretch* is a series of lines without a gap.
+//! - An *ambiguous* delivery has a number that fits several incarnations of its sender, and is left out.
+//! - Lines in different *streams* (such as stdout and a file) have no order.
+//!
+//! A `line` is an index into the history. A *group*, such as a topic, is checked on its own part of the history, with
+//! its own `Logs`. The sentences that explain an unknown result are in `doubts`.
 
 pub mod absence;
+mod doubts;
 pub mod events;
 pub mod gaps;
 pub mod lost_lines;
@@ -19,7 +30,6 @@ use super::faults::Moment;
 use super::messages::Id;
 use crate::logs::Summary;
 use crate::op::{Names, Node};
-use crate::text::quoted;
 
 pub const BROADCAST: &str = "broadcast";
 pub const DELIVER: &str = "deliver";
@@ -27,30 +37,36 @@ pub const DELIVER: &str = "deliver";
 /// The logs of all nodes.
 #[derive(Default)]
 pub struct Logs {
-    /// By key: the nodes whose logs have such a text.
+    /// By key: the nodes that have a pattern for it.
     declared: BTreeMap<String, Vec<Node>>,
     /// Whether deliveries come from logs.
     pub has_deliveries: bool,
     nodes: BTreeMap<Node, NodeLog>,
+    /// The broadcasts, deliveries and restarts of each node, kept to decide at the end what the cuts can explain.
     pub events: LogEvents,
     /// Whether `events` is complete. Only then are `lost` and `due` known.
     is_closed: bool,
+    /// Which deliveries can be among the lines lost at each cut.
     pub lost: LostLines,
-    /// The messages that have had their time to arrive; `None` if all have.
+    /// The *due* messages, which were sent early enough to have arrived by the end; `None` if all are.
     pub due: Option<Bits>,
-    /// The receivers that lack too many of the other messages for those to be on their way.
+    /// The receivers that lack so many messages which are not due that these can't all be in flight.
     pub behind: Bits,
-    /// When the messages were sent, if the judges of groups share that.
+    /// When the messages were sent, if that was computed once for all groups.
     pub times: Option<SendTimes>,
-    /// In the judge of a group: whether any message of the whole history is due.
+    /// In a group's `Logs`: whether any message of the whole history is due.
     has_due_elsewhere: bool,
+    /// Where each log has gaps.
     pub gaps: Gaps,
+    /// Which messages were delivered back to back. Orders are compared by this when gaps make positions meaningless.
     pub neighbours: Neighbours,
+    /// What the log parser reported about the logs as a whole.
     pub summary: Summary,
+    /// Whether the history contains that summary.
     pub has_summary: bool,
     /// How many messages are known from their deliveries alone.
     pub anonymous: usize,
-    /// How many messages had been named at the heal.
+    /// How many messages were known when the run lifted its faults.
     pub named_at_heal: Option<usize>,
     /// The line in which the programs got SIGTERM.
     pub stopped: Option<u64>,
@@ -61,36 +77,47 @@ pub struct Logs {
 pub struct NodeLog {
     /// The lines after which deliveries may be missing, because the program was killed.
     pub cuts: Vec<u64>,
-    /// The line of the latest `log-cut`.
+    /// The line of the latest cut, whichever kinds of lines it may have lost.
     pub last_cut: Option<u64>,
     /// The first line after which ambiguous deliveries are left out.
     pub ambiguous: Option<u64>,
-    /// Whether its last lines may be missing, though it ran until the end.
+    /// Whether the log's last lines may be missing, though the program ran until the end.
     pub is_unflushed: bool,
-    /// The lines at which its broadcasts begin a new order.
+    /// The lines at which the node's broadcasts begin a new order, independent of its earlier ones.
     pub sequences: Vec<u64>,
 }
 
 impl Logs {
-    pub fn declare(&mut self, texts: &BTreeMap<String, Vec<String>>, names: &Names) {
-        let nodes = |nodes: &Vec<String>| nodes.iter().filter_map(|name| names.find(name)).collect();
-        self.declared = texts.iter().map(|(key, names)| (key.clone(), nodes(names))).collect();
+    /// Records which nodes have a pattern for each key.
+    pub fn declare(&mut self, nodes_by_key: &BTreeMap<String, Vec<String>>, names: &Names) {
+        self.declared.clear();
+        for (key, node_names) in nodes_by_key {
+            let nodes = node_names.iter().filter_map(|name| names.find(name)).collect();
+            self.declared.insert(key.clone(), nodes);
+        }
         self.has_deliveries = self.declares(DELIVER);
     }
 
-    /// A new process has taken over the name, and with it the texts, of a node.
+    /// Gives the patterns of the node `first` to a new member that has taken over its name.
     pub fn inherit(&mut self, first: Node, successor: Node) {
-        self.declared.values_mut().filter(|nodes| nodes.contains(&first)).for_each(|nodes| nodes.push(successor));
+        for nodes in self.declared.values_mut() {
+            if nodes.contains(&first) {
+                nodes.push(successor);
+            }
+        }
     }
 
+    /// Whether any events of this history are parsed from logs.
     pub fn are_declared(&self) -> bool {
         !self.declared.is_empty()
     }
 
+    /// Whether any node has a pattern for this key.
     pub fn declares(&self, key: &str) -> bool {
         self.declared.contains_key(key)
     }
 
+    /// Whether this node has a pattern for this key.
     pub fn declares_at(&self, key: &str, node: Node) -> bool {
         self.declared.get(key).is_some_and(|nodes| nodes.contains(&node))
     }
@@ -111,7 +138,7 @@ impl Logs {
         }
     }
 
-    /// All events are recorded. If a log has a cut, this prepares them for [`LostLines`].
+    /// Ends the recording of events. If a log has a cut, this prepares them for [`LostLines`].
     pub fn close(&mut self) {
         self.is_closed = true;
         if self.nodes.values().all(|log| log.cuts.is_empty()) {
@@ -120,6 +147,7 @@ impl Logs {
 
         self.events.sort();
         if self.has_sequences() {
+            // If only new numbering reveals a restart, its exact place is unknown. Put a cut at every possible place.
             self.events.widen_unseen_restarts();
             for (node, log) in &mut self.nodes {
                 let cuts = self.events.of_node(*node).iter().filter(|event| event.kind == EventKind::Cut);
@@ -128,22 +156,27 @@ impl Logs {
         }
     }
 
-    /// When each of so many messages was sent. Log files have no times.
+    /// When each of so many messages was sent. `None` for log files from outside a run: their lines have no arrival
+    /// times.
     pub fn send_times(&self, messages: usize) -> Option<SendTimes> {
-        (!self.summary.of_files).then(|| self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages)))
+        if self.summary.of_files {
+            return None;
+        }
+        Some(self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages)))
     }
 
-    /// Takes what the whole history shows about the times of a group's messages. `ids` has the id of each one there.
+    /// Copies the send times and due messages of the whole history to a group. `ids` maps the group's message ids to
+    /// those in `whole`.
     pub fn inherit_times(&mut self, whole: &Logs, ids: &[Option<Id>]) {
         self.times = whole.times.as_ref().map(|times| times.of_messages(ids));
         self.named_at_heal = whole.named_at_heal;
 
         let Some(due) = &whole.due else { return };
         self.has_due_elsewhere = !due.is_empty();
-        let own = self.due.insert(Bits::default());
+        let due_in_group = self.due.insert(Bits::default());
         for (at, id) in ids.iter().enumerate() {
             if id.is_some_and(|id| due.contains(id.at())) {
-                own.insert(at);
+                due_in_group.insert(at);
             }
         }
     }
@@ -155,11 +188,13 @@ impl Logs {
         }
     }
 
+    /// Whether a message was sent early enough to have arrived by the end.
     pub fn is_due(&self, id: Id) -> bool {
         self.due.as_ref().is_none_or(|due| due.contains(id.at()))
     }
 
-    /// Whether the lines show the order of each node's broadcasts, and that of its deliveries.
+    /// Whether the logs show the order of each node's broadcasts and that of its deliveries: each kind stays in one
+    /// stream, and no message id was used twice.
     pub fn show_orders(&self) -> bool {
         let unordered = &self.summary.unordered;
         !unordered.contains(BROADCAST) && !unordered.contains(DELIVER) && self.summary.reused.is_none()
@@ -170,7 +205,7 @@ impl Logs {
         self.show_orders() && !self.summary.separate_streams && self.declares_at(BROADCAST, node)
     }
 
-    /// How often lines of this node may have been lost before this one.
+    /// How many cuts that may have lost deliveries the node's log has before this line.
     #[inline]
     pub fn cuts_before(&self, node: Node, line: u64) -> usize {
         if !self.has_deliveries {
@@ -179,7 +214,7 @@ impl Logs {
         self.get(node).map_or(0, |log| log.cuts.partition_point(|cut| *cut < line))
     }
 
-    /// Whether lines of this node may be missing before this one.
+    /// Whether a cut may have lost deliveries of the node before this line.
     #[inline]
     pub fn is_cut_before(&self, node: Node, line: u64) -> bool {
         self.cuts_before(node, line) > 0
@@ -192,8 +227,9 @@ impl Logs {
 
     /// Whether a node logged a delivery after it may have lost lines.
     pub fn delivers_after_cut(&self, node: Node) -> bool {
-        let last = self.events.deliveries(node).next_back();
-        last.is_some_and(|(position, _)| self.is_cut_before(node, self.events.of_node(node)[position].at.index))
+        let Some((position, _)) = self.events.deliveries(node).next_back() else { return false };
+        let last_delivery = &self.events.of_node(node)[position];
+        self.is_cut_before(node, last_delivery.at.index)
     }
 
     /// Whether deliveries of this node were left out before this line.
@@ -202,96 +238,30 @@ impl Logs {
         self.get(node).and_then(|log| log.ambiguous).is_some_and(|first| first < line)
     }
 
-    /// Takes a delivery, in its node's own order. Returns whether a gap precedes it.
-    pub fn delivered(&mut self, (node, line): (Node, u64), id: Id, sender: Node, again: bool) -> bool {
+    /// Records a delivery, in its node's own order. Returns whether a gap precedes it.
+    pub fn record_delivery(&mut self, node: Node, line: u64, id: Id, sender: Node, is_repeat: bool) -> bool {
         let stretch = self.gaps.stretch(node, line);
+        let follows_gap = stretch > 0;
+
+        // Follow happens-before, to learn which messages were sent after a gap and so can't be hidden in it.
         if self.declares(BROADCAST) {
             self.gaps.delivered(node, id, sender, line);
         }
-        self.gaps.may_replay |= stretch > 0 && (self.is_cut_before(node, line) || again && self.declares("start"));
-        if !again && !self.is_cut_before(node, line) && !self.is_ambiguous_before(node, line) {
+
+        // A cut or a repeat suggests a restart. The node may then deliver messages from the gap again, which look late.
+        if follows_gap && (self.is_cut_before(node, line) || is_repeat && self.declares("start")) {
+            self.gaps.may_replay = true;
+        }
+
+        // Consecutive lines of a stretch are consecutive deliveries only if none was lost or left out.
+        if !is_repeat && !self.is_cut_before(node, line) && !self.is_ambiguous_before(node, line) {
             self.neighbours.delivered(node, id, stretch);
         }
-        stretch > 0
+        follows_gap
     }
 
+    /// Whether any node's broadcasts begin a new order somewhere.
     pub fn has_sequences(&self) -> bool {
         self.nodes.values().any(|log| !log.sequences.is_empty())
-    }
-
-    /// Why the lines with this key have no order.
-    pub fn unordered(&self, key: &str) -> Option<String> {
-        let keys = match key {
-            "leader" => "leader`, `follows` and `steps-down",
-            DELIVER if self.declares("session") => "deliver` and `session",
-            _ => key,
-        };
-        if !self.summary.unordered.contains(key) {
-            return None;
-        }
-
-        let why = format!("`{keys}` lines are in several streams, and only lines of one stream are ordered");
-        Some(match self.summary.stray_lines.get(key) {
-            Some((node, line)) => format!("{node}'s {why} (narrow the pattern if it should not match {line})"),
-            None => format!("a node's {why}"),
-        })
-    }
-
-    /// Why some lines that feed this report were not understood.
-    pub fn unknown_name(&self, report: &str) -> Option<String> {
-        let key = match report {
-            "leader" => "follows",
-            "term" => "vote",
-            key => key,
-        };
-        let name = quoted(self.summary.unknown_names.get(key)?);
-        let missing = if self.summary.of_files { "; for a node without a log, pass NAME=empty.log" } else { "" };
-        Some(format!(
-            "a `{key}` line names {name}, which is not a known node (an `identity` pattern can name each node{missing})"
-        ))
-    }
-
-    /// If a program counts its nodes from 0, every other number means the wrong node.
-    pub fn misnumbered(&self) -> Option<String> {
-        self.unknown_name(self.summary.unknown_names.iter().find(|(_, name)| *name == "0")?.0)
-    }
-
-    pub fn reused(&self) -> Option<String> {
-        let id = quoted(self.summary.reused.as_ref()?);
-        Some(format!("the id {id} was broadcast twice (name such messages by <sender> and <number>)"))
-    }
-
-    /// Why one number may name two messages.
-    pub fn unclear_numbers(&self) -> Option<String> {
-        if let Some(number) = self.summary.repeated_number {
-            let advice = "add <sender> to the `deliver` pattern, or use <id>";
-            return Some(format!("a node delivered number {number} twice, so there may be several senders ({advice})"));
-        }
-        let node = self.summary.unseen_restart.as_ref()?;
-        Some(format!("the numbers of {node} go back, and it may have restarted in the missing lines of its log"))
-    }
-
-    /// Why the history lacks events that the logs have.
-    pub fn unread(&self) -> Option<String> {
-        // Claims to lead are recorded as they come.
-        let is_unread = !self.has_summary && self.declared.keys().any(|key| key != "leader");
-        let truncated = self.summary.truncated.then_some("the logs have more events than temblor reads");
-        truncated.or(is_unread.then_some("the run ended before its logs were read")).map(str::to_owned)
-    }
-
-    /// Why a line that feeds this report was not used.
-    pub fn skipped(&self, report: &str) -> Option<String> {
-        let keys: &[&str] = match report {
-            DELIVER => &[DELIVER, BROADCAST, "installed", "state", "start", "session"],
-            "leader" => &["leader", "follows", "steps-down", "term", "start"],
-            _ => &["vote", "term"],
-        };
-        keys.iter().find_map(|key| self.summary.skipped.get(*key)).cloned()
-    }
-
-    /// The deliveries that no order compares, in words.
-    pub fn left_out(&self) -> Option<String> {
-        let count = self.summary.ambiguous;
-        (count > 0).then(|| format!("deliveries not compared, since their numbers fit several incarnations: {count}"))
     }
 }

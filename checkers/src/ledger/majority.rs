@@ -1,8 +1,13 @@
-//! The healthy majority: which nodes form one at each moment, and when it left its clients without an answer.
+//! Finds the *stalls* that violate `majority-serves`: times in which a healthy majority answered no client for longer
+//! than the *bound* that the system promises.
 //!
-//! It is a group with more than half of each role. Its nodes are ready, no fault acts on them or between them, and every other
-//! member is down, paused, or cut off from them in both directions. A system may also claim to serve while other members are
-//! half alive. One of those may be the leader, so their answers count too.
+//! A *healthy majority* has more than half of the members of each role (kind of node). Its nodes are ready, no fault
+//! acts on them or between them, and every other member is down, paused, or cut off from them in both directions. A
+//! system may also claim to serve while other members are *half alive*: partly cut off, or with a stalled disk. One of
+//! those may be the leader, so their answers count too.
+//!
+//! An `Attempt` is a client's request, `open` holds the outstanding ones, and a `Moment` is a history line with its
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +24,9 @@ const KEPT: usize = 1_000;
 /// The healthy majorities of a history.
 #[derive(Debug, Default)]
 pub struct Majorities {
-    /// The times in which one did not serve.
+    /// The times in which a healthy majority did not serve.
     pub stalls: Vec<Stall>,
-    /// How many were asked, and lasted for longer than the bound.
+    /// How many majorities lasted for longer than the bound after their first request.
     pub exercised: u64,
     current: Option<Period>,
 }
@@ -35,7 +40,8 @@ pub struct Stall {
     pub since: Moment,
     /// The next answer, or the end of the majority.
     pub until: Moment,
-    /// For each node that serves, a line that shows it without an answer after the bound, and whether that request had ended.
+    /// For each node that serves, a line that shows it without an answer after the bound, and whether that request had
+    /// ended.
     pub lines: Vec<(u64, bool)>,
 }
 
@@ -43,7 +49,7 @@ pub struct Stall {
 #[derive(Debug, Default)]
 pub struct Majority {
     nodes: Vec<Node>,
-    /// Those of them that get requests.
+    /// The nodes of the majority that get client requests.
     serving: Vec<Node>,
     half_alive: Vec<Node>,
 }
@@ -53,41 +59,65 @@ pub struct Majority {
 struct Period {
     nodes: Vec<Node>,
     serving: Vec<Node>,
-    /// They join `serving` with their first request.
+    /// Each half-alive node joins `serving` with its first request.
     half_alive: Vec<Node>,
     first_request: Option<Moment>,
     /// The first request since the last answer.
     since: Option<Moment>,
-    /// By node: the latest moment at which it is known not to have served, in ns, and the line that shows it.
-    unserved: BTreeMap<Node, (u64, (u64, bool))>,
+    /// By node: the latest evidence that it did not serve.
+    unserved: BTreeMap<Node, Unserved>,
+}
+
+/// Evidence that a node was not serving. Later evidence compares greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Unserved {
+    at_ns: u64,
+    /// The line of the request's failure if `has_ended`, or else of its invocation.
+    line: u64,
+    has_ended: bool,
+}
+
+impl Unserved {
+    /// The evidence of a request that waited for half the bound. It proves nothing about later times, because it may
+    /// have been lost early.
+    fn overdue(attempt: &Attempt, bound_ns: u64) -> Self {
+        Self { at_ns: attempt.sent.time.saturating_add(bound_ns / 2), line: attempt.sent.index, has_ended: false }
+    }
 }
 
 impl Majorities {
-    /// From this line on, this is the majority.
-    pub fn set(
-        &mut self,
-        Majority { nodes, serving, half_alive }: Majority,
-        at: Moment,
-        open: &Attempts,
-        bound_ns: u64,
-    ) {
-        if self
-            .current
-            .as_ref()
-            .map_or(nodes.is_empty(), |period| period.nodes == nodes && period.half_alive == half_alive)
-        {
+    /// Records which majority exists from this line on.
+    pub fn set(&mut self, majority: Majority, at: Moment, open: &Attempts, bound_ns: u64) {
+        let Majority { nodes, serving, half_alive } = majority;
+        let is_unchanged = match &self.current {
+            Some(period) => period.nodes == nodes && period.half_alive == half_alive,
+            None => nodes.is_empty(),
+        };
+        if is_unchanged {
             return;
         }
+
         self.end_wait(at, open, bound_ns);
         let first_request = self.current.take().and_then(|period| period.first_request);
-        self.exercised += u64::from(first_request.is_some_and(|first| at.time - first.time > bound_ns));
-        let period = Period { nodes, serving, half_alive, first_request: None, since: None, unserved: BTreeMap::new() };
-        self.current = Some(period).filter(|period| !period.serving.is_empty());
+        if first_request.is_some_and(|first| at.time - first.time > bound_ns) {
+            self.exercised += 1;
+        }
+
+        if !serving.is_empty() {
+            self.current = Some(Period {
+                nodes,
+                serving,
+                half_alive,
+                first_request: None,
+                since: None,
+                unserved: BTreeMap::new(),
+            });
+        }
     }
 
-    /// Takes a request.
+    /// Records the invocation of a request, which begins a wait unless one is under way.
     pub fn sent(&mut self, attempt: &Attempt) {
-        if let Some(period) = self.current.as_mut().filter(|period| period.takes(attempt)) {
+        if let Some(period) = self.current.as_mut().filter(|period| period.counts(attempt)) {
             period.first_request.get_or_insert(attempt.sent);
             period.since.get_or_insert(attempt.sent);
             if !period.serving.contains(&attempt.node) {
@@ -96,80 +126,96 @@ impl Majorities {
         }
     }
 
-    /// Takes its end.
-    pub fn take(&mut self, completion: &Completion, open: &Attempts, bound_ns: u64) {
+    /// Records the completion of a request.
+    pub fn completed(&mut self, completion: &Completion, open: &Attempts, bound_ns: u64) {
         let Completion { attempt, at, is_answer, .. } = completion;
-        let Some(period) = self.current.as_mut().filter(|period| period.takes(attempt)) else { return };
-        let waited_ns = given_up_ns(attempt, bound_ns);
+        let Some(period) = self.current.as_mut().filter(|period| period.counts(attempt)) else { return };
+        let overdue = Unserved::overdue(attempt, bound_ns);
         if !is_answer {
-            return period.left_waiting(attempt, at.time.min(waited_ns), (at.index, true));
+            let failure = Unserved { at_ns: at.time.min(overdue.at_ns), line: at.index, has_ended: true };
+            period.record_unserved(attempt, failure);
+            return;
         }
-        if waited_ns <= at.time {
-            period.left_waiting(attempt, waited_ns, (attempt.sent.index, false));
+
+        // An answer ends the wait, but a late one is also evidence of it.
+        if overdue.at_ns <= at.time {
+            period.record_unserved(attempt, overdue);
         }
         self.end_wait(*at, open, bound_ns);
     }
 
+    /// Ends the clients' wait for an answer, and records a stall if it provably exceeded the bound.
     fn end_wait(&mut self, until: Moment, open: &Attempts, bound_ns: u64) {
         let Some(period) = &mut self.current else { return };
         if let Some(since) = period.since.filter(|since| until.time - since.time > bound_ns) {
-            for attempt in open.values().filter(|attempt| given_up_ns(attempt, bound_ns) <= until.time) {
-                period.left_waiting(attempt, given_up_ns(attempt, bound_ns), (attempt.sent.index, false));
+            for attempt in open.values() {
+                let overdue = Unserved::overdue(attempt, bound_ns);
+                if overdue.at_ns <= until.time {
+                    period.record_unserved(attempt, overdue);
+                }
             }
-            // In many systems only the leader serves, so every node has to be asked.
-            let proof = |node| period.unserved.get(node).filter(|(ns, _)| ns - since.time >= bound_ns).map(|of| of.1);
-            let lines: Option<Vec<_>> = period.serving.iter().map(proof).collect();
-            let stall = lines.map(|lines| Stall { nodes: period.nodes.clone(), since, until, lines });
-            let has_room = self.stalls.len() < KEPT;
-            self.stalls.extend(stall.filter(|_| has_room));
+            if let Some(lines) = period.stall_proof(since, bound_ns)
+                && self.stalls.len() < KEPT
+            {
+                self.stalls.push(Stall { nodes: period.nodes.clone(), since, until, lines });
+            }
         }
+
         period.since = None;
         period.unserved.clear();
     }
 }
 
 impl Period {
-    fn takes(&self, attempt: &Attempt) -> bool {
+    /// Whether a request tests this majority. A look at an open stream does not, since the client side answers it.
+    fn counts(&self, attempt: &Attempt) -> bool {
         !attempt.is_stream && (self.serving.contains(&attempt.node) || self.half_alive.contains(&attempt.node))
     }
 
-    fn left_waiting(&mut self, attempt: &Attempt, at_ns: u64, line: (u64, bool)) {
-        if self.takes(attempt) && self.since.is_some_and(|since| attempt.sent.index >= since.index) {
-            let latest = self.unserved.entry(attempt.node).or_insert((at_ns, line));
-            *latest = (at_ns, line).max(*latest);
+    /// Keeps the latest evidence for the request's node, if the request was sent during the current wait.
+    fn record_unserved(&mut self, attempt: &Attempt, evidence: Unserved) {
+        if self.counts(attempt) && self.since.is_some_and(|since| attempt.sent.index >= since.index) {
+            let latest = self.unserved.entry(attempt.node).or_insert(evidence);
+            *latest = evidence.max(*latest);
         }
+    }
+
+    /// The [`Stall::lines`], if every serving node still failed a whole bound after `since`. In many systems only the
+    /// leader serves, so every node has to be asked.
+    fn stall_proof(&self, since: Moment, bound_ns: u64) -> Option<Vec<(u64, bool)>> {
+        let mut lines = Vec::new();
+        for node in &self.serving {
+            let evidence = self.unserved.get(node)?;
+            if evidence.at_ns - since.time < bound_ns {
+                return None;
+            }
+            lines.push((evidence.line, evidence.has_ended));
+        }
+        Some(lines)
     }
 }
 
-/// When an open request counts as unanswered. One that was lost early says nothing about later times.
-fn given_up_ns(attempt: &Attempt, bound_ns: u64) -> u64 {
-    attempt.sent.time.saturating_add(bound_ns / 2)
-}
-
 impl Ledger {
-    /// The healthy majority among so many nodes.
+    /// The healthy majority among `count` nodes. None is judged during a membership change, or after the final heal.
     pub fn healthy_majority(&self, count: usize) -> Majority {
         let all = (0..count as u16).map(Node);
         if self.service.healed.is_some() || all.clone().any(|node| self.members.is_changing(node)) {
             return Default::default();
         }
+
         let members = Vec::from_iter(all.filter(|node| self.members.has(*node)));
         let cuts =
             self.faults.in_force().filter(|fault| fault.kind == FaultKind::Partition).flat_map(|fault| &fault.links);
-        let cuts: BTreeSet<(Node, Node)> = cuts.map(|link| self.current_link(*link)).collect();
-        let is_away = |node: &Node| self.nodes.get(*node).down.is_some() || self.is_paused(*node);
-        let mut left = Vec::from_iter(members.iter().copied().filter(|node| !is_away(node)));
-        while let Some(first) = left.pop() {
-            let (mut group, mut known) = (vec![first], 0);
-            while let Some(&node) = group.get(known) {
-                let is_cut = |other: &Node| cuts.contains(&(node, *other)) && cuts.contains(&(*other, node));
-                group.extend(left.extract_if(.., |other| !is_cut(other)));
-                known += 1;
-            }
-            let half_alive = self.take_half_alive(&mut group, &cuts);
-            let size = |nodes: &[Node], role| nodes.iter().filter(|node| self.members.role(**node) == role).count();
-            let mut roles = members.iter().map(|node| self.members.role(*node));
-            if roles.all(|role| 2 * size(&group, role) > size(&members, role)) && self.is_healthy(&group) {
+        let cuts: BTreeSet<(Node, Node)> =
+            cuts.map(|&(from, to)| (self.name_holder(from), self.name_holder(to))).collect();
+
+        // Try each connected component of the running members.
+        let mut running = members.clone();
+        running.retain(|node| self.nodes.get(*node).down.is_none() && !self.is_paused(*node));
+        while let Some(first) = running.pop() {
+            let mut group = extract_component(first, &mut running, &cuts);
+            let half_alive = self.remove_half_alive(&mut group, &cuts);
+            if self.has_majority_of_each_role(&group, &members) && self.is_healthy(&group) {
                 group.sort();
                 let serving = group.iter().copied().filter(|node| self.members.serves(*node)).collect();
                 return Majority { nodes: group, serving, half_alive };
@@ -178,44 +224,71 @@ impl Ledger {
         Default::default()
     }
 
-    /// Takes the nodes out of a connected group whose failures the system claims to serve through.
-    fn take_half_alive(&self, group: &mut Vec<Node>, cuts: &BTreeSet<(Node, Node)>) -> Vec<Node> {
-        let claims = |failure| self.guarantees.as_ref().is_some_and(|of| of.serves_despite.contains(&failure));
-        let stalls =
-            |fault: &RecordedFault, node| fault.node == Some(node) && ["stall-at-io", "disk-slow"].contains(&&*fault.f);
-        let is_stalled = |node: &mut Node| {
-            claims(PartialFailure::StalledDisk) && self.faults.in_force().any(|fault| stalls(fault, *node))
-        };
-        let mut taken = Vec::from_iter(group.extract_if(.., is_stalled));
-        // Greedy: it may miss a majority among many cuts, which is then not judged.
-        while claims(PartialFailure::PartialCut) {
-            let lost = |node: Node| {
-                group.iter().filter(|other| cuts.contains(&(node, **other)) || cuts.contains(&(**other, node))).count()
-            };
-            let Some((1.., worst)) = group.iter().map(|node| (lost(*node), *node)).max() else { break };
-            group.retain(|node| *node != worst);
-            taken.push(worst);
+    /// Removes and returns the half-alive nodes of a connected group, as far as the system claims to tolerate them.
+    fn remove_half_alive(&self, group: &mut Vec<Node>, cuts: &BTreeSet<(Node, Node)>) -> Vec<Node> {
+        let mut removed = Vec::new();
+        let Some(guarantees) = &self.guarantees else { return removed };
+        if guarantees.serves_despite.contains(&PartialFailure::StalledDisk) {
+            removed.extend(group.extract_if(.., |node| self.has_stalled_disk(*node)));
         }
-        taken.sort();
-        taken
+
+        // Greedily remove the node with the most cut links. This may miss a majority, which is then not judged.
+        if guarantees.serves_despite.contains(&PartialFailure::PartialCut) {
+            while let Some((1.., worst)) = group.iter().map(|node| (cut_peers(*node, group, cuts), *node)).max() {
+                group.retain(|node| *node != worst);
+                removed.push(worst);
+            }
+        }
+        removed.sort();
+        removed
     }
 
+    fn has_stalled_disk(&self, node: Node) -> bool {
+        self.faults
+            .in_force()
+            .any(|fault| fault.node == Some(node) && ["stall-at-io", "disk-slow"].contains(&&*fault.f))
+    }
+
+    fn has_majority_of_each_role(&self, group: &[Node], members: &[Node]) -> bool {
+        let count = |nodes: &[Node], role| nodes.iter().filter(|node| self.members.role(**node) == role).count();
+        members.iter().map(|node| self.members.role(*node)).all(|role| 2 * count(group, role) > count(members, role))
+    }
+
+    /// Whether all nodes of a group are ready, have no disk fault to recover from, and are free of other faults.
     fn is_healthy(&self, group: &[Node]) -> bool {
-        let has = |node: &Node| group.contains(&self.members.current(self.members.first(*node)));
-        let hits = |fault: &RecordedFault| {
-            fault.node.iter().chain(&fault.nodes).any(has) || fault.links.iter().any(|(from, to)| has(from) && has(to))
-        };
-        let is_fit = |node: &Node| !self.service.unready.contains_key(node) && !self.nodes.get(*node).is_excused();
-        group.iter().all(is_fit) && !self.faults.in_force().any(|fault| fault.kind != FaultKind::Pause && hits(fault))
+        group.iter().all(|node| !self.service.unready.contains_key(node) && !self.nodes.get(*node).is_excused())
+            && !self.faults.in_force().any(|fault| fault.kind != FaultKind::Pause && self.hits_group(fault, group))
+    }
+
+    /// Whether a fault acts on a node of the group, or on a link within it.
+    fn hits_group(&self, fault: &RecordedFault, group: &[Node]) -> bool {
+        let has = |node: &Node| group.contains(&self.name_holder(*node));
+        fault.node.iter().chain(&fault.nodes).any(has) || fault.links.iter().any(|(from, to)| has(from) && has(to))
     }
 
     fn is_paused(&self, node: Node) -> bool {
         self.faults.in_force().any(|fault| fault.kind == FaultKind::Pause && fault.node == Some(node))
     }
 
-    /// A fault of links outlasts the processes at their ends.
-    fn current_link(&self, (from, to): (Node, Node)) -> (Node, Node) {
-        let current = |node| self.members.current(self.members.first(node));
-        (current(from), current(to))
+    /// The member that has this node's name now. A link fault stays in force when a node at its end is replaced.
+    fn name_holder(&self, node: Node) -> Node {
+        self.members.current(self.members.first(node))
     }
+}
+
+/// Returns `first` with the nodes connected to it, which are removed from `others`. One working direction connects.
+fn extract_component(first: Node, others: &mut Vec<Node>, cuts: &BTreeSet<(Node, Node)>) -> Vec<Node> {
+    let mut component = vec![first];
+    let mut visited = 0;
+    while let Some(&node) = component.get(visited) {
+        component
+            .extend(others.extract_if(.., |other| !cuts.contains(&(node, *other)) || !cuts.contains(&(*other, node))));
+        visited += 1;
+    }
+    component
+}
+
+/// How many nodes of the group are cut off from `node` in at least one direction.
+fn cut_peers(node: Node, group: &[Node], cuts: &BTreeSet<(Node, Node)>) -> usize {
+    group.iter().filter(|other| cuts.contains(&(node, **other)) || cuts.contains(&(**other, node))).count()
 }

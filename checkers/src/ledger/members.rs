@@ -1,7 +1,9 @@
-//! The members of the system: who belongs to it when, and in which role.
+//! Tracks cluster membership through a history, since only members have obligations. The history's header lists the
+//! nodes, their *roles* (kinds of nodes), and the *spares*, which start outside the cluster.
 //!
-//! A node is a member until its `leave` begins, and again once its `join` has succeeded. It joins with an empty disk, so it is a new
-//! process under the old name. It gets a new [`Node`], with an empty past in every checker, and the old one stays out for good.
+//! A node is a member until the nemesis begins its `leave`, and again once its `join` has succeeded; a `replace`
+//! consists of both. It joins with an empty disk, so it is a new *process* under the old name. This *successor* gets a
+//! new [`Node`], with an empty past in every checker, and the old one stays out for good.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -13,7 +15,7 @@ use crate::op::{Event, Kind, Names, Node, Op, Other, Process};
 
 /// The class of the faults that change the members.
 const CLASS: &str = "membership";
-/// Their names.
+/// The names of the faults that change the members.
 const CHANGES: [&str; 3] = ["leave", "join", "replace"];
 /// Why an order is unknown if the judge forgot messages because it did not expect a new node.
 pub const UNANNOUNCED: &str =
@@ -41,11 +43,11 @@ pub struct Members {
 /// What the nodes of a role share.
 #[derive(Clone, Debug)]
 pub struct Role {
-    /// Its name, if the system has roles.
+    /// The role's name, if the system has roles.
     pub name: Option<String>,
-    /// Whether its nodes get requests.
+    /// Whether the role's nodes get client requests.
     pub serves: bool,
-    /// How many of them may be faulty.
+    /// How many of the role's nodes may be faulty.
     pub faulty_max: usize,
 }
 
@@ -55,7 +57,7 @@ struct Membership {
     /// The first process with its name.
     first: Node,
     role: usize,
-    /// Whether it was a member at the beginning.
+    /// Whether the process was a member at the beginning.
     is_founder: bool,
     state: State,
 }
@@ -72,28 +74,38 @@ enum State {
 /// What an op means for a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transition {
-    /// It begins to leave while it runs.
+    /// The process begins to leave while it runs, rather than as part of a `replace`.
     Leaves(Node),
-    /// It begins to join.
+    /// The process begins to join.
     Joins(Node),
-    /// It has joined.
+    /// The process has become a member.
     Joined(Node),
 }
 
 impl Members {
     /// The members at the beginning. The nodes of a history are those of its header, in their order.
     pub fn new(header: &Header) -> Members {
-        let role = |name, serves, faulty_max: u32| Role { name, serves, faulty_max: faulty_max as usize };
-        let mut roles =
-            Vec::from_iter(header.roles.iter().map(|of| role(Some(of.name.clone()), of.serves, of.faulty_max)));
-        roles.push(role(None, true, header.faulty_max));
+        let mut roles = Vec::new();
+        for role in &header.roles {
+            roles.push(Role {
+                name: Some(role.name.clone()),
+                serves: role.serves,
+                faulty_max: role.faulty_max as usize,
+            });
+        }
+        // The last role is for the nodes that have no other.
+        roles.push(Role { name: None, serves: true, faulty_max: header.faulty_max as usize });
+
         let current = Vec::from_iter((0..header.nodes.len().min(MAX_NODES) as u16).map(Node));
-        let membership = |(first, name): (&Node, &String)| {
+        let mut memberships = Vec::new();
+        for (&first, name) in current.iter().zip(&header.nodes) {
             let role = header.roles.iter().position(|role| role.nodes.contains(name)).unwrap_or(header.roles.len());
             let is_founder = !header.spares.contains(name);
-            Membership { first: *first, role, is_founder, state: if is_founder { State::Member } else { State::Spare } }
-        };
-        let memberships = current.iter().zip(&header.nodes).map(membership).collect();
+            let state = if is_founder { State::Member } else { State::Spare };
+            memberships.push(Membership { first, role, is_founder, state });
+        }
+
+        // The header lists the faults that the user requested, as `name` or `name:target`.
         let is_change = |name: &String| name.split(':').next().is_some_and(|f| f == CLASS || CHANGES.contains(&f));
         let is_dynamic = !header.spares.is_empty() || header.requested.iter().any(is_change);
         Members { roles, is_dynamic, memberships, current, ..Members::default() }
@@ -104,26 +116,26 @@ impl Members {
         self.memberships.get(node.at()).is_none_or(|membership| membership.state == State::Member)
     }
 
-    /// Whether it was one at the beginning.
+    /// Whether a process was a member at the beginning.
     pub fn is_founder(&self, node: Node) -> bool {
         self.memberships.get(node.at()).is_none_or(|membership| membership.is_founder)
     }
 
-    /// Whether it has begun to leave or to join, and has not finished.
+    /// Whether a process has begun to leave or to join, and has not finished.
     pub fn is_changing(&self, node: Node) -> bool {
         self.memberships
             .get(node.at())
             .is_some_and(|membership| matches!(membership.state, State::Joining | State::Leaving))
     }
 
-    /// Whether it has been a member, and is none now.
+    /// Whether a process has been a member, and is none now.
     pub fn has_left(&self, node: Node) -> bool {
         self.memberships
             .get(node.at())
             .is_some_and(|membership| matches!(membership.state, State::Leaving | State::Out))
     }
 
-    /// Whether its role gets requests.
+    /// Whether the role of a process gets client requests.
     #[inline]
     pub fn serves(&self, node: Node) -> bool {
         self.memberships.get(node.at()).is_none_or(|membership| self.roles[membership.role].serves)
@@ -135,7 +147,7 @@ impl Members {
         self.memberships.iter().filter(|other| Some(other.role) == role).count() == 1
     }
 
-    /// The position of its role.
+    /// The index of a process's role in `roles`.
     pub fn role(&self, node: Node) -> usize {
         self.memberships.get(node.at()).map_or(0, |membership| membership.role)
     }
@@ -170,7 +182,8 @@ impl Members {
         self.current.get(node.at()).copied().unwrap_or(node)
     }
 
-    /// An op with the processes that have its names now.
+    /// Redirects an op to the process that now has the name of its node. The parser only knows each name's first
+    /// process.
     pub fn translated<'a>(&self, op: &'a Op) -> Cow<'a, Op> {
         let mut op = Cow::Borrowed(op);
         if let Process::Node(node) = op.process {
@@ -189,53 +202,61 @@ impl Members {
 
     /// The changes that have not succeeded, in words.
     pub fn unfinished(&self) -> impl Iterator<Item = String> {
-        let is_part = |name: &String, f: &str| f != "replace" && self.unfinished.contains(&(name.clone(), "replace"));
-        self.unfinished.iter().filter(move |(name, f)| !is_part(name, f)).map(|(name, f)| match *f {
+        let is_step_of_replace =
+            |name: &String, f: &str| f != "replace" && self.unfinished.contains(&(name.clone(), "replace"));
+        self.unfinished.iter().filter(move |(name, f)| !is_step_of_replace(name, f)).map(|(name, f)| match *f {
             "leave" => format!("{name} had not finished leaving when the run ended"),
             "join" => format!("{name} had not finished joining when the run ended"),
             _ => format!("the replacement of {name} was unfinished when the run ended"),
         })
     }
 
-    /// Takes an op of the nemesis. `names` are those of all processes.
-    pub fn take(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) -> Option<Transition> {
-        let f = CHANGES
-            .into_iter()
-            .find(|change| change == f && value["class"] == CLASS && !self.memberships.is_empty())?;
+    /// Records an op of the nemesis, if it changes the membership. `names` are those of all processes.
+    pub fn record_op(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) -> Option<Transition> {
+        let f = CHANGES.into_iter().find(|change| change == f)?;
+        if value["class"] != CLASS || self.memberships.is_empty() {
+            return None;
+        }
         let name = value["node"].as_str()?;
         let node = names.find(name).filter(|node| node.at() < self.memberships.len());
+
+        // A change is unfinished until it has a definite outcome at a known node.
         let change = (crate::text::shortened(name), f);
-        match kind {
-            Kind::Ok | Kind::Fail if node.is_some() => self.unfinished.remove(&change),
-            _ => self.unfinished.len() < MAX_NODES && self.unfinished.insert(change.clone()),
-        };
+        if matches!(kind, Kind::Ok | Kind::Fail) && node.is_some() {
+            self.unfinished.remove(&change);
+        } else if self.unfinished.len() < MAX_NODES {
+            self.unfinished.insert(change.clone());
+        }
+
         let mut node = node?;
-        type Of = fn(Node) -> Transition;
-        let (state, transition): (State, Option<Of>) = match (f, kind, self.memberships[node.at()].state) {
+        let (state, transition) = match (f, kind, self.memberships[node.at()].state) {
             ("leave", Kind::Invoke, State::Member) if self.unfinished.contains(&(change.0, "replace")) => {
                 (State::Leaving, None)
             }
-            ("leave", Kind::Invoke, State::Member) => (State::Leaving, Some(Transition::Leaves)),
+            ("leave", Kind::Invoke, State::Member) => (State::Leaving, Some(Transition::Leaves(node))),
             ("leave", Kind::Fail, State::Leaving) => (State::Member, None),
             ("leave", Kind::Ok, _) | ("join", Kind::Fail, State::Joining) => (State::Out, None),
-            ("join", Kind::Invoke, State::Spare) => (State::Joining, Some(Transition::Joins)),
+            ("join", Kind::Invoke, State::Spare) => (State::Joining, Some(Transition::Joins(node))),
             ("join", Kind::Invoke, State::Leaving | State::Out) => {
-                node = self.succeed(node, names)?;
-                (State::Joining, Some(Transition::Joins))
+                node = self.add_successor(node, names)?;
+                (State::Joining, Some(Transition::Joins(node)))
             }
-            ("join", Kind::Ok, State::Joining | State::Spare) => (State::Member, Some(Transition::Joined)),
+            ("join", Kind::Ok, State::Joining | State::Spare) => (State::Member, Some(Transition::Joined(node))),
             _ => return None,
         };
+
         self.has_changed |= kind == Kind::Ok;
         self.memberships[node.at()].state = state;
-        transition.map(|of| of(node))
+        transition
     }
 
-    /// Gives the name of a process to a new one. One more than the judge supports is enough to show that there are too many.
-    fn succeed(&mut self, old: Node, names: &Names) -> Option<Node> {
+    /// Gives the name of a process to a new one. Stops at one more than `MAX_NODES`, which is enough to show that there
+    /// are too many.
+    fn add_successor(&mut self, old: Node, names: &Names) -> Option<Node> {
         if self.memberships.len() != names.len() || names.len() > MAX_NODES {
             return None;
         }
+
         self.memberships[old.at()].state = State::Out;
         let membership = Membership { is_founder: false, ..self.memberships[old.at()] };
         let mut all = names.of_nodes();

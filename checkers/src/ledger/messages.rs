@@ -1,17 +1,19 @@
-//! The messages of a history: the sender of each, its position in the sender's order, and the events so far.
+//! The table of a history's broadcast messages, which the checkers share: who sent each one, where it stands in that
+//! sender's order, and what has happened to it.
 //!
-//! Only messages that a client requested or a node broadcast are kept here. A delivery without a broadcast matters only to
-//! no creation, and is not kept.
+//! The history identifies a message by an arbitrary 64-bit *number*. This table gives it a dense [`Id`], so that
+//! checkers can use vectors and bit sets. Only messages that a client requested or a node broadcast are kept. A
+//! delivery of any other matters only to the property "no creation".
 
 use super::runs::Runs;
 use crate::op::{Message, Node};
 
-/// A message, as its position in the order of first mention.
+/// Identifies a message. Ids count from 0, in the order in which the history first mentions the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Id(pub u32);
 
 impl Id {
-    /// The position, for indexing.
+    /// The id as an index.
     pub fn at(self) -> usize {
         self.0 as usize
     }
@@ -20,107 +22,117 @@ impl Id {
 /// Events of a message, one bit each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageFlag {
-    /// A client requested it.
+    /// A client requested the broadcast.
     Invoked = 1,
-    /// Its sender reported its broadcast.
+    /// The sender reported the broadcast.
     Broadcast = 2,
     /// The request returned `ok`.
     Acknowledged = 4,
     /// The request was refused.
     Refused = 8,
-    /// The checkers have received its broadcast, in the sender's order.
+    /// The reported broadcast has been passed to the checkers, which waits for the sender's earlier events.
     Judged = 16,
-    /// The last life of its sender broadcast it again.
+    /// The sender's last incarnation broadcast the message again.
     Resent = 32,
-    /// Clients requested it more than once.
+    /// Clients requested the broadcast more than once.
     Retried = 64,
 }
 
-/// How many blocks of numbers to cache; a power of two.
-const BLOCKS: usize = 1 << 10;
-/// The size of a block, as a power of two.
+/// The size of the lookup cache; a power of two.
+const CACHE_SLOTS: usize = 1 << 10;
+/// A block of 2^6 consecutive numbers shares one slot of the cache.
 const BLOCK_BITS: u32 = 6;
 
 /// One message: 16 bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct MessageState {
-    /// Its number in the file.
+    /// The message's number in the history.
     pub number: Message,
-    /// How many messages of the sender's stream come before it.
+    /// How many messages its sender is known to have sent before this one.
     pub after: u32,
-    /// The life of the sender that broadcast it, as the stream counts lives.
+    /// The sender's incarnation, from 0. Only restarts that begin a new sending order are counted.
     pub life: u8,
     /// The node of its request or of its broadcast, whichever comes first in the file.
     pub sender: Node,
-    marks: u8,
+    /// A set of [`MessageFlag`]s.
+    flags: u8,
 }
 
 impl MessageState {
     /// Whether this event happened.
-    pub fn is(&self, mark: MessageFlag) -> bool {
-        self.marks & mark as u8 != 0
+    pub fn is(&self, flag: MessageFlag) -> bool {
+        self.flags & flag as u8 != 0
     }
 
-    /// Whether its sender owes it even after a crash.
+    /// Whether a crash of the sender is no excuse for losing the message.
     pub fn outlasts_crash(&self) -> bool {
         self.is(MessageFlag::Acknowledged) || self.is(MessageFlag::Resent)
     }
 
     /// Records an event. Returns whether it is new.
-    pub fn mark(&mut self, mark: MessageFlag) -> bool {
-        let news = !self.is(mark);
-        self.marks |= mark as u8;
-        news
+    pub fn mark(&mut self, flag: MessageFlag) -> bool {
+        let is_new = !self.is(flag);
+        self.flags |= flag as u8;
+        is_new
     }
 }
 
 /// All messages that were requested or broadcast so far.
 pub struct Messages {
+    /// Indexed by id.
     entries: Vec<MessageState>,
-    runs: Runs,
-    /// By block of numbers: the distance between number and position of the last message looked up there. Most numbers follow
-    /// the order of the messages, so this nearly always finds the next message of the block too.
-    distances: Vec<u64>,
+    /// The complete map from numbers to ids.
+    ids_by_number: Runs,
+    /// By block of numbers: `number - id` of the last message looked up there. Numbers mostly rise in step with ids, so
+    /// the same offset nearly always finds the block's other messages without a search.
+    cached_offsets: Vec<u64>,
 }
 
 impl Messages {
-    /// No messages.
+    /// Creates an empty table.
     pub fn new() -> Messages {
-        Messages { entries: Vec::new(), runs: Runs::default(), distances: vec![0; BLOCKS] }
+        Messages { entries: Vec::new(), ids_by_number: Runs::default(), cached_offsets: vec![0; CACHE_SLOTS] }
     }
 
-    /// How many there are.
+    /// The number of messages.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// The message with this number, if it was requested or broadcast.
+    /// The id of the message with this number, if it was requested or broadcast.
     #[inline]
     pub fn find(&mut self, number: Message) -> Option<Id> {
-        let entries = &self.entries;
-        let likely = number.wrapping_sub(self.distances[block(number)]);
-        if entries.get(likely as usize).is_some_and(|entry| entry.number == number) {
-            return Some(Id(likely as u32));
+        let guess = number.wrapping_sub(self.cached_offsets[cache_slot(number)]);
+        if self.entries.get(guess as usize).is_some_and(|entry| entry.number == number) {
+            return Some(Id(guess as u32));
         }
-        let place = self.runs.find(number)?;
-        self.distances[block(number)] = number.wrapping_sub(u64::from(place));
-        Some(Id(place))
+
+        let id = self.lookup(number)?;
+        self.cache(number, id);
+        Some(id)
+    }
+
+    #[inline]
+    fn cache(&mut self, number: Message, id: Id) {
+        self.cached_offsets[cache_slot(number)] = number.wrapping_sub(u64::from(id.0));
     }
 
     /// Like [`find`](Self::find), without its cache.
     pub fn lookup(&self, number: Message) -> Option<Id> {
-        self.runs.find(number).map(Id)
+        self.ids_by_number.find(number).map(Id)
     }
 
-    /// The message with this number. If it is new, this node becomes its sender.
-    pub fn named(&mut self, number: Message, sender: Node) -> Id {
-        self.find(number).unwrap_or_else(|| {
-            let place = u32::try_from(self.entries.len()).expect("a history of more than 4,294,967,295 messages");
-            self.runs.insert(number, place);
-            self.entries.push(MessageState { number, after: 0, life: 0, sender, marks: 0 });
-            self.distances[block(number)] = number.wrapping_sub(u64::from(place));
-            Id(place)
-        })
+    /// The id of the message with this number. If the message is new, it is added with this sender.
+    pub fn find_or_insert(&mut self, number: Message, sender: Node) -> Id {
+        if let Some(id) = self.find(number) {
+            return id;
+        }
+
+        let id = Id(u32::try_from(self.entries.len()).expect("a history of more than 4,294,967,295 messages"));
+        self.ids_by_number.insert(number, id.0);
+        self.entries.push(MessageState { number, after: 0, life: 0, sender, flags: 0 });
+        self.cache(number, id);
+        id
     }
 
     /// The state of a message.
@@ -139,6 +151,6 @@ impl Messages {
     }
 }
 
-fn block(number: Message) -> usize {
-    (number >> BLOCK_BITS) as usize & (BLOCKS - 1)
+fn cache_slot(number: Message) -> usize {
+    (number >> BLOCK_BITS) as usize & (CACHE_SLOTS - 1)
 }

@@ -1,4 +1,12 @@
-//! The nodes of a history: the messages that each delivered, and how its lives ended.
+//! What the checkers know about each node: which messages it delivered, how its lives ended, and which faults excuse it
+//! for stopping. The *judge*, which reads the history, updates this state.
+//!
+//! A *life* is one incarnation of a node, which may consist of several daemons. Deliveries are held back until their
+//! broadcasts have been read, so the *judged life*, whose deliveries the checkers now see, may be older than the latest
+//! one. Mode `recover` is the crash-recovery model. The *heal* is the point at which the run lifts its faults.
+//!
+//! A disk fault excuses a node in two ways: it may exit (`impairment`), and it may refuse to start or serve again
+//! ([`NodeState::is_excused`]).
 
 use serde_json::Value;
 
@@ -15,9 +23,9 @@ pub const MAX_NODES: usize = 1024;
 /// Why a life ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitCause {
-    /// The nemesis killed it, or gave it a reason to stop.
+    /// The nemesis killed the node, or gave it a reason to stop.
     Kill,
-    /// No fault caused it: the node exited by itself.
+    /// The node exited although no fault made it.
     Itself,
 }
 
@@ -33,15 +41,17 @@ pub enum VersionChange {
 impl VersionChange {
     /// The change that an op of the nemesis is about, if any.
     pub fn of(f: &str, value: &Value) -> Option<VersionChange> {
+        if value["class"] != "version" {
+            return None;
+        }
         match f {
-            _ if value["class"] != "version" => None,
             "upgrade" => Some(VersionChange::Upgrade),
             "downgrade" => Some(VersionChange::Downgrade),
             _ => None,
         }
     }
 
-    /// Its name.
+    /// The `f` of the nemesis op.
     pub fn name(self) -> &'static str {
         match self {
             VersionChange::Upgrade => "upgrade",
@@ -53,19 +63,19 @@ impl VersionChange {
 /// A fault of a node's disk.
 #[derive(Clone, Debug)]
 pub struct Impairment {
-    /// The line that says so.
+    /// The line of the history that reports the fault.
     pub at: Moment,
     /// The fault in words: `disk-full #3`.
     pub fault: String,
 }
 
-/// Whether a node has got over its latest violation of `survives`.
+/// How far a node has come back since it last failed without an excuse (a violation of the property `survives`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Comeback {
     #[default]
     NotRestarted,
     Restarted,
-    /// It acknowledged its first write at this time, in ns.
+    /// The restarted node acknowledged its first write at this time, in ns.
     Served(u64),
 }
 
@@ -83,113 +93,119 @@ pub struct NodeState {
     /// Messages that the judged life has delivered.
     delivered: Bits,
     /// Messages that earlier lives delivered.
-    earlier: Bits,
-    /// The messages that it reported, by position (mode `recover`).
+    delivered_earlier: Bits,
+    /// The message that the node delivered at each position, over all its lives (mode `recover`).
     pub log: DeliveryLog,
     /// How many lives have begun so far.
     pub lives: u32,
     /// The lives that a fault ended before they had got ready.
     pub unready_lives: Vec<u32>,
-    /// How often its program has said that it started.
+    /// How many starts the node's own program has reported.
     pub program_starts: u32,
-    /// Whether the judged life is not its first.
+    /// Whether the judged life is not the node's first.
     pub later_life: bool,
     /// In mode `recover`: how many restarts precede the judged life.
     pub judged_restarts: u32,
-    /// Whether its adapter reports no deliveries, although those of other roles do.
+    /// Whether the node only publishes: it reports no deliveries, although other kinds of nodes do.
     pub only_sends: bool,
     /// How many lives a fault ended.
     pub crashes: u32,
     /// How many lives ended by themselves.
     pub falls: u32,
-    /// Why it is down now, if it is.
+    /// Why the node is down now, if it is.
     pub down: Option<ExitCause>,
-    /// Whether the heal did not reach it: it is down, or cut off, for good.
+    /// Whether the heal left the node out, so that it stays down or cut off.
     pub unhealed: bool,
-    /// The latest fault that made its disk report an error, or damaged a file. It may stop until it has recovered.
+    /// The latest fault that made the disk report an error, or damaged a file. The node may exit until it has
+    /// recovered.
     pub impairment: Option<Impairment>,
-    /// Whether the system makes no claim to recover from one of those faults.
+    /// Whether the node had a disk fault from which the system does not claim to recover.
     pub is_damaged: bool,
-    /// How far the node has recovered from such faults.
+    /// The node's progress in recovering from disk faults: it must restart, serve, and have intact files.
     pub disk_excuse: DiskExcuse,
-    /// The ids of such faults that the system claims to recover from. Each excuses the node until it starts after the fault's end.
+    /// The ids of the transient disk faults, from which the system claims to recover. Each excuses the node until it
+    /// starts after the fault's end.
     pub passing_errors: Vec<u64>,
-    /// The exit with which it has stopped again after such a start, with its status.
+    /// The line and status of the node's exit, if it stopped again although its transient disk faults were over.
     pub gave_up: Option<(Moment, String)>,
-    /// Its latest error since its disk failed or since the heal, in quotes: of a request, or in the end of its log.
+    /// The latest error since the disk failed or since the heal, in quotes. It is from a reply or the node's log.
     pub error: Option<String>,
-    /// The line in which this life began.
+    /// The line of the history at which the latest life began.
     pub started: u64,
     pub comeback: Comeback,
-    /// Whether its daemons have got SIGTERM.
+    /// Whether the node's daemons have been sent SIGTERM.
     pub is_terminating: bool,
-    /// How often it has crashed while it joined.
+    /// How often the node has crashed while joining the cluster.
     pub crashes_in_join: u32,
-    /// The line in which the life of the last such crash began, unless a daemon has been restarted since.
+    /// The value of `started` at the last crash while joining, unless a daemon has been restarted since.
     pub crashed_life: Option<u64>,
-    /// Whether the fault of one of its processes has made another one end. This life may stop.
+    /// Whether a fault of one daemon has made another one exit. The whole node may then stop.
     pub lacks_process: bool,
     /// The change that gave this life its version, if any.
     pub version: Option<VersionChange>,
     /// The change that takes effect with its next life.
     pub next_version: Option<VersionChange>,
-    /// Whether it was still correct when it was asked to leave, so that it could hand over what it had acknowledged.
+    /// Whether the node was still correct when asked to leave, so that it could hand over what it had acknowledged.
     pub left_in_order: bool,
-    /// If it joined without a past: how many messages had been named by then. It owes only later ones.
+    /// The id of the first message that the node must deliver, if it joined a system that keeps no old messages.
     pub owes_from: Option<usize>,
-    /// Whether its last life with obligations is over, in its own order. In mode `recover`: whether it installed a snapshot of
-    /// deliveries that no node reported.
+    /// Whether no more deliveries are expected from the node, usually because its only life with obligations has been
+    /// judged. In mode `recover`: whether it installed a snapshot of deliveries that no node reported.
     pub gone: bool,
-    /// Whether the file has a line from it.
+    /// Whether the history has a line from the node.
     pub seen: bool,
-    /// How many messages had been named when it last delivered one that a fault had disturbed.
-    pub late: usize,
+    /// How many messages were known when the node last delivered one that a fault had disturbed. Those with lower ids
+    /// may have had to wait for that one.
+    pub disturbed_before: usize,
 }
 
 impl NodeState {
-    /// Whether a fault of its disk lets it refuse to start or to serve.
+    /// Whether a disk fault allows the node to refuse to start or to serve.
     pub fn is_excused(&self) -> bool {
         self.is_damaged || !self.passing_errors.is_empty()
     }
 
-    /// Records a step of its recovery from the faults of its disk. After the last one, they excuse nothing.
+    /// Records a step of the node's recovery from disk faults. After the last step, they excuse nothing.
     pub fn recover(&mut self, step: RecoveryStep) {
-        // A node that has given up is judged by the error that preceded it.
-        if self.disk_excuse.advance(step) && self.gave_up.is_none() {
+        let has_recovered = self.disk_excuse.advance(step);
+        // A node that has given up keeps the fault on record, because its exit is judged by the preceding error.
+        if has_recovered && self.gave_up.is_none() {
             self.impairment = None;
             self.is_damaged = false;
             self.passing_errors.clear();
         }
     }
 
-    /// Takes the error of a request to it. That of a node which is down or dying is the harness's own.
-    pub fn take_error(&mut self, error: &str) {
+    /// Records the error of a request, unless the node is down: such an error comes from the harness, not the node.
+    pub fn record_error(&mut self, error: &str) {
         if self.down.is_none() {
             self.error = Some(error.to_owned());
         }
     }
 
-    /// Whether it ever delivered a message that was broadcast.
+    /// Whether any life of the node delivered a message that was broadcast.
     pub fn has_delivered(&self) -> bool {
-        !self.delivered.is_empty() || !self.earlier.is_empty()
+        !self.delivered.is_empty() || !self.delivered_earlier.is_empty()
     }
 
-    /// Whether it ever delivered this message.
+    /// Whether any life of the node delivered this message.
     pub fn ever(&self, id: Id) -> bool {
-        self.delivered.contains(id.at()) || self.earlier.contains(id.at())
+        self.delivered.contains(id.at()) || self.delivered_earlier.contains(id.at())
     }
 
-    /// The 64 messages from 64 * `word` on, one bit each: whether they are from before it joined, and it does not owe them.
+    /// A bit mask of the messages that the node need not deliver, because they precede its join. Bit `i` stands for the
+    /// id `64 * word + i`.
     pub fn spared(&self, word: usize) -> u64 {
-        match self.owes_from.unwrap_or(0).saturating_sub(64 * word) {
+        let first_owed = self.owes_from.unwrap_or(0);
+        match first_owed.saturating_sub(64 * word) {
             count @ ..64 => (1 << count) - 1,
             _ => u64::MAX,
         }
     }
 
-    /// The 64 messages from 64 * `word` on, one bit each: whether it ever delivered them.
+    /// A bit mask of the messages that the node ever delivered. Bit `i` stands for the id `64 * word + i`.
     pub fn word(&self, word: usize) -> u64 {
-        self.delivered.word(word) | self.earlier.word(word)
+        self.delivered.word(word) | self.delivered_earlier.word(word)
     }
 }
 
@@ -197,15 +213,16 @@ impl NodeState {
 #[derive(Default)]
 pub struct Nodes {
     states: Vec<NodeState>,
-    /// How many are gone.
+    /// How many states have `gone` set.
     gone: usize,
-    nobody: NodeState,
+    /// Stands in for the state of a node that has not appeared yet.
+    blank: NodeState,
 }
 
 impl Nodes {
     /// The state of a node; empty for a new one.
     pub fn get(&self, node: Node) -> &NodeState {
-        self.states.get(node.at()).unwrap_or(&self.nobody)
+        self.states.get(node.at()).unwrap_or(&self.blank)
     }
 
     /// The state of a node, mutable.
@@ -234,10 +251,13 @@ impl Nodes {
         self.gone
     }
 
-    /// A node is gone.
+    /// Marks a node as gone: no more deliveries are expected from it.
     pub fn leave(&mut self, node: Node) {
-        let news = !std::mem::replace(&mut self.get_mut(node).gone, true);
-        self.gone += usize::from(news);
+        let state = self.get_mut(node);
+        if !state.gone {
+            state.gone = true;
+            self.gone += 1;
+        }
     }
 
     /// Records a delivery. Returns whether it is the first one of this message in this life.
@@ -252,10 +272,10 @@ impl Nodes {
         self.get(node).delivered.contains(id.at())
     }
 
-    /// From here on the next life of this node is judged. It has delivered nothing yet.
+    /// Makes the node's next life the judged one, which has delivered nothing yet.
     pub fn forget(&mut self, node: Node) {
         let state = self.get_mut(node);
         state.later_life = true;
-        state.earlier.absorb(&mut state.delivered);
+        state.delivered_earlier.absorb(&mut state.delivered);
     }
 }

@@ -1,4 +1,8 @@
-//! What nodes report of themselves.
+//! The events of a node other than its broadcasts and deliveries: elections, changes to its replicated log, exits and
+//! misbehaviour. The pass over the history parses each such line into a [`NodeReport`] and hands it to the checkers.
+//!
+//! Terms, votes and entries are as in Raft. A *delivery log* is the numbered sequence of messages that a node has
+//! delivered across its restarts.
 
 use super::faults::Moment;
 use super::nodes::ExitCause;
@@ -10,7 +14,7 @@ use crate::op::{Message, Node};
 pub struct NodeReport {
     /// The node.
     pub node: Node,
-    /// The line.
+    /// The line of the history.
     pub at: Moment,
     /// The content.
     pub what: ReportContent,
@@ -18,7 +22,7 @@ pub struct NodeReport {
     pub group: Option<String>,
 }
 
-/// The kinds of reports in a history.
+/// Which kinds of reports a history contains. A property can only be checked if nodes report what it needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reported {
     pub leaders: bool,
@@ -30,7 +34,7 @@ pub struct Reported {
 }
 
 impl Reported {
-    pub fn take(&mut self, what: &ReportContent) {
+    pub fn record(&mut self, what: &ReportContent) {
         match what {
             ReportContent::Leads(_) | ReportContent::Claims { .. } | ReportContent::Follows(..) => self.leaders = true,
             ReportContent::Term(_) => self.terms = true,
@@ -46,34 +50,34 @@ impl Reported {
 /// The content of a report.
 #[derive(Clone, Debug)]
 pub enum ReportContent {
-    /// One of its processes has evaluated an assertion; the value of the op.
+    /// A process of the node evaluated an assertion. Holds the value of the op.
     Asserted(serde_json::Value),
-    /// It leads this term.
+    /// The node leads this term.
     Leads(u64),
-    /// It leads one of several groups, or a term that it does not name.
+    /// The node leads one of several groups, or a term that it does not name.
     Claims {
         /// The term, if known.
         term: Option<u64>,
     },
-    /// It no longer leads this term or an earlier one; without a term, any.
+    /// The node no longer leads this term or an earlier one; without a term, any.
     StepsDown(Option<u64>),
-    /// In this term it follows that node.
+    /// In this term the node follows that node.
     Follows(u64, Node),
-    /// Its term is this one now.
+    /// The node's term is this one now.
     Term(u64),
-    /// In this term it votes for that node.
+    /// In this term the node votes for that node.
     Voted(u64, Node),
-    /// Its log now ends with this entry.
+    /// The node's log now ends with this entry.
     Appended(Entry),
-    /// Its log has no entries from this index on.
+    /// The node's log has no entries from this index on.
     Truncated(u64),
     /// A snapshot replaces its log up to this entry.
     Snapshot(Entry),
-    /// The entries of its log up to this index are committed.
+    /// The entries of the node's log up to this index are committed.
     Committed(u64),
-    /// A life of it ended; the status in the history's words, and the daemon that ended it.
+    /// The node exited. Holds the cause, the exit status as text, and the daemon whose exit stopped the node.
     Exited(ExitCause, String, Option<String>),
-    /// One of its daemons exited, and a restart policy covers that.
+    /// One daemon of the node exited, and the system's restart policy covers that.
     ProcessExited {
         daemon: String,
         status: String,
@@ -82,15 +86,16 @@ pub enum ReportContent {
         /// Whether the node's claims to lead were that daemon's.
         steps_down: bool,
     },
-    /// It reported the same delivery at the same position again.
+    /// The node reported the same delivery at the same position again.
     Repeated,
-    /// Its delivery log changed.
+    /// The node's delivery log is inconsistent.
     LogError(LogError),
-    /// Its log has a forbidden text, and no fault explains this: the text that follows the node's name, and the lines.
+    /// The node printed a text that the user has forbidden, and no fault explains it. Holds the sentence to show after
+    /// the node's name, and the printed lines.
     Logged(String, Vec<String>),
-    /// It broke the protocol, and no fault explains this. The text follows the node's name.
+    /// The node broke the protocol, and no fault explains this. The text follows the node's name.
     Misbehaved(Misbehaviour, String),
-    /// It printed this line, which is not a message.
+    /// The node printed this line, which is not a message.
     Nonsense(String),
 }
 
@@ -122,15 +127,15 @@ pub enum LogError {
     },
 }
 
-/// A way of breaking the protocol.
+/// A way of breaking the protocol between a node and temblor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misbehaviour {
-    /// It did not answer.
+    /// The node did not answer.
     Silent,
-    /// It wrote more output than temblor accepts.
+    /// The node wrote more output than temblor accepts.
     Flood,
-    /// It broke the contract of a virtual clock.
+    /// The node broke the contract of a virtual clock.
     Breach,
-    /// It crashed when it was only allowed to exit.
+    /// The node crashed when it was only allowed to exit.
     Crash,
 }

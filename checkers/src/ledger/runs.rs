@@ -1,7 +1,7 @@
-//! Maps the number of a message to its position.
+//! A compact map from the number that a history gives a message to its position in the checker's table of messages.
 //!
-//! Most numbers follow the order of the messages, so we keep runs: consecutive numbers with consecutive positions. A tree of
-//! their first numbers finds a run by binary search, so no choice of numbers makes it slow.
+//! Most numbers follow the order of the messages, so the map stores *runs*: consecutive numbers with consecutive
+//! positions. A tree of their first numbers finds a run, so no choice of numbers makes it slow.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ pub struct Runs {
 
 /// Consecutive numbers.
 struct Run {
-    /// The position of the first one.
-    place: u32,
+    /// The position of the run's first number.
+    position: u32,
     length: u32,
 }
 
@@ -24,17 +24,18 @@ impl Runs {
     pub fn find(&self, number: u64) -> Option<u32> {
         let (first, run) = self.runs.range(..=number).next_back()?;
         let nth = number - first;
-        (nth < u64::from(run.length)).then(|| run.place + nth as u32)
+        (nth < u64::from(run.length)).then(|| run.position + nth as u32)
     }
 
-    /// Adds a new `number` with its position.
-    pub fn insert(&mut self, number: u64, place: u32) {
+    /// Adds a new `number`. It extends the preceding run if both number and position continue that run.
+    pub fn insert(&mut self, number: u64, position: u32) {
         if let Some((first, run)) = self.runs.range_mut(..=number).next_back()
-            && (number - first, place) == (u64::from(run.length), run.place + run.length)
+            && number - first == u64::from(run.length)
+            && position == run.position + run.length
         {
             run.length += 1;
         } else {
-            self.runs.insert(number, Run { place, length: 1 });
+            self.runs.insert(number, Run { position, length: 1 });
         }
     }
 }
@@ -45,7 +46,7 @@ mod tests {
 
     fn runs(numbers: impl IntoIterator<Item = u64>) -> Runs {
         let mut runs = Runs::default();
-        numbers.into_iter().enumerate().for_each(|(place, number)| runs.insert(number, place as u32));
+        numbers.into_iter().enumerate().for_each(|(position, number)| runs.insert(number, position as u32));
         runs
     }
 
@@ -68,7 +69,7 @@ mod tests {
             let next = places.len() as u32;
             places.entry(number).or_insert(next);
         });
-        let mut in_order: Vec<_> = places.iter().map(|(number, place)| (*place, *number)).collect();
+        let mut in_order: Vec<_> = places.iter().map(|(number, position)| (*position, *number)).collect();
         in_order.sort();
         let runs = runs(in_order.into_iter().map(|(_, number)| number));
         (0..10_100).for_each(|number| assert_eq!(runs.find(number), places.get(&number).copied(), "{number}"));

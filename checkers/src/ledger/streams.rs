@@ -1,18 +1,16 @@
-//! The order in which each node broadcast its messages.
+//! The order in which each node broadcast its messages, against which FIFO and causal order are checked.
 //!
-//! If a node reports its broadcasts (`"f":"broadcast"`), its stream holds them in that order, and the messages *before* one
-//! are those at lower ranks. If a node never reports them, we only know this: a message comes before another if it was
-//! acknowledged before the other was requested; overlapping requests are unordered. Its stream then holds the messages in
-//! the order of their acknowledgements.
+//! A sender's *stream* lists its messages, and a *rank* is an index into it. If the node reports its broadcasts, the
+//! stream has the order of these reports. Otherwise it has the order of the acknowledgements to clients: a message
+//! precedes another if it was acknowledged before the other was requested, and overlapping requests are unordered.
+//! Either way, a message's predecessors are a prefix of the stream. Crashes make two exceptions:
 //!
-//! Either way, the messages before one are the first [`MessageState::after`](super::messages::Entry) messages of the stream. Order
-//! checkers need nothing else. The first report shows which kind of node it is; until then, deliveries of its messages wait
-//! (see [`super::Ledger::settled`]).
+//! - A sender that has lost its memory (crash-stop) begins a new *life*. Only messages of one life are ordered.
+//! - A real system may crash before an unacknowledged broadcast has left the node. The trailing run of such messages at
+//!   a crash is an *open end*, and does not precede anything sent after the crash. Each open end closes an *epoch*.
 //!
-//! In crash mode `stop` a restarted node has lost its memory, so its messages only come after others of the same life.
-//!
-//! In a described system, a broadcast is *open* if its sender crashed without acknowledging it. It may never have left, so the
-//! open messages at the end of a life don't come before those of later lives.
+//! For example, a node broadcasts the ranks 0 to 3, acknowledges only 1, crashes, and broadcasts 4. The open end is
+//! `2..4`. Rank 3 is in epoch 0 and follows 0, 1 and 2. Rank 4 is in epoch 1 and follows only 0 and 1.
 
 use std::ops::Range;
 
@@ -21,12 +19,12 @@ use super::messages::Id;
 /// Whether a node reports its broadcasts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reporting {
-    /// It has not reported any yet.
+    /// The node has reported none yet. Deliveries of its messages are held back until its kind is known.
     #[default]
     Unknown,
-    /// It reports them.
+    /// The node has reported a broadcast.
     Reports,
-    /// It does not: the file has ended, or we stopped waiting for its first report.
+    /// The history ended, or the checker stopped waiting, without a report from the node.
     Silent,
 }
 
@@ -35,22 +33,24 @@ pub enum Reporting {
 pub struct Stream {
     /// Whether the sender reports its broadcasts, which decides what the order means.
     pub reporting: Reporting,
-    /// The requests that it got, unless it reports its broadcasts.
+    /// The client requests that the sender received; empty if it reports its broadcasts.
     pub requests: Vec<Request>,
+    /// The messages, by rank.
     ids: Vec<Id>,
-    /// The rank at which each later life begins, of the first 255.
-    lives: Vec<u32>,
+    /// The rank at which each life after the first begins; at most 255 of them.
+    life_starts: Vec<u32>,
     /// How many messages there were at the latest crash.
-    before_crash: u32,
-    /// The ranks of the open messages at the end of each life that has any.
+    len_at_crash: u32,
+    /// The ranks of the open ends, in rising order. None is empty.
     open_ends: Vec<Range<u32>>,
 }
 
 /// A request to a sender that reports no broadcasts.
 pub struct Request {
     pub id: Id,
-    /// The line of its `invoke`, and the one in which that incarnation of the sender began.
+    /// The history line of the request's `invoke`.
     pub line: u64,
+    /// The line at which the sender last started; equal to `line` if it was down.
     pub started: u64,
 }
 
@@ -70,35 +70,37 @@ impl Stream {
         self.ids.push(id);
     }
 
-    /// The first report has come, so the order of acknowledgements is void.
+    /// Handles the sender's first report: discards the order of acknowledgements, and keeps only the number of lives.
     pub fn start_reporting(&mut self) {
-        let lives = vec![0; self.lives.len()];
-        *self = Stream { reporting: Reporting::Reports, lives, ..Stream::default() };
+        let life_starts = vec![0; self.life_starts.len()];
+        *self = Stream { reporting: Reporting::Reports, life_starts, ..Stream::default() };
     }
 
-    /// A later life begins here.
-    pub fn restarts(&mut self) {
-        if self.lives.len() < usize::from(u8::MAX) {
-            self.lives.push(self.len());
+    /// Begins a new life with the next message.
+    pub fn begin_life(&mut self) {
+        if self.life_starts.len() < usize::from(u8::MAX) {
+            self.life_starts.push(self.len());
         }
     }
 
-    /// The sender has crashed.
+    /// Records a crash of the sender. `is_owed` says whether a message must be delivered despite the crash.
     pub fn crash(&mut self, is_owed: impl Fn(Id) -> bool) {
-        let last_owed = (self.before_crash..self.len()).rfind(|rank| is_owed(self.at(*rank)));
-        let open = last_owed.map_or(self.before_crash, |rank| rank + 1)..self.len();
-        if !open.is_empty() {
-            self.open_ends.push(open);
+        // The open end begins after the last owed message, but not before the previous crash.
+        let last_owed = (self.len_at_crash..self.len()).rfind(|rank| is_owed(self.at(*rank)));
+        let first_open = last_owed.map_or(self.len_at_crash, |rank| rank + 1);
+        if first_open < self.len() {
+            self.open_ends.push(first_open..self.len());
         }
-        self.before_crash = self.len();
+
+        self.len_at_crash = self.len();
     }
 
     /// Whether the sender crashed after it had broadcast the message at this rank.
     pub fn has_crashed_after(&self, rank: u32) -> bool {
-        rank < self.before_crash
+        rank < self.len_at_crash
     }
 
-    /// How many open ends lie wholly before a rank. That number never changes for a message.
+    /// The epoch of a rank: how many open ends lie wholly before it. That number never changes for a message.
     #[inline]
     pub fn epoch(&self, rank: u32) -> usize {
         if self.open_ends.is_empty() { 0 } else { self.open_ends.partition_point(|open| open.end <= rank) }
@@ -109,7 +111,7 @@ impl Stream {
         self.open_ends.get(epoch).cloned()
     }
 
-    /// The first rank from `rank` on that is in no open end before this epoch.
+    /// The first rank from `rank` on that a message of this epoch can depend on: skips the open ends of earlier epochs.
     #[inline]
     pub fn skip_open(&self, mut rank: u32, epoch: usize) -> u32 {
         while let Some(open) = self.open_ends[..epoch].get(self.epoch(rank))
@@ -120,8 +122,9 @@ impl Stream {
         rank
     }
 
-    /// The last of these ranks that comes before the message right after them.
+    /// The last of these ranks that precedes the message at `ranks.end`. In the module's example, `0..4` gives 1.
     pub fn last_binding(&self, mut ranks: Range<u32>) -> Option<u32> {
+        // Trim open ends off the back. Several are adjacent if the sender crashed repeatedly with nothing owed.
         for open in self.open_ends[..self.epoch(ranks.end)].iter().rev() {
             if open.end != ranks.end {
                 break;
@@ -133,12 +136,12 @@ impl Stream {
 
     /// The current life, from 0. The 256th and all later ones are 255.
     pub fn life(&self) -> u8 {
-        self.lives.len() as u8
+        self.life_starts.len() as u8
     }
 
     /// The life that the message at a rank belongs to; 255 for the 256th and all later ones.
     pub fn life_of(&self, rank: u32) -> u8 {
-        self.lives.partition_point(|first| *first <= rank) as u8
+        self.life_starts.partition_point(|first| *first <= rank) as u8
     }
 
     /// The rank where a life begins; `None` for lives that share number 255.
@@ -147,7 +150,7 @@ impl Stream {
         match life {
             0 => Some(0),
             u8::MAX => None,
-            _ => Some(self.lives[usize::from(life) - 1]),
+            _ => Some(self.life_starts[usize::from(life) - 1]),
         }
     }
 }

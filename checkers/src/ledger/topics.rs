@@ -1,8 +1,11 @@
-//! Topics: logs that clients append messages to and poll them from. Clients also commit how far they have read. The terms are
-//! Kafka's, the requests those of Maelstrom's kafka workload.
+//! Records what clients saw of Kafka-style *topics*, for the checkers of Maelstrom's kafka workload. Clients send
+//! messages to a topic, poll them by offset, and commit how far they have read.
 //!
-//! A topic keeps the message at each offset, not the result of each poll. It does keep the gaps in polls, because a message may
-//! turn out to be there.
+//! A topic keeps the message at each offset, not the result of each poll. It does keep the gaps in polls, because a
+//! message may turn out to be there. Anomalies are only collected here; the checkers decide which are violations.
+//!
+//! A *line* is an index into the history. A `RecordedRequest` is one op of a client: `at` is its own line, and `asked`
+//! that of its invocation. The *heal* is the point at which the run lifts its faults.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +45,7 @@ pub struct TopicMessage {
     pub offsets: u32,
     /// The first and the last of these offsets, with their lines.
     pub ends: [(i64, u64); 2],
-    /// Its first acknowledgement: line, node and offset.
+    /// The message's first acknowledgement: line, node and offset.
     pub acknowledged: Option<(u64, Node, i64)>,
     /// When the latest poll that returned it began, ns.
     pub polled_ns: Option<u64>,
@@ -61,7 +64,7 @@ pub struct Disorder {
     pub node: Node,
     /// The previous offset in the reply, or the requested one.
     pub before: i64,
-    /// Whether it is the first one in the reply.
+    /// Whether `after` is the first offset in the reply, so that `before` is the requested one.
     pub is_first: bool,
     /// The offset that came next.
     pub after: i64,
@@ -130,7 +133,7 @@ pub(crate) struct Reversal {
     pub sends: [(i64, u64); 2],
 }
 
-/// One log.
+/// What clients saw of one topic.
 #[derive(Debug, Default)]
 pub struct TopicHistory {
     /// By offset.
@@ -167,17 +170,17 @@ pub struct TopicHistory {
 pub struct Topics {
     /// By key.
     pub topics: BTreeMap<String, TopicHistory>,
-    /// The messages.
+    /// Interns the JSON value of each message as an `Id`.
     pub values: Values,
     /// Replies with offsets that are not whole numbers: line and node.
     pub strange: Vec<(u64, Node)>,
-    /// How many offsets messages got.
+    /// How many sends were acknowledged with an offset.
     pub given: u64,
     /// How many messages polls returned.
     pub polled: u64,
     /// How many committed offsets were listed.
     pub listed: u64,
-    /// How many of them had an earlier acknowledged commit.
+    /// How often a topic's offset was requested after an acknowledged commit.
     pub relisted: u64,
     /// How many acknowledged sends followed one of the same client to the same node and log.
     pub(crate) successions: u64,
@@ -188,11 +191,13 @@ pub struct Topics {
 }
 
 impl Topics {
-    /// Takes a client's send of a message, or its reply.
+    /// Records a client's send of a message, or its reply.
     pub fn send(&mut self, request: &RecordedRequest, value: &Value) {
         let (Some(key), Some(message)) = (value.get("key").and_then(Value::as_str), value.get("msg")) else { return };
         let message = self.values.place(message);
-        (self.last_send, self.empty_poll) = (request.at.index, None);
+        self.last_send = request.at.index;
+        self.empty_poll = None;
+
         let topic = topic(&mut self.topics, key);
         let sent = topic.sent.entry(message).or_default();
         match request.kind {
@@ -207,37 +212,28 @@ impl Topics {
                     return self.strange.push((request.at.index, request.node));
                 };
                 self.given += 1;
-                let (client, node, send) = (request.client, request.node, (offset, request.at.index));
-                if let Some(earlier) = topic.last_sends.insert((client, node), send) {
-                    self.successions += 1;
-                    topic.reversals.extend((offset < earlier.0).then_some(Reversal {
-                        client,
-                        node,
-                        sends: [earlier, send],
-                    }));
-                }
                 sent.acknowledged.get_or_insert((request.at.index, request.node, offset));
-                topic.stands(offset, message, request.at.index, request.node);
-                if let Some(entry) = topic.entries.get_mut(&offset).filter(|entry| entry.message == message)
-                    && entry.acknowledged == NEVER
-                {
-                    (entry.acknowledged, entry.node) = (request.at.index, request.node);
+                if topic.check_send_order(request, offset) {
+                    self.successions += 1;
                 }
+                topic.acknowledge(request, offset, message);
             }
         }
     }
 
-    /// Takes the result of a poll; `is_final` if it began after the heal.
+    /// Records the result of a poll; `is_final` if it began after the heal.
     pub fn poll(&mut self, request: &RecordedRequest, value: &Value, is_final: bool) {
         if request.kind != Kind::Ok {
             return;
         }
+
         let nothing = Map::new();
         let returned = value.get("msgs").and_then(Value::as_object).unwrap_or(&nothing);
         let asked = value.get("offsets").and_then(Value::as_object).unwrap_or(&nothing);
         let is_empty = returned.values().all(|pairs| pairs.as_array().is_none_or(Vec::is_empty));
         self.empty_poll =
             (is_empty && request.asked.index > self.last_send).then_some((request.at.index, request.node));
+
         for (key, pairs) in returned {
             let from = asked.get(key).and_then(whole);
             let pairs = pairs.as_array().into_iter().flatten();
@@ -246,23 +242,43 @@ impl Topics {
                 self.strange.push((request.at.index, request.node));
                 continue;
             };
-            self.polled += topic(&mut self.topics, key).polled(request, from, pairs);
+            self.polled += topic(&mut self.topics, key).record_poll(request, from, pairs);
         }
-        for (key, from) in asked.iter().filter(|_| is_final) {
+
+        if is_final {
+            self.keep_final_poll(request, asked, returned);
+        }
+    }
+
+    /// Keeps the whole result of a poll after the heal, for each requested topic, since it may prove a message lost.
+    fn keep_final_poll(
+        &mut self,
+        request: &RecordedRequest,
+        asked: &Map<String, Value>,
+        returned: &Map<String, Value>,
+    ) {
+        for (key, from) in asked {
             let Some(from) = whole(from) else { continue };
             let pairs = returned.get(key).and_then(Value::as_array).into_iter().flatten();
             let mut messages: Vec<Id> = pairs.clone().filter_map(|pair| self.values.find(pair.get(1)?)).collect();
             messages.sort_unstable();
             let mut offsets: Vec<i64> = pairs.filter_map(|pair| whole(pair.get(0)?)).collect();
             offsets.sort_unstable();
-            let (asked, line) = (request.asked.index, request.at.index);
-            let poll =
-                FinalPoll { asked, line, node: request.node, from, offsets, messages, asked_ns: request.asked.time };
+
+            let poll = FinalPoll {
+                asked: request.asked.index,
+                line: request.at.index,
+                node: request.node,
+                from,
+                offsets,
+                messages,
+                asked_ns: request.asked.time,
+            };
             topic(&mut self.topics, key).final_polls.push(poll);
         }
     }
 
-    /// A client commits offsets.
+    /// Records a commit. Its invocation raises the highest offset that may be listed, and its `ok` the lowest.
     pub fn commit(&mut self, request: &RecordedRequest, value: &Value) {
         let offsets = value.get("offsets").and_then(Value::as_object).into_iter().flatten();
         for (key, offset) in offsets {
@@ -280,10 +296,18 @@ impl Topics {
         }
     }
 
-    /// Takes a list of committed offsets. A node may list the offset after the committed one, where a client would continue.
+    /// Records a reply that lists committed offsets.
     pub fn list(&mut self, request: &RecordedRequest, value: &Value) {
-        let offsets = value.get("offsets").and_then(Value::as_object).into_iter().flatten();
-        for (key, offset) in offsets.filter(|_| request.kind == Kind::Ok) {
+        if request.kind == Kind::Ok {
+            self.find_offsets_ahead(request, value);
+            self.find_offsets_behind(request, value);
+        }
+    }
+
+    /// Notes the listed offsets that no client has committed. A node may list the offset after the committed one, where
+    /// a client would continue.
+    fn find_offsets_ahead(&mut self, request: &RecordedRequest, value: &Value) {
+        for (key, offset) in value.get("offsets").and_then(Value::as_object).into_iter().flatten() {
             let Some(listed) = whole(offset) else { continue };
             self.listed += 1;
             let topic = topic(&mut self.topics, key);
@@ -292,22 +316,28 @@ impl Topics {
                 topic.ahead.push(Ahead { line: request.at.index, node: request.node, listed, highest });
             }
         }
-        let (asked, line, node) = (request.asked.index, request.at.index, request.node);
+    }
+
+    /// Notes the requested topics whose listed offset is missing, or below a commit acknowledged before the request.
+    fn find_offsets_behind(&mut self, request: &RecordedRequest, value: &Value) {
+        let asked = request.asked.index;
         let keys = value.get("keys").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
-        for key in keys.filter(|_| request.kind == Kind::Ok) {
+        for key in keys {
             let offset = value.get("offsets").and_then(|offsets| offsets.get(key)).and_then(whole);
             let topic = topic(&mut self.topics, key);
             let committed = topic.commits.values().filter_map(|commits| before(commits, asked)).max();
-            self.relisted += u64::from(committed.is_some());
-            if committed.is_some_and(|commit| Some(commit.offset) > offset) {
-                topic.behind.push(Listed { asked, line, node, offset });
+            let Some(commit) = committed else { continue };
+
+            self.relisted += 1;
+            if offset.is_none_or(|offset| offset < commit.offset) {
+                topic.behind.push(Listed { asked, line: request.at.index, node: request.node, offset });
             }
         }
     }
 }
 
 impl TopicMessage {
-    /// How many offsets it may have: one for each request that may have taken effect.
+    /// How many offsets the message may have: one for each send that may have taken effect.
     pub fn allowed(&self) -> u32 {
         self.asked.saturating_sub(self.failed).max(1)
     }
@@ -319,54 +349,89 @@ pub fn before(commits: &[Commit], line: u64) -> Option<Commit> {
 }
 
 impl TopicHistory {
-    /// Takes the messages that a poll returned. Returns their number.
-    fn polled(&mut self, request: &RecordedRequest, from: Option<i64>, pairs: Vec<(i64, Id)>) -> u64 {
-        let (line, node) = (request.at.index, request.node);
-        let mut before = from.map(|from| from.saturating_sub(1));
-        for (nth, (after, message)) in pairs.iter().enumerate() {
-            if let Some(before) = before {
-                if *after <= before {
+    /// Compares an acknowledged offset with the client's previous one at that node. Returns whether there was one.
+    fn check_send_order(&mut self, reply: &RecordedRequest, offset: i64) -> bool {
+        let RecordedRequest { client, node, at, .. } = *reply;
+        let send = (offset, at.index);
+        let Some(earlier) = self.last_sends.insert((client, node), send) else { return false };
+        if offset < earlier.0 {
+            self.reversals.push(Reversal { client, node, sends: [earlier, send] });
+        }
+        true
+    }
+
+    /// Records that a send was acknowledged with this offset. An entry keeps its first acknowledgement.
+    fn acknowledge(&mut self, reply: &RecordedRequest, offset: i64, message: Id) {
+        self.observe(offset, message, reply.at.index, reply.node);
+        if let Some(entry) = self.entries.get_mut(&offset)
+            && entry.message == message
+            && entry.acknowledged == NEVER
+        {
+            entry.acknowledged = reply.at.index;
+            entry.node = reply.node;
+        }
+    }
+
+    /// Records the offsets and messages that a poll from the offset `from` returned. Returns their number.
+    fn record_poll(&mut self, reply: &RecordedRequest, from: Option<i64>, pairs: Vec<(i64, Id)>) -> u64 {
+        let line = reply.at.index;
+        let node = reply.node;
+
+        // Each offset should be one above the highest so far, and the first should be `from`.
+        let mut highest = from.map(|from| from.saturating_sub(1));
+        for (nth, &(offset, message)) in pairs.iter().enumerate() {
+            if let Some(highest) = highest {
+                if offset <= highest {
                     let is_first = nth == 0;
-                    let before = if is_first { from.unwrap_or_default() } else { before };
-                    self.disorders.push(Disorder { line, node, before, is_first, after: *after });
-                } else if after.saturating_sub(before) > 1 {
-                    self.gaps.entry((before, *after)).or_insert((line, node));
+                    let before = if is_first { from.unwrap_or_default() } else { highest };
+                    self.disorders.push(Disorder { line, node, before, is_first, after: offset });
+                } else if offset.saturating_sub(highest) > 1 {
+                    self.gaps.entry((highest, offset)).or_insert((line, node));
                 }
             }
-            before = before.max(Some(*after));
-            self.stands(*after, *message, line, node);
-            if let Some(entry) = self.entries.get_mut(after).filter(|entry| entry.message == *message) {
-                entry.is_polled = true;
-            }
-            if self.polled_to.is_none_or(|(highest, _)| highest < *after) {
-                self.polled_to = Some((*after, line));
-            }
-            let sent = self.sent.entry(*message).or_default();
-            sent.polled_ns = sent.polled_ns.max(Some(request.asked.time));
-            sent.first_poll.get_or_insert((line, node));
-            if sent.asked == 0 {
-                self.invented.entry(*message).or_insert((line, node));
-            }
+            highest = highest.max(Some(offset));
+            self.record_polled_message(reply, offset, message);
         }
         pairs.len() as u64
     }
 
-    /// A line shows a message at an offset.
-    fn stands(&mut self, offset: i64, message: Id, line: u64, node: Node) {
+    fn record_polled_message(&mut self, reply: &RecordedRequest, offset: i64, message: Id) {
+        let line = reply.at.index;
+        let node = reply.node;
+        self.observe(offset, message, line, node);
+        if let Some(entry) = self.entries.get_mut(&offset).filter(|entry| entry.message == message) {
+            entry.is_polled = true;
+        }
+        if self.polled_to.is_none_or(|(highest, _)| highest < offset) {
+            self.polled_to = Some((offset, line));
+        }
+
+        let sent = self.sent.entry(message).or_default();
+        sent.polled_ns = sent.polled_ns.max(Some(reply.asked.time));
+        sent.first_poll.get_or_insert((line, node));
+        if sent.asked == 0 {
+            self.invented.entry(message).or_insert((line, node));
+        }
+    }
+
+    /// Records that a line shows a message at an offset. The first message keeps the offset; any other is a conflict.
+    fn observe(&mut self, offset: i64, message: Id, line: u64, node: Node) {
         let witness = 1 << node.at().min(63);
-        let mut is_news = false;
+        let mut is_new_offset = false;
         let entry = self.entries.entry(offset).or_insert_with(|| {
-            is_news = true;
+            is_new_offset = true;
             OffsetEntry { message, line, acknowledged: NEVER, node, witnesses: 0, is_polled: false }
         });
         entry.witnesses |= witness;
         if entry.message != message {
-            is_news = !self.conflicts.contains_key(&(offset, message));
+            is_new_offset = !self.conflicts.contains_key(&(offset, message));
             self.conflicts.entry((offset, message)).or_insert(line);
         }
-        if is_news {
+
+        if is_new_offset {
             let sent = self.sent.entry(message).or_default();
-            sent.ends[usize::from(sent.offsets > 0)] = (offset, line);
+            let first_or_last = if sent.offsets == 0 { 0 } else { 1 };
+            sent.ends[first_or_last] = (offset, line);
             sent.offsets += 1;
         }
     }

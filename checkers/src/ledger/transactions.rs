@@ -1,7 +1,9 @@
-//! The transactions of a history, in a few bytes for each micro-operation.
+//! Stores the transactions of a history for the Elle-style isolation checker, in a few bytes for each micro-operation
+//! (a read, write or append of one key). A `Scalar` is an interned JSON value.
 //!
-//! All reads of a list should be prefixes of the longest one, so a read is kept as its length. Only a read that is no such prefix
-//! is kept whole. Transactions are numbered in the order in which they end, and their micro-operations in one sequence.
+//! All reads of a list should be prefixes of the longest one, so a read is kept as its length. Only a read that is no
+//! such prefix is kept whole. Transactions are numbered in the order in which they end, and their micro-operations in
+//! one sequence.
 
 pub mod micro_ops;
 
@@ -19,9 +21,9 @@ pub const NONE: u32 = u32::MAX;
 /// The transactions of a history.
 #[derive(Debug, Default)]
 pub struct History {
-    /// Those that have ended.
+    /// The transactions that have ended.
     pub transactions: Vec<Transaction>,
-    /// Their writes, and the reads of those that were acknowledged.
+    /// The writes of all transactions, and the reads of the acknowledged ones.
     pub ops: Vec<MicroOp>,
     /// The keys.
     pub keys: Vec<Key>,
@@ -35,19 +37,20 @@ pub struct History {
     pub malformed: Option<(String, u64)>,
     /// The reads of lists that are no prefix of the longest one.
     divergent: Vec<Vec<Scalar>>,
+    /// By name: the position of a key in `keys`.
     key_numbers: NumberMap<u32>,
     /// By client: its open request.
     open: NumberMap<Open>,
-    /// Room for the micro-operations of the next requests.
-    spare: Vec<Vec<(Scalar, Action)>>,
+    /// The buffers of completed requests, reused to save allocations.
+    spare_buffers: Vec<Vec<(Scalar, Action)>>,
 }
 
 /// A transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Transaction {
-    /// Its invocation; its completion if the history has none.
+    /// The line of the invocation; that of the completion if the history has none.
     pub called: Moment,
-    /// Its completion; its invocation if the history has none.
+    /// The line of the completion; that of the invocation if the history has none.
     pub ended: Moment,
     /// The client.
     pub client: u32,
@@ -63,31 +66,31 @@ pub struct Transaction {
 /// A read or write.
 #[derive(Clone, Copy, Debug)]
 pub struct MicroOp {
-    /// Its transaction.
+    /// The number of the transaction.
     pub transaction: u32,
-    /// Its position in [`History::keys`].
+    /// The key's position in [`History::keys`].
     pub key: u32,
-    /// What it did.
+    /// What was read or written.
     pub access: Access,
 }
 
 /// What a micro-operation did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It appended this element, or wrote this value.
+    /// An append of this element, or a write of this value.
     Write(Scalar),
-    /// It read anything but a list.
+    /// A read of anything but a list.
     Read(Scalar),
-    /// It read so many elements of [`Key::longest`].
+    /// A read of the first so many elements of [`Key::longest`].
     Prefix(u32),
-    /// It read another list; [`History::list`] has it.
+    /// A read of any other list, which [`History::list`] returns.
     Divergent(u32),
 }
 
 /// A list or a register.
 #[derive(Debug)]
 pub struct Key {
-    /// Its name.
+    /// The key as the history names it.
     pub name: Scalar,
     /// The longest list that was read.
     pub longest: Vec<Scalar>,
@@ -97,11 +100,12 @@ pub struct Key {
     pub is_written: bool,
 }
 
+/// A transaction that awaits its completion.
 #[derive(Debug)]
 struct Open {
     request: RecordedRequest,
     sent_after: u32,
-    /// `None` if the invocation does not have them.
+    /// The requested micro-operations, if the invocation lists them.
     ops: Option<Vec<(Scalar, Action)>>,
 }
 
@@ -111,33 +115,46 @@ impl History {
         self.initially = initially.map(|value| self.scalars.of(value));
     }
 
-    /// Takes an invocation or a completion, with its micro-operations if the line has any.
-    pub fn take(&mut self, request: &RecordedRequest, line: Option<&MicroOps>) {
+    /// Records an invocation or a completion, with its micro-operations if the line has any.
+    pub fn record(&mut self, request: &RecordedRequest, line: Option<&MicroOps>) {
         if request.kind == Kind::Invoke {
-            let ops = line.map(|line| {
-                let mut ops = self.spare.pop().unwrap_or_default();
-                ops.clone_from(&line.ops);
-                ops
-            });
-            let sent_after = self.transactions.len() as u32;
-            // A client that goes on without a reply leaves the outcome unknown.
-            if let Some(abandoned) = self.open.insert(request.client, Open { request: *request, sent_after, ops }) {
-                self.abandon(&abandoned);
-            }
+            self.invoke(request, line);
             return;
         }
+
         let open = self.open.remove(&request.client);
         self.complete(request, open.as_ref(), line);
-        self.spare.extend(open.and_then(|open| open.ops));
+        if let Some(buffer) = open.and_then(|open| open.ops) {
+            self.spare_buffers.push(buffer);
+        }
+    }
+
+    fn invoke(&mut self, request: &RecordedRequest, line: Option<&MicroOps>) {
+        let ops = line.map(|line| {
+            let mut ops = self.spare_buffers.pop().unwrap_or_default();
+            ops.clone_from(&line.ops);
+            ops
+        });
+        let sent_after = self.transactions.len() as u32;
+
+        // If the client goes on without a reply, the outcome of its previous transaction is unknown.
+        if let Some(abandoned) = self.open.insert(request.client, Open { request: *request, sent_after, ops }) {
+            self.abandon(&abandoned);
+        }
     }
 
     fn complete(&mut self, request: &RecordedRequest, open: Option<&Open>, line: Option<&MicroOps>) {
         let sent_after = open.map_or(NONE, |open| open.sent_after);
         let asked = open.and_then(|open| open.ops.as_deref());
+
+        // Reads are trusted only in an `ok` whose micro-operations match those of the request.
         let outcome = match (request.kind, line) {
             (Kind::Ok, Some(reply)) if asked.is_none_or(|asked| reply.answer(asked)) => {
-                self.begin(request, Kind::Ok, sent_after);
-                return reply.ops.iter().for_each(|(key, action)| self.push(*key, action, &reply.elements));
+                self.push_transaction(request, Kind::Ok, sent_after);
+                for (key, action) in &reply.ops {
+                    self.push_op(*key, action, &reply.elements);
+                }
+                return;
             }
             (Kind::Ok, _) => {
                 self.reject(request.at, "the reply does not have the micro-operations of the request");
@@ -145,7 +162,7 @@ impl History {
             }
             (outcome, _) => outcome,
         };
-        self.without_reads(request, outcome, sent_after, asked.or(line.map(|line| &line.ops[..])));
+        self.push_writes_only(request, outcome, sent_after, asked.or(line.map(|line| &line.ops[..])));
     }
 
     /// Notes a line whose transaction can't be understood.
@@ -159,7 +176,10 @@ impl History {
     pub fn close(&mut self) {
         let mut open: Vec<Open> = std::mem::take(&mut self.open).into_values().collect();
         open.sort_by_key(|open| open.request.asked.index);
-        open.iter().for_each(|open| self.abandon(open));
+        for request in &open {
+            self.abandon(request);
+        }
+
         if self.keys.iter().any(|key| key.is_written) {
             self.read_lists_as_values();
         }
@@ -193,10 +213,11 @@ impl History {
     }
 
     fn abandon(&mut self, open: &Open) {
-        self.without_reads(&open.request, Kind::Info, open.sent_after, open.ops.as_deref());
+        self.push_writes_only(&open.request, Kind::Info, open.sent_after, open.ops.as_deref());
     }
 
-    fn without_reads(
+    /// Adds a transaction that failed or has an unknown outcome, so that its reads have no results.
+    fn push_writes_only(
         &mut self,
         request: &RecordedRequest,
         outcome: Kind,
@@ -206,20 +227,22 @@ impl History {
         if ops.is_none() && outcome == Kind::Info {
             self.reject(request.at, "the transaction has no micro-operations");
         }
-        self.begin(request, outcome, sent_after);
+        self.push_transaction(request, outcome, sent_after);
         let writes = ops.into_iter().flatten().filter(|(_, action)| !action.is_read());
-        writes.for_each(|(key, action)| self.push(*key, action, &[]));
+        for (key, action) in writes {
+            self.push_op(*key, action, &[]);
+        }
     }
 
-    fn begin(&mut self, request: &RecordedRequest, outcome: Kind, sent_after: u32) {
+    fn push_transaction(&mut self, request: &RecordedRequest, outcome: Kind, sent_after: u32) {
         let RecordedRequest { asked: called, at: ended, client, node, .. } = *request;
         self.is_untimed |= sent_after == NONE && outcome != Kind::Fail;
         let first_op = self.ops.len() as u32;
         self.transactions.push(Transaction { called, ended, client, node, outcome, sent_after, first_op });
     }
 
-    /// Adds a micro-operation to the last transaction.
-    fn push(&mut self, name: Scalar, action: &Action, elements: &[Scalar]) {
+    /// Adds a micro-operation to the last transaction. A read of a list refers to a range of `elements`.
+    fn push_op(&mut self, name: Scalar, action: &Action, elements: &[Scalar]) {
         let number = *self.key_numbers.entry(name.0).or_insert_with(|| {
             self.keys.push(Key { name, longest: Vec::new(), is_appended: false, is_written: false });
             self.keys.len() as u32 - 1
@@ -227,6 +250,7 @@ impl History {
         let key = &mut self.keys[number as usize];
         key.is_appended |= matches!(action, Action::Append(_));
         key.is_written |= matches!(action, Action::Write(_));
+
         let access = match action {
             Action::Append(value) | Action::Write(value) => Access::Write(*value),
             Action::Read(value) => Access::Read(*value),
@@ -245,7 +269,8 @@ impl History {
         self.ops.push(MicroOp { transaction: self.transactions.len() as u32 - 1, key: number, access });
     }
 
-    /// Turns the lists that were read from registers into plain values. Only at the end is it certain which keys are registers.
+    /// Turns the lists that were read from registers into plain values. Only at the end is it certain which keys are
+    /// registers.
     fn read_lists_as_values(&mut self) {
         for op in 0..self.ops.len() as u32 {
             let MicroOp { key, access, .. } = self.op(op);
@@ -258,7 +283,7 @@ impl History {
 }
 
 impl MicroOp {
-    /// Whether it writes or appends.
+    /// Whether the micro-operation writes or appends.
     pub fn is_write(self) -> bool {
         matches!(self.access, Access::Write(_))
     }

@@ -65,7 +65,7 @@ impl Values {
 
     /// The position of a number.
     pub fn place_of_number(&mut self, number: u64) -> Id {
-        self.numbers.named(number, Node(0))
+        self.numbers.find_or_insert(number, Node(0))
     }
 
     /// The value as a number, if it is one.

@@ -1,6 +1,9 @@
-//! A store with revisions as its clients saw it: the changes, what each watcher got, and the listings.
+//! Records what clients saw of an etcd-style store, for the checkers of watches. Each `put` or `remove` is a *change*
+//! with a revision. *Watchers* poll streams of these changes, and a *listing* shows all keys at one revision.
 //!
-//! Each request of a watcher names the revision that it expects next, so every reply can be judged by itself.
+//! Each request of a watcher names the revision that it expects next, so every reply can be judged by itself. A *line*
+//! is an index into the history. A `RecordedRequest` is one op: `at` is its own line, and `asked` that of its
+//! invocation.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +19,7 @@ use crate::op::{Kind, Node};
 /// A reply with at least one change.
 #[derive(Debug)]
 pub struct Batch {
-    /// Its line.
+    /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
     pub node: Node,
@@ -26,7 +29,7 @@ pub struct Batch {
     pub from: u64,
     /// The line that shows why: the request that opened the stream, or the stream's previous batch.
     pub previous: u64,
-    /// Its changes, in their order.
+    /// The changes, in the order of the reply.
     pub changes: Vec<Change>,
 }
 
@@ -41,14 +44,14 @@ pub struct Watcher {
     pub next: Option<u64>,
     /// Since when its stream has been open and empty, ns.
     pub quiet_ns: u64,
-    /// As in a batch.
+    /// The line of the stream's latest batch, or else of the request that opened it.
     previous: u64,
 }
 
 /// The state of the store at a revision.
 #[derive(Debug)]
 pub struct Listing {
-    /// Its line.
+    /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
     pub node: Node,
@@ -61,7 +64,7 @@ pub struct Listing {
 /// All that clients learned of the store.
 #[derive(Default)]
 pub struct Watches {
-    /// Its changes.
+    /// Which changes were requested, and at which revisions they appeared.
     pub changes: Changes,
     /// What watchers got, in the order of the history.
     pub batches: Vec<Batch>,
@@ -71,7 +74,7 @@ pub struct Watches {
     pub(crate) positions: Vec<(u64, Node, u64)>,
     /// The listings.
     pub listings: Vec<Listing>,
-    /// Keys and values.
+    /// Interns keys and values as `Id`s.
     pub values: Values,
     /// The line of the first reply that does not have the form of its request.
     pub unreadable: Option<u64>,
@@ -80,32 +83,36 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Takes a client's `put` or `remove`, or its reply.
+    /// Records a client's `put` or `remove`, or its reply.
     pub fn change(&mut self, request: &RecordedRequest, value: &Value) {
         let effect = self.effect(&value["key"], &value["value"]);
         let revision = value["revision"].as_u64();
-        let found_nothing = effect.1.is_none() && value.get("revision") == Some(&Value::Null);
-        match request.kind == Kind::Ok && revision.is_none() && !found_nothing {
-            true => drop(self.unreadable.get_or_insert(request.at.index)),
-            false => self.changes.request(request, effect, revision),
+
+        // Every `ok` needs a revision, except that of a `remove` which found no key.
+        let is_removal = effect.1.is_none();
+        let found_nothing = is_removal && value.get("revision") == Some(&Value::Null);
+        if request.kind == Kind::Ok && revision.is_none() && !found_nothing {
+            self.unreadable.get_or_insert(request.at.index);
+        } else {
+            self.changes.request(request, effect, revision);
         }
     }
 
-    /// Takes the first events or entries of a long reply.
+    /// Records the first events or entries of a long reply.
     pub fn part(&mut self, client: u32, items: &[Value]) {
         self.parts.entry(client).or_default().extend_from_slice(items);
     }
 
-    /// Takes a watcher's request, or its reply.
+    /// Records a watcher's request, or its reply.
     pub fn watch(&mut self, request: &RecordedRequest, value: &Value) {
-        if request.kind != Kind::Invoke && self.reply(request, value).is_none() {
+        if request.kind != Kind::Invoke && self.record_reply(request, value).is_none() {
             self.unreadable.get_or_insert(request.at.index);
         }
     }
 
-    /// Takes a client's `list`, or its reply.
+    /// Records a client's `list`, or its reply.
     pub fn list(&mut self, request: &RecordedRequest, value: &Value) {
-        if request.kind == Kind::Ok && self.listing(request, &value["listing"]).is_none() {
+        if request.kind == Kind::Ok && self.record_listing(request, &value["listing"]).is_none() {
             self.unreadable.get_or_insert(request.at.index);
         }
     }
@@ -116,21 +123,32 @@ impl Watches {
         format!("key {} {value}", self.values.text(key))
     }
 
-    fn reply(&mut self, reply: &RecordedRequest, value: &Value) -> Option<()> {
-        let (number, from) = (value["watcher"].as_u64()?, value["from"].as_u64()?);
-        let (node, replied) = (reply.node, reply.at);
+    /// Advances a watcher by one reply. Returns `None` if the reply is malformed.
+    fn record_reply(&mut self, reply: &RecordedRequest, value: &Value) -> Option<()> {
+        let number = value["watcher"].as_u64()?;
+        let from = value["from"].as_u64()?;
+        let node = reply.node;
+        let replied = reply.at;
+
+        // Reset the watcher first, so that an error or a compaction leaves it without a stream. The old stream
+        // continues only if the request resumes it, at the same node and revision.
         let opened = Watcher { node, replied, next: None, quiet_ns: reply.asked.time, previous: reply.asked.index };
-        let goes_on = |old: &Watcher| value["open"] != true && old.node == node && old.next == Some(from);
-        let old = self.watchers.insert(number, opened).filter(goes_on).unwrap_or(opened);
+        let old = match self.watchers.insert(number, opened) {
+            Some(old) if value["open"] != true && old.node == node && old.next == Some(from) => old,
+            _ => opened,
+        };
         if reply.kind != Kind::Ok || value["changes"]["compacted"].is_u64() {
             return Some(());
         }
+
         let events = self.items(reply.client, &value["changes"]["events"])?;
         let changes: Vec<Change> = events.iter().map(|event| self.event(event)).collect::<Option<_>>()?;
         let mut watcher = Watcher { replied, next: Some(from), ..old };
         if let Some(last) = changes.iter().map(|change| change.revision).max() {
             watcher.next = Some(from.max(last.saturating_add(1)));
-            (watcher.quiet_ns, watcher.previous) = (replied.time, replied.index);
+            watcher.quiet_ns = replied.time;
+            watcher.previous = replied.index;
+            // Note at which revision each change was seen, to compare that with what other clients saw.
             for change in &changes {
                 self.changes.sight(*change, reply);
             }
@@ -143,31 +161,42 @@ impl Watches {
                 changes,
             });
         }
-        self.positions.extend(watcher.next.map(|next| (replied.index, node, next)));
+
+        if let Some(next) = watcher.next {
+            self.positions.push((replied.index, node, next));
+        }
         self.watchers.insert(number, watcher);
         Some(())
     }
 
-    fn listing(&mut self, reply: &RecordedRequest, listing: &Value) -> Option<()> {
-        let (items, revision) = (self.items(reply.client, &listing["entries"])?, listing["revision"].as_u64()?);
-        let entry = |entry: &Value| Some((self.values.place(entry.get(0)?), self.values.place(entry.get(1)?)));
-        let entries = items.iter().map(entry).collect::<Option<_>>()?;
+    /// Records a listing. Returns `None` if it is malformed.
+    fn record_listing(&mut self, reply: &RecordedRequest, listing: &Value) -> Option<()> {
+        let items = self.items(reply.client, &listing["entries"])?;
+        let revision = listing["revision"].as_u64()?;
+        let entries = items
+            .iter()
+            .map(|entry| Some((self.values.place(entry.get(0)?), self.values.place(entry.get(1)?))))
+            .collect::<Option<_>>()?;
+
+        // The listing is stale if its revision is lower than one that was known before the request.
         self.changes.compare(reply, revision, u64::lt);
         self.listings.push(Listing { line: reply.at.index, node: reply.node, revision, entries });
         Some(())
     }
 
-    /// A list with its earlier parts.
+    /// Reassembles a list that the history has split over several lines, given its last part.
     fn items(&mut self, client: u32, last: &Value) -> Option<Vec<Value>> {
         let mut items = self.parts.remove(&client).unwrap_or_default();
         items.extend_from_slice(last.as_array()?);
         Some(items)
     }
 
+    /// Parses `[revision, key, value]`.
     fn event(&mut self, event: &Value) -> Option<Change> {
         Some(Change { revision: event.get(0)?.as_u64()?, effect: self.effect(event.get(1)?, event.get(2)?) })
     }
 
+    /// Interns a key and its new value. Null means that the key is removed.
     fn effect(&mut self, key: &Value, value: &Value) -> Effect {
         (self.values.place(key), (!value.is_null()).then(|| self.values.place(value)))
     }

@@ -1,7 +1,13 @@
 //! Compares what the nodes of a replicated log applied, index by index.
 //!
-//! State machine safety: no two nodes apply different entries at one index (Ongaro and Ousterhout 2014, figure 3). Replicas that have
-//! applied the same entries also have the same state (Schneider 1990).
+//! State machine safety: no two nodes apply different entries at one index (Ongaro and Ousterhout 2014, figure 3).
+//! Replicas that have applied the same entries also have the same state (Schneider 1990).
+//!
+//! A *step* is one report of a node: an applied entry, a snapshot, a hash of its state, or a start. `step.index` is its
+//! index in the replicated log, and `step.at.index` its line in the history. A *batch* is all that a node applied at
+//! one index; `has_long_ones` says whether any batch has several entries. A node may crash or resume within a batch, or
+//! its printed output may have missing lines (`logs.gaps`), so a batch may lack its *head* or its *tail*. Batches
+//! conflict only if that can't explain their difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +18,8 @@ use crate::op::Node;
 
 /// A batch is compared with at most so many different ones at its index.
 const VARIANTS_MAX: usize = 16;
+/// The position that selects the last entry of a batch.
+const LAST_ENTRY: usize = usize::MAX;
 
 /// The result of the comparison.
 #[derive(Default)]
@@ -52,47 +60,16 @@ pub enum AnomalyKind {
     Gap(Step),
     /// A lower index after a higher one.
     Reordered,
-    /// One index twice in a life.
+    /// One index twice without a restart in between.
     Repeated,
     /// One id twice in the log.
     Duplicate,
 }
 
 impl Comparison {
+    /// Compares all the steps that the checker has recorded, at the end of the history.
     pub fn of(ledger: &Ledger) -> Self {
-        let mut batches = Batches::default();
-        let mut firsts = Vec::new();
-        // A pattern that shows the starts of one node would show those of the others.
-        let logs_starts =
-            ledger.logs.declares("start") && ledger.nodes.iter().any(|(_, state)| state.program_starts > 0);
-        for (node, steps) in &ledger.applied.nodes {
-            let state = ledger.nodes.get(*node);
-            // A script reports at its own pace, so temblor's restarts don't divide its reports.
-            let is_scripted = ledger.applied.is_scripted;
-            if matches!(steps[0].kind, StepKind::Entry(_)) && ledger.logs.gaps.stretch(*node, steps[0].at.index) == 0 {
-                firsts.push(batches.all.len());
-            }
-            batches.add(*node, steps, logs_starts || state.program_starts > 0 || state.lives > 0 && !is_scripted);
-            batches.has_long_ones |= has_split_batch(*node, steps, ledger);
-            let has_finished =
-                ledger.logs.summary.settled && ledger.logs.get(*node).is_none_or(|log| !log.is_unflushed);
-            if let (Some(batch), Some(step)) = (batches.all.last_mut(), steps.last())
-                && has_finished
-                && !ledger.logs.gaps.is_anywhere(*node)
-                && matches!(step.kind, StepKind::Entry(_))
-            {
-                batch.may_lack_tail = false;
-            }
-        }
-        // Nothing precedes the beginning of the log.
-        for first in firsts {
-            if let Some(batch) = batches.all.get_mut(first)
-                && batch.index <= 1
-            {
-                batch.may_lack_head = false;
-            }
-        }
-        batches.all.sort_by_key(|batch| batch.index);
+        let batches = collect_batches(ledger);
 
         let mut comparison = Self::default();
         for at_index in batches.all.chunk_by(|one, other| one.index == other.index) {
@@ -110,7 +87,8 @@ impl Comparison {
         Self { batches, ..comparison }
     }
 
-    /// Compares the batches at one index.
+    /// Compares each batch at one index with the longest earlier one of its own node, and with the distinct *variants*
+    /// that other nodes have shown.
     fn compare_entries(&mut self, at_index: &[Batch], batches: &Batches, ledger: &Ledger) {
         let mut variants: Vec<&Batch> = Vec::new();
         let mut repeating: BTreeSet<Node> = BTreeSet::new();
@@ -118,24 +96,16 @@ impl Comparison {
         for batch in at_index {
             own_longest.take_if(|own| own.node != batch.node);
             let has_content = batches.entries_of(batch)[0].content != Content::Nothing;
-            self.compared += u64::from(has_content && batch.node != at_index[0].node);
+            if has_content && batch.node != at_index[0].node {
+                self.compared += 1;
+            }
+
             let others = variants.iter().copied().filter(|variant| variant.node != batch.node);
             for other in own_longest.into_iter().chain(others) {
-                if !can_be_same(other, batch, batches) {
-                    self.disputed.insert(batch.index);
-                    self.anomalies.push(difference(other, batch, batches));
-                    self.anomalies
-                        .extend(repetition(other, batch, batches).filter(|it| repeating.insert(it.wrong.node)));
-                } else if differ_within_batch(other, batch, batches) {
-                    let [other, wrong] = [other, batch].map(|batch| batches.step(batch, usize::MAX));
-                    self.anomalies.push(Anomaly { kind: AnomalyKind::State, other, wrong });
-                }
+                self.compare_pair(other, batch, batches, &mut repeating);
             }
-            // Some properties only count correct nodes, so a faulty one can't stand for them.
-            let form = |batch: &Batch| (batch.may_lack_head, batch.may_lack_tail, ledger.faulty(batch.node));
-            let is_known = variants
-                .iter()
-                .any(|variant| form(variant) == form(batch) && contents(variant, batches).eq(contents(batch, batches)));
+
+            let is_known = variants.iter().any(|variant| are_interchangeable(variant, batch, batches, ledger));
             if !is_known && variants.len() < VARIANTS_MAX {
                 variants.push(batch);
             }
@@ -145,6 +115,28 @@ impl Comparison {
         }
     }
 
+    /// Records how `batch` contradicts `other`. `repeating` has the nodes already blamed for a repetition at this
+    /// index.
+    fn compare_pair(&mut self, other: &Batch, batch: &Batch, batches: &Batches, repeating: &mut BTreeSet<Node>) {
+        if !can_be_same(other, batch, batches) {
+            self.disputed.insert(batch.index);
+            self.anomalies.push(difference(other, batch, batches));
+            if let Some(anomaly) = repetition(other, batch, batches)
+                && repeating.insert(anomaly.wrong.node)
+            {
+                self.anomalies.push(anomaly);
+            }
+        } else if differ_within_batch(other, batch, batches) {
+            self.anomalies.push(Anomaly {
+                kind: AnomalyKind::State,
+                other: batches.step(other, LAST_ENTRY),
+                wrong: batches.step(batch, LAST_ENTRY),
+            });
+        }
+    }
+
+    /// Finds the nodes that jumped over an index which some node applied. If the node applies that index later, it is
+    /// reported as reordered instead.
     fn find_gaps(&mut self, batches: &Batches) {
         let late: BTreeSet<(Node, u64)> =
             batches.reordered.iter().map(|[_, late]| (late.node, late.step.index)).collect();
@@ -161,6 +153,7 @@ impl Comparison {
                 });
             }
         }
+
         self.skipped_by_most.retain(|index, skipping| {
             let first = batches.all.partition_point(|batch| batch.index < *index);
             let applying: BTreeSet<Node> =
@@ -169,35 +162,50 @@ impl Comparison {
         });
     }
 
+    /// Compares the state hashes at each index: those after complete batches, and those reported on their own.
     fn compare_states(&mut self, batches: &Batches, ledger: &Ledger) {
         let is_complete = |batch: &&Batch| !(batch.may_lack_tail && batches.has_long_ones);
         let with_state = batches.all.iter().filter(|batch| batch.state.is_some()).filter(is_complete);
-        let mut states: Vec<NodeStep> = with_state.map(|batch| batches.step(batch, usize::MAX)).collect();
+        let mut states: Vec<NodeStep> = with_state.map(|batch| batches.step(batch, LAST_ENTRY)).collect();
         for (&node, steps) in &ledger.applied.nodes {
             let alone = steps.iter().filter(|step| step.state.is_some() && !matches!(step.kind, StepKind::Entry(_)));
             states.extend(alone.map(|&step| NodeStep { node, step }));
         }
+
+        // The first hash at an index is the reference, so correct nodes come first.
         states.sort_by_key(|state| (state.step.index, ledger.faulty(state.node)));
 
         let mut checked_lines = Vec::new();
         for at_index in states.chunk_by(|one, other| one.step.index == other.step.index) {
             let first = at_index[0];
             for &state in &at_index[1..] {
-                self.compared += u64::from(state.node != first.node);
+                if state.node != first.node {
+                    self.compared += 1;
+                }
                 checked_lines.extend([first.step.at.index, state.step.at.index]);
                 if state.step.state != first.step.state {
                     self.anomalies.push(Anomaly { kind: AnomalyKind::State, other: first, wrong: state });
                 }
             }
         }
+
         checked_lines.sort_unstable();
+        self.count_unchecked_snapshots(&checked_lines, ledger);
+    }
+
+    /// Counts the snapshots that no compared hash confirms. `checked_lines` are the sorted lines of those hashes.
+    fn count_unchecked_snapshots(&mut self, checked_lines: &[u64], ledger: &Ledger) {
         for steps in ledger.applied.nodes.values() {
             // A later hash checks a snapshot too, unless the state was replaced in between.
             let mut is_checked = false;
             for step in steps.iter().rev() {
                 is_checked |= step.state.is_some() && checked_lines.binary_search(&step.at.index).is_ok();
-                self.unchecked_snapshots += u64::from(step.kind == StepKind::Snapshot && !is_checked);
-                is_checked &= !matches!(step.kind, StepKind::Snapshot | StepKind::Start);
+                if step.kind == StepKind::Snapshot && !is_checked {
+                    self.unchecked_snapshots += 1;
+                }
+                if matches!(step.kind, StepKind::Snapshot | StepKind::Start) {
+                    is_checked = false;
+                }
             }
         }
     }
@@ -209,11 +217,13 @@ impl Comparison {
             let owner = if self.disputed.is_empty() { None } else { Some(batch.node) };
             for (position, Entry { content, .. }) in batches.entries_of(batch).iter().enumerate() {
                 let Content::Message(message) = *content else { continue };
-                let Some((earlier, its_position)) = latest.insert((message, owner), (batch, position)) else {
+                let Some((earlier, earlier_position)) = latest.insert((message, owner), (batch, position)) else {
                     continue;
                 };
+
+                // Another report of the same index is no duplicate; a second occurrence within this very batch is.
                 if earlier.index != batch.index || earlier.entries == batch.entries {
-                    let other = batches.step(earlier, its_position);
+                    let other = batches.step(earlier, earlier_position);
                     self.anomalies.push(Anomaly {
                         kind: AnomalyKind::Duplicate,
                         other,
@@ -225,7 +235,69 @@ impl Comparison {
     }
 }
 
-/// Whether a gap in a node's log lies between two entries at one index.
+/// Splits the steps of all nodes into batches, sorted by index.
+fn collect_batches(ledger: &Ledger) -> Batches {
+    let mut batches = Batches::default();
+    // The first batch of each node whose output has no missing lines before it.
+    let mut first_batches = Vec::new();
+    // A log pattern that shows the starts of one node would show those of the others.
+    let logs_starts = ledger.logs.declares("start") && ledger.nodes.iter().any(|(_, state)| state.program_starts > 0);
+
+    for (&node, steps) in &ledger.applied.nodes {
+        if matches!(steps[0].kind, StepKind::Entry(_)) && ledger.logs.gaps.stretch(node, steps[0].at.index) == 0 {
+            first_batches.push(batches.all.len());
+        }
+
+        // A user's script reports at its own pace, so the restarts that temblor made don't divide its reports.
+        let state = ledger.nodes.get(node);
+        let shows_restarts = logs_starts || state.program_starts > 0 || state.lives > 0 && !ledger.applied.is_scripted;
+        batches.add(node, steps, shows_restarts);
+        batches.has_long_ones |= has_split_batch(node, steps, ledger);
+
+        if ends_with_whole_batch(node, steps, ledger)
+            && let Some(batch) = batches.all.last_mut()
+        {
+            batch.may_lack_tail = false;
+        }
+    }
+
+    // A first batch at the beginning of the replicated log has its head, since nothing precedes it.
+    for first in first_batches {
+        if let Some(batch) = batches.all.get_mut(first)
+            && batch.index <= 1
+        {
+            batch.may_lack_head = false;
+        }
+    }
+    batches.all.sort_by_key(|batch| batch.index);
+    batches
+}
+
+/// Whether a node's last step ends a batch: the system had come to rest, and no later line can be missing.
+fn ends_with_whole_batch(node: Node, steps: &[Step], ledger: &Ledger) -> bool {
+    let logs = &ledger.logs;
+    logs.summary.settled
+        && logs.get(node).is_none_or(|log| !log.is_unflushed)
+        && !logs.gaps.is_anywhere(node)
+        && steps.last().is_some_and(|step| matches!(step.kind, StepKind::Entry(_)))
+}
+
+/// Whether comparing with one batch makes it needless to compare with the other. Some properties only count correct
+/// nodes, so a faulty node can't stand for a correct one.
+fn are_interchangeable(one: &Batch, other: &Batch, batches: &Batches, ledger: &Ledger) -> bool {
+    one.may_lack_head == other.may_lack_head
+        && one.may_lack_tail == other.may_lack_tail
+        && ledger.faulty(one.node) == ledger.faulty(other.node)
+        && contents(one, batches).eq(contents(other, batches))
+}
+
+/// Whether every entry of `part` is also in `whole`.
+fn is_subset(part: &Batch, whole: &Batch, batches: &Batches) -> bool {
+    let all: BTreeSet<Content> = contents(whole, batches).collect();
+    contents(part, batches).all(|content| all.contains(&content))
+}
+
+/// Whether a gap in a node's output lies between two entries at one index.
 fn has_split_batch(node: Node, steps: &[Step], ledger: &Ledger) -> bool {
     let gaps = &ledger.logs.gaps;
     let entries = || steps.iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
@@ -244,10 +316,8 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
     let (short, long) = if one.entries.len() <= other.entries.len() { (one, other) } else { (other, one) };
     let has_same_length = short.entries.len() == long.entries.len();
     let is_whole = |batch: &Batch| !batch.may_lack_head && !batch.may_lack_tail;
-    let is_within = |part: &Batch, whole: &Batch| {
-        let all: BTreeSet<Content> = contents(whole, batches).collect();
-        contents(part, batches).all(|content| all.contains(&content))
-    };
+
+    // Align the batches at an end that both have. Failing that, a whole batch must contain the other.
     if !batches.has_long_ones || !short.may_lack_head && !long.may_lack_head {
         let is_prefix = contents(short, batches).zip(contents(long, batches)).all(|(one, other)| one == other);
         is_prefix && (has_same_length || short.may_lack_tail)
@@ -256,9 +326,9 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
             contents(short, batches).rev().zip(contents(long, batches).rev()).all(|(one, other)| one == other);
         is_suffix && (has_same_length || short.may_lack_head)
     } else if is_whole(long) {
-        is_within(short, long)
+        is_subset(short, long, batches)
     } else if is_whole(short) {
-        is_within(long, short)
+        is_subset(long, short, batches)
     } else {
         // One may be the beginning, and the other the end.
         true
@@ -285,22 +355,28 @@ fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
     Anomaly { kind, other: batches.step(reference, common), wrong: batches.step(wrong, common) }
 }
 
-/// An entry that one batch repeats, and that the other one has once although it is whole. Repeated ids need no comparison.
+/// An entry that one batch repeats, and that the other one has once although it is whole. Repeated ids need no
+/// comparison.
 fn repetition(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> {
     let (short, long) = if one.entries.len() < other.entries.len() { (one, other) } else { (other, one) };
     if short.may_lack_head || short.may_lack_tail {
         return None;
     }
     let mut counts: BTreeMap<Content, usize> = BTreeMap::new();
-    contents(short, batches).for_each(|content| *counts.entry(content).or_default() += 1);
+    for content in contents(short, batches) {
+        *counts.entry(content).or_default() += 1;
+    }
+
     let mut positions = BTreeMap::new();
-    contents(long, batches).enumerate().find_map(|(position, content)| {
-        let earlier = positions.insert(content, position)?;
-        let [other, wrong] = [earlier, position].map(|position| batches.step(long, position));
-        (counts.get(&content) == Some(&1) && !matches!(content, Content::Message(_))).then_some(Anomaly {
-            kind: AnomalyKind::Repeated,
-            other,
-            wrong,
-        })
-    })
+    for (position, content) in contents(long, batches).enumerate() {
+        let Some(earlier) = positions.insert(content, position) else { continue };
+        if counts.get(&content) == Some(&1) && !matches!(content, Content::Message(_)) {
+            return Some(Anomaly {
+                kind: AnomalyKind::Repeated,
+                other: batches.step(long, earlier),
+                wrong: batches.step(long, position),
+            });
+        }
+    }
+    None
 }

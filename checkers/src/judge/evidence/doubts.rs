@@ -1,0 +1,220 @@
+//! The reasons why a history can't decide a property although it may have the right events. Each method returns the
+//! sentence for the verdict, or `None` if its reason does not apply. The first reason that applies is shown.
+//!
+//! A checker's *feed* is the kind of events that it needs, and `Feed::report` the op of a node that supplies them. Such
+//! ops may be parsed from programs' logs, by patterns that the user *declares*; `ledger.logs` then knows which lines
+//! are missing or were not understood. A property is judged *by index* if deliveries carry their index in a replicated
+//! log.
+
+use super::Evidence;
+use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
+use crate::ledger::nodes::MAX_NODES;
+use crate::table::{Checker, Feed, PropertyKind};
+use crate::text::seconds;
+
+impl Evidence<'_> {
+    /// Why even a violation of this property would prove nothing.
+    pub(super) fn doubt(&self, checker: &Checker) -> Option<String> {
+        self.unsuitable_run(checker)
+            .or_else(|| self.misread_lines(checker))
+            .or_else(|| self.incomplete_history(checker))
+            .or_else(|| self.unreliable_logs(checker))
+    }
+
+    /// Why the lack of a violation would not prove this property.
+    pub(super) fn unproven(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
+        self.dropped(checker)
+            .or_else(|| self.uncompared(checker))
+            .or_else(|| self.uncovered(checker, is_by_index))
+            .or_else(|| self.overdue(checker))
+    }
+
+    /// Why the run, as it was set up, could not test the property.
+    fn unsuitable_run(&self, checker: &Checker) -> Option<String> {
+        let ledger = self.end.ledger;
+        let feed = checker.feed;
+        // Some properties make no sense for the kind of subscriptions that the system has.
+        if let Some(guarantees) = &ledger.guarantees
+            && let Some(why) = guarantees.messaging.subscriptions.conflict(checker.name)
+        {
+            return Some(why);
+        }
+        if checker.kind == PropertyKind::Liveness && ledger.service.unstarted.is_some() {
+            return Some("the system never started".to_owned());
+        }
+        if feed == Feed::Leaders && ledger.logs.declares("leader") && !self.has(feed) && self.limits.unsettled.is_none()
+        {
+            return Some(self.unreported("leader"));
+        }
+        if feed.is_of_messages() && self.limits.lacks_indexes {
+            return Some("snapshots are reported with an index, but deliveries are not".to_owned());
+        }
+        None
+    }
+
+    /// Why ambiguous or skipped log lines may have faked a violation.
+    fn misread_lines(&self, checker: &Checker) -> Option<String> {
+        let ledger = self.end.ledger;
+        let feed = checker.feed;
+        if feed.is_of_messages()
+            && let Some(why) = ledger.logs.unclear_numbers()
+        {
+            return Some(why);
+        }
+
+        // A skipped line matters only if a violation rests on the absence of a line. Two leaders of a term, and two
+        // entries at an index, are wrong whatever other lines say.
+        let rests_on_absence = checker.kind == PropertyKind::Liveness
+            || feed.is_of_messages()
+                && !["total-order", "uniform-total-order", "one-order", "state-machine-safety"].contains(&checker.name);
+        let is_by_index = ledger.comparison.is_some() && ["gap-free-order", "stable-log"].contains(&checker.name);
+        if rests_on_absence && !is_by_index { ledger.logs.skipped(feed.report()?) } else { None }
+    }
+
+    /// Why lines that could refute a violation may be missing, after an import or at one of the checker's own limits.
+    fn incomplete_history(&self, checker: &Checker) -> Option<String> {
+        let limits = self.limits;
+        let is_liveness = checker.kind == PropertyKind::Liveness;
+        if limits.doubt.is_some() {
+            return limits.doubt.clone();
+        }
+        if is_liveness && limits.unsettled.is_some() {
+            return limits.unsettled.clone();
+        }
+
+        let needs_dropped_lines = match checker.name {
+            "majority-serves" if self.end.ledger.faults.has_dropped => true,
+            "reads-invent-nothing" => limits.is_crowded,
+            _ => is_liveness && (limits.is_crowded || limits.has_overflowed && checker.feed.is_of_messages()),
+        };
+        if needs_dropped_lines { self.dropped(checker) } else { None }
+    }
+
+    /// Why the logs as a whole can't be trusted for this property.
+    fn unreliable_logs(&self, checker: &Checker) -> Option<String> {
+        let logs = &self.end.ledger.logs;
+        let feed = checker.feed;
+        let is_liveness = checker.kind == PropertyKind::Liveness;
+
+        // A pattern that matches nowhere is more often a typo than a program that delivers nothing.
+        if feed.is_of_messages() && logs.declares(DELIVER) && !self.has(feed) {
+            return Some(self.unreported(DELIVER));
+        }
+
+        // Lines that are spread over several files or pipes have no order.
+        let must_be_ordered: &[&str] = match feed {
+            Feed::SenderOrder => &[BROADCAST, DELIVER],
+            Feed::DeliveryOrder | Feed::Deliveries if !is_liveness => &[DELIVER],
+            Feed::Leaders if is_liveness => &["leader"],
+            Feed::Terms => &["vote"],
+            _ => &[],
+        };
+        if let Some(why) = must_be_ordered.iter().find_map(|key| logs.unordered(key)) {
+            return Some(why);
+        }
+
+        // Misnumbered nodes spoil all reports of nodes. The unread end of a log can only fake a lack of progress.
+        match feed.report() {
+            Some(_) if is_liveness => logs.misnumbered().or_else(|| logs.unread()),
+            Some(_) => logs.misnumbered(),
+            None => None,
+        }
+    }
+
+    /// Why a property that compares nodes can't hold: the log files show only one.
+    fn uncompared(&self, checker: &Checker) -> Option<String> {
+        let compares_nodes = checker.feed == Feed::DeliveryOrder
+            || [
+                "agreement",
+                "uniform-agreement",
+                "causal-order",
+                "consensus-agreement",
+                "one-leader-per-term",
+                "one-leader-in-the-end",
+            ]
+            .contains(&checker.name);
+        let why = "it compares nodes, but the logs show only one (if nodes share a file, add --text 'node=PATTERN' with <node>)";
+        (compares_nodes && self.end.ledger.logs.summary.single_node).then(|| why.to_owned())
+    }
+
+    /// Why a property can't hold: the logs don't cover all that it is about.
+    fn uncovered(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
+        let logs = &self.end.ledger.logs;
+        let feed = checker.feed;
+        let summary = &logs.summary;
+
+        // With lines missing in the middle of a log, nothing is known to have held throughout.
+        if summary.hole.is_some() && feed.report().is_some() {
+            return summary.hole.clone();
+        }
+        if !feed.is_of_messages() || is_by_index {
+            return None;
+        }
+
+        if summary.of_files && summary.has_invention && !self.end.promises.contains_key("no-creation") {
+            let why = "it skips deliveries whose broadcast is in no log (if logs lack lines, add --cut; if not, check no-creation)";
+            return Some(why.to_owned());
+        }
+
+        // Deliveries whose number fits several incarnations of the sender were left out, and may hide a violation.
+        if summary.ambiguous > 0 && !logs.gaps.is_empty() {
+            return logs.left_out();
+        }
+        if let Some(why) = summary.undecided.get(checker.name) {
+            return Some(why.clone());
+        }
+
+        if logs.lost.possible_repeats > 0 && feed.is_of_order() {
+            return Some(format!(
+                "deliveries after a restart are out of order ({}), unless they repeat lines that the kill cut off (if the \
+                 system never delivers a message again, require no-duplication too)",
+                logs.lost.possible_repeats
+            ));
+        }
+
+        let needs_broadcasts = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
+        if needs_broadcasts { gaps::unproven(summary.in_gaps, "broadcasts") } else { None }
+    }
+
+    /// Why a property that needs replicas to catch up has not held in time.
+    fn overdue(&self, checker: &Checker) -> Option<String> {
+        if !self.end.promises.contains_key(checker.name) {
+            return None;
+        }
+
+        let (us, what) = match checker.name {
+            "recovers" => (self.limits.unread_us?, "reads still failed"),
+            "validity" | "agreement" | "uniform-agreement" | "reads-complete" | "reads-lose-nothing"
+            | "counter-sums" | "log-complete" | "watch-complete" => {
+                (self.limits.behind_us?, "a replica was still behind")
+            }
+            _ => return None,
+        };
+        Some(format!("{what} {} after the heal, but the machine was busy", seconds(us.saturating_mul(1_000))))
+    }
+
+    /// What the judge has dropped at a bound of its own, if this property needed it.
+    fn dropped(&self, checker: &Checker) -> Option<String> {
+        let ledger = self.end.ledger;
+        let feed = checker.feed;
+        let why = match checker.name {
+            _ if self.limits.is_crowded => return Some(format!("temblor can check at most {MAX_NODES} nodes")),
+            _ if self.limits.has_overflowed && feed.is_of_messages() => {
+                "too many deliveries came before their broadcasts, so the rest was not checked"
+            }
+            _ if feed == Feed::SenderOrder && ledger.straggled => {
+                "a broadcast was recorded too long after its delivery to check the order there"
+            }
+            _ if feed == Feed::SenderOrder && ledger.has_too_many_lives() => {
+                "temblor can order the broadcasts of at most 255 incarnations of a node"
+            }
+            _ if feed == Feed::Elements && ledger.reads.elements.has_dropped => {
+                "reads returned more unknown elements than temblor can keep"
+            }
+            "recovers" if ledger.parts.has_dropped => "there are more keys, locks and logs than temblor can follow",
+            "majority-serves" if ledger.faults.has_dropped => "more faults were in force than temblor can follow",
+            _ => return feed.report().and_then(|report| ledger.logs.unread().or_else(|| ledger.logs.skipped(report))),
+        };
+        Some(why.to_owned())
+    }
+}

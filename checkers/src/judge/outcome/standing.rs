@@ -1,0 +1,102 @@
+//! Decides whether a property that the system promises was *in force*, so that a violation counts against it.
+//!
+//! A promise may have a condition, such as "while a majority lives". A promise of liveness also needs the run to stay
+//! within the system's fault *model*: no more faulty nodes than it tolerates, and no effective fault of the kinds that
+//! the history's header lists as `beyond` it. `Ending` is all that is known at the end of the history; its `censuses`
+//! count the faulty nodes of each *role* (kind of node).
+
+use crate::header::{Condition, Header};
+use crate::op::Node;
+use crate::properties::majority;
+use crate::property::{Ending, listed};
+use crate::table::PropertyKind;
+use crate::verdict::Standing;
+
+/// Whether a promise was in force for the whole run.
+pub(super) fn standing(
+    name: &str,
+    kind: PropertyKind,
+    promised: Option<Condition>,
+    header: Option<&Header>,
+    end: &Ending<'_>,
+) -> Standing {
+    let Some(condition) = promised else { return Standing::NotPromised };
+    if let Some(why) = condition_broken(condition, end) {
+        return Standing::NotInForce(why);
+    }
+
+    // Leaving the model does not excuse a healthy majority that had stalled before then.
+    if kind == PropertyKind::Liveness
+        && let Some(header) = header
+        && let Some(why) = outside_the_model(header, end)
+        && !majority::was_violated_by(name, within_model_until(header, end), end)
+    {
+        return Standing::NotInForce(why);
+    }
+    Standing::Promised
+}
+
+/// Why the condition of a promise did not hold. Conditions on single messages are applied by the caller.
+fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
+    let crashed = |node: &&Node| end.ledger.nodes.get(**node).crashes > 0;
+    match condition {
+        Condition::Always | Condition::WhileSenderLives | Condition::AsStatistic => None,
+        Condition::WhileLeaderLives => {
+            let (leaders, what) = leaders(end);
+            let leader = leaders.iter().find(|node| end.ledger.faulty(**node))?;
+            let verb = if end.ledger.members.has_left(*leader) { "left" } else { "crashed" };
+            Some(format!("{}, {what}, {verb}", end.name(*leader)))
+        }
+        Condition::WhileNobodyCrashes => {
+            let crashed: Vec<_> = end.processes.iter().filter(crashed).map(|n| end.name(*n).to_owned()).collect();
+            (!crashed.is_empty()).then(|| format!("{} crashed", listed(crashed)))
+        }
+        Condition::WhileMajorityLives => {
+            let role = end.censuses.iter().find(|role| !role.has_majority())?;
+            Some(format!("only {} of {} {} are correct", role.size - role.faulty.len(), role.size, role.nodes()))
+        }
+    }
+}
+
+/// The leaders at the end, and how to call them. If no node ever claimed to lead, the first node is the leader.
+fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
+    match &end.ledger.led {
+        Some((term, leaders)) => (leaders.clone(), format!("the leader of term {term}")),
+        None => (end.founders().take(1).collect(), "the leader".to_owned()),
+    }
+}
+
+/// A line up to which the run was certainly within the model: no fault beyond it had begun, and none had hit a faulty
+/// node.
+fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
+    let faults = &end.ledger.faults;
+    let beyond = header.beyond.iter().filter(|name| faults.effects.has(name));
+    let beyond = beyond.map(|name| faults.first_lines.get(name).copied().unwrap_or(0));
+
+    // A fault that names no node, but killed one, may have hit any faulty node.
+    let has_faulty = end.processes.iter().any(|node| end.ledger.faulty(*node));
+    let hitting_faulty =
+        faults.all().filter(|fault| fault.node.map_or(has_faulty && fault.has_killed, |node| end.ledger.faulty(node)));
+    beyond.chain(hitting_faulty.map(|fault| fault.began.index)).min().unwrap_or(0)
+}
+
+/// How the run exceeded the system's fault model, if it did.
+pub(super) fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
+    let names = |nodes: &[Node]| listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
+    if let Some(role) = end.censuses.iter().find(|role| role.is_exceeded()) {
+        let verb = if role.faulty.iter().all(|node| end.ledger.members.has(*node)) { "crashed" } else { "dropped out" };
+        let who = names(&role.faulty);
+        let allowed = role.allowed.unwrap_or_default();
+        return Some(format!("outside the model: {who} {verb}, but at most {allowed} {} may", role.nodes()));
+    }
+
+    let has_disk_fault = |node: &Node| end.ledger.nodes.get(*node).impairment.is_some();
+    if let Some(role) = end.censuses.iter().find(|role| role.faulty.iter().any(has_disk_fault) && !role.has_majority())
+    {
+        let who = names(&role.faulty);
+        return Some(format!("outside the model: without {who}, no majority is left after the faults of disks"));
+    }
+
+    let untolerated_fault = header.beyond.iter().find(|class| end.ledger.faults.effects.has(class))?;
+    Some(format!("outside the model: {untolerated_fault}"))
+}

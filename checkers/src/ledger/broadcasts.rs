@@ -1,0 +1,235 @@
+//! Records broadcasts in the ledger (the checkers' shared state), and places each message in its sender's order. The
+//! checkers of FIFO and causal order build on these positions.
+//!
+//! A sender's *stream* lists its messages, and a *rank* is an index into it. There are two kinds of senders:
+//! - One that *reports* its broadcasts. Its stream has the order of these reports.
+//! - A *silent* one, of which only clients' requests are known. Its stream has the order of the acknowledgements, and a
+//!   message comes after those that were acknowledged before it was requested.
+//!
+//! A sender's kind is `Unknown` until its first report or the end of the history. Meanwhile it is tracked as a silent
+//! one. A stream is divided into *lives*: when the sender loses its memory, a new, independent order begins.
+
+use super::faults::Moment;
+use super::logs::events::EventKind;
+use super::messages::{Id, MessageFlag};
+use super::streams::{Reporting, Request, Stream};
+use super::{Ledger, logs};
+use crate::header::Acknowledges;
+use crate::op::{Message, Node};
+
+/// Marks a message that a silent sender has not acknowledged.
+const NO_RANK: u32 = u32::MAX;
+
+/// A message's position in its sender's order: the messages at the ranks `first..after` come before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamPosition {
+    pub sender: Node,
+    /// Which life of the sender, from 0.
+    pub life: u8,
+    /// The rank of the first message of that life.
+    pub first: u32,
+    /// The length of the stream when the message was sent.
+    pub after: u32,
+}
+
+impl Ledger {
+    /// Records that a client asked `node` to broadcast a message.
+    pub fn record_request(&mut self, node: Node, message: Message, at: Moment) {
+        let id = self.messages.find_or_insert(message, node);
+        if self.messages.get(id).is(MessageFlag::Invoked) {
+            self.messages.get_mut(id).mark(MessageFlag::Retried);
+        } else {
+            self.logs.record(node, at, EventKind::Request(id));
+        }
+
+        let stream = stream_mut(&mut self.streams, node);
+        let entry = self.messages.get_mut(id);
+        if entry.sender != node {
+            return;
+        }
+        let is_first_request = entry.mark(MessageFlag::Invoked);
+        if !is_first_request || stream.reporting == Reporting::Reports {
+            return;
+        }
+
+        // The sender may be silent, so place the message after all that it has acknowledged so far.
+        entry.after = stream.len();
+        entry.life = stream.life();
+        let state = self.nodes.get(node);
+        let started = if state.down.is_some() { at.index } else { state.started };
+        stream.requests.push(Request { id, line: at.index, started });
+    }
+
+    /// Records the `ok` of a broadcast request. An acknowledgement without a request has no position in any order.
+    pub fn record_acknowledgement(&mut self, node: Node, message: Message) {
+        let id = self.messages.find_or_insert(message, node);
+        let entry = self.messages.get_mut(id);
+
+        // The reply may be recorded after a new member has taken over the sender's name. It is still the sender's.
+        let has_senders_name = self.members.first(entry.sender) == self.members.first(node);
+        let node = if has_senders_name { entry.sender } else { node };
+        let stream = stream_mut(&mut self.streams, node);
+        if entry.sender != node {
+            return;
+        }
+        let is_first_reply = entry.mark(MessageFlag::Acknowledged);
+        if !is_first_reply || !entry.is(MessageFlag::Invoked) || stream.reporting == Reporting::Reports {
+            return;
+        }
+
+        // The sender may be silent, so the message enters its stream now.
+        if self.acknowledgement_ranks.len() <= id.at() {
+            self.acknowledgement_ranks.resize(id.at() + 1, NO_RANK);
+        }
+        self.acknowledgement_ranks[id.at()] = stream.len();
+        stream.push(id);
+    }
+
+    /// Records a node's report of a broadcast. Returns `None` for a repetition, or if the message has another sender.
+    pub fn broadcast(&mut self, node: Node, message: Message) -> Option<Id> {
+        let id = self.messages.find_or_insert(message, node);
+        let entry = self.messages.get_mut(id);
+        if entry.sender != node || !entry.mark(MessageFlag::Broadcast) {
+            return None;
+        }
+
+        let stream = stream_mut(&mut self.streams, node);
+        match stream.reporting {
+            Reporting::Reports => {}
+            Reporting::Unknown => {
+                stream.start_reporting();
+                self.reporters += 1;
+            }
+            Reporting::Silent => {
+                // The report is too late to change the order, so only note that the sender was misclassified.
+                self.straggled = true;
+                return Some(id);
+            }
+        }
+
+        entry.after = stream.len();
+        entry.life = stream.life();
+        stream.push(id);
+        Some(id)
+    }
+
+    /// Begins a new life in a node's stream, because its log shows that its next broadcasts form an order of their own.
+    pub fn begin_sequence(&mut self, node: Node, at: Moment) {
+        self.logs.record(node, at, EventKind::NewSequence);
+        self.logs.get_mut(node).sequences.push(at.index);
+        stream_mut(&mut self.streams, node).begin_life();
+    }
+
+    /// Marks a message as broadcast again after a crash. `distance` counts back from the sender's latest one, which is
+    /// 0.
+    pub fn mark_resent(&mut self, sender: Node, distance: u32) {
+        let stream = self.stream(sender);
+        if let Some(rank) = (0..stream.len()).nth_back(distance as usize) {
+            let id = stream.at(rank);
+            self.messages.get_mut(id).mark(MessageFlag::Resent);
+        }
+    }
+
+    /// Records that a node crashed, and may have lost the broadcasts that it had neither acknowledged nor resent.
+    pub fn lose_unsent(&mut self, node: Node) {
+        // temblor's bundled algorithms store a message before they report it, so they lose none.
+        let is_real_system = self.guarantees.is_some();
+        if is_real_system {
+            let messages = &self.messages;
+            stream_mut(&mut self.streams, node).crash(|id| messages.get(id).outlasts_crash());
+        }
+    }
+
+    /// Treats the exit or start of one of a node's daemons as a crash of the sender. If the node's broadcasts are
+    /// parsed from its log, a `log-cut` op marks that crash instead.
+    pub fn daemon_restarts(&mut self, node: Node) {
+        if !self.logs.declares_at(logs::BROADCAST, node) {
+            self.lose_unsent(node);
+        }
+    }
+
+    /// Classifies every sender without a report as silent, at the end of the history.
+    pub fn close(&mut self) {
+        for stream in &mut self.streams {
+            if stream.reporting == Reporting::Unknown {
+                stream.reporting = Reporting::Silent;
+            }
+        }
+    }
+
+    /// The messages of one sender, in its order.
+    pub fn stream(&self, sender: Node) -> &Stream {
+        self.streams.get(sender.at()).unwrap_or(&self.empty_stream)
+    }
+
+    /// The streams of all senders.
+    pub fn streams(&self) -> impl Iterator<Item = (Node, &Stream)> {
+        (0..).map(Node).zip(&self.streams)
+    }
+
+    /// A message's position in its sender's order. `None` if the sender's kind is unknown, if the report or request
+    /// that would place the message is missing, or if the sender had [too many lives](Self::has_too_many_lives).
+    #[inline]
+    pub fn place(&self, id: Id) -> Option<StreamPosition> {
+        let entry = self.messages.get(id);
+        let sender = entry.sender;
+        let stream = self.stream(sender);
+        let is_placed = match stream.reporting {
+            Reporting::Reports => entry.is(MessageFlag::Broadcast),
+            Reporting::Silent => entry.is(MessageFlag::Invoked),
+            Reporting::Unknown => false,
+        };
+        if !is_placed {
+            return None;
+        }
+
+        let first = stream.life_begins(entry.life)?;
+        Some(StreamPosition { sender, life: entry.life, first, after: entry.after })
+    }
+
+    /// The rank of a message. That of a silent sender has none until it is acknowledged.
+    pub fn rank(&self, id: Id) -> Option<u32> {
+        let position = self.place(id)?;
+        match self.stream(position.sender).reporting {
+            Reporting::Reports => Some(position.after),
+            _ => self.acknowledgement_ranks.get(id.at()).copied().filter(|rank| *rank != NO_RANK),
+        }
+    }
+
+    /// Whether a message's position is final, so that its deliveries can be checked: either the checkers have seen the
+    /// report of its broadcast, or none will come.
+    #[inline]
+    pub fn settled(&self, id: Id) -> bool {
+        let entry = self.messages.get(id);
+        entry.is(MessageFlag::Judged) || self.stream(entry.sender).reporting == Reporting::Silent
+    }
+
+    /// Whether the sender reported the broadcast of a message, or acknowledged the request and is still bound by that.
+    /// An `ok` that only means "taken" binds until the sender crashes.
+    pub fn counts_as_broadcast(&self, id: Id) -> bool {
+        let entry = self.messages.get(id);
+        let has_crashed = self.nodes.get(entry.sender).crashes > 0;
+        let is_binding = self.ok == Acknowledges::Delivered || !has_crashed;
+        entry.is(MessageFlag::Broadcast) || entry.is(MessageFlag::Acknowledged) && is_binding
+    }
+
+    /// Whether the sender of a message crashed without acknowledging or resending it, so that it may never have left.
+    pub fn is_open(&self, id: Id) -> bool {
+        let entry = self.messages.get(id);
+        !entry.outlasts_crash() && self.stream(entry.sender).has_crashed_after(entry.after)
+    }
+
+    /// Whether some messages have no position, because their sender had more lives than a `u8` distinguishes.
+    pub fn has_too_many_lives(&self) -> bool {
+        self.streams.iter().any(|stream| stream.life() == u8::MAX)
+            && self.messages.iter().any(|(_, message)| message.life == u8::MAX)
+    }
+}
+
+/// The stream of a node, created on first use. This is no method, so that callers can borrow other fields meanwhile.
+pub(super) fn stream_mut(streams: &mut Vec<Stream>, node: Node) -> &mut Stream {
+    if node.at() >= streams.len() {
+        streams.resize_with(node.at() + 1, Stream::default);
+    }
+    &mut streams[node.at()]
+}

@@ -1,0 +1,143 @@
+//! Records the starts and exits of nodes in the ledger (the checkers' shared state), and decides which nodes are
+//! faulty. Properties such as validity and agreement require deliveries only from the others.
+//!
+//! A *life* is one incarnation of a node. Under crash-stop (`Crashes::Stop`), only the first life has obligations, and
+//! a killed node is faulty for good. Under crash-recovery, it is correct again once restarted. A node is *gone* if no
+//! more deliveries are expected from it. The *heal* is the point at which the run lifts its faults.
+
+use super::Ledger;
+use super::broadcasts::stream_mut;
+use super::faults::Moment;
+use super::logs::{DELIVER, events::EventKind};
+use super::members::Members;
+use super::messages::Id;
+use super::nodes::{ExitCause, MAX_NODES};
+use crate::faults::RecoveryStep;
+use crate::header::{Acknowledges, Crashes};
+use crate::op::Node;
+
+impl Ledger {
+    /// Sets the initial membership from the history's header, which lists `size` nodes.
+    pub fn set_members(&mut self, members: Members, size: usize) {
+        self.size = if members.is_dynamic { None } else { Some(size) };
+        for node in (0..size.min(MAX_NODES) as u16).map(Node) {
+            // A node that gets no client requests is gone from the start, so that nothing waits for its deliveries.
+            if !members.serves(node) {
+                self.nodes.leave(node);
+            }
+            if !members.is_founder(node) {
+                self.expect_join(node);
+            }
+        }
+        self.members = members;
+    }
+
+    /// Prepares for a node that will join later. If the system keeps no old messages that it could hand over, the node
+    /// owes no deliveries until it has joined. Otherwise it owes them all.
+    pub fn expect_join(&mut self, node: Node) {
+        let keeps_no_messages = self.crashes == Crashes::Stop && self.ok == Acknowledges::Taken;
+        self.nodes.get_mut(node).owes_from = if keeps_no_messages { Some(usize::MAX) } else { None };
+    }
+
+    /// Records the beginning of a life. Returns whether it is a restart.
+    pub fn record_start(&mut self, node: Node, at: Moment) -> bool {
+        self.logs.record(node, at, EventKind::Start);
+        let state = self.nodes.get_mut(node);
+        state.lives += 1;
+        state.started = at.index;
+        state.version = state.next_version.take().or(state.version);
+
+        // Clear the failures of the previous life. Disk errors that are over no longer excuse the node.
+        state.lacks_process = false;
+        state.gave_up = None;
+        state.recover(RecoveryStep::Started);
+        state.comeback.restart();
+        state.passing_errors.retain(|id| self.faults.is_in_force(*id));
+
+        let was_down = state.down.take().is_some();
+        let is_restart = was_down || state.lives > 1;
+        if is_restart {
+            // The node's replicated log is unknown until it reports it again.
+            self.replicas.restarted(node);
+            // A crash-stop node has lost its memory, so its new broadcasts are not ordered after its old ones.
+            if self.crashes == Crashes::Stop {
+                stream_mut(&mut self.streams, node).begin_life();
+            }
+        }
+        is_restart
+    }
+
+    /// Records the end of a life, as soon as its line is read.
+    pub fn record_exit(&mut self, node: Node, cause: ExitCause) {
+        self.lose_unsent(node);
+
+        let state = self.nodes.get_mut(node);
+        state.down = Some(cause);
+        match cause {
+            ExitCause::Kill => state.crashes += 1,
+            ExitCause::Itself => state.falls += 1,
+        }
+    }
+
+    /// Marks a crash-stop node as gone, once the checkers have seen all events of its life. That can be later than
+    /// [`Self::record_exit`], because a delivery is held back until its broadcast has been read.
+    pub fn finish_life(&mut self, node: Node) {
+        if self.crashes == Crashes::Stop {
+            self.nodes.leave(node);
+        }
+    }
+
+    /// Whether a node is expected to deliver messages, unlike one that only publishes.
+    pub fn is_receiver(&self, node: Node) -> bool {
+        let state = self.nodes.get(node);
+        if state.has_delivered() {
+            return true;
+        }
+
+        // If deliveries are parsed from logs, the receivers are the nodes that have a pattern for them.
+        if self.logs.has_deliveries { self.logs.declares_at(DELIVER, node) } else { !state.only_sends }
+    }
+
+    /// Whether a node has no obligations, because it is [broken](Self::is_broken) or not a member.
+    pub fn faulty(&self, node: Node) -> bool {
+        !self.members.has(node) || self.is_broken(node)
+    }
+
+    /// Whether a node may exit or fall silent now: a fault has hit its disk or cost it a daemon, or it is not a member.
+    pub fn may_stop(&self, node: Node) -> bool {
+        let state = self.nodes.get(node);
+        state.impairment.is_some() || state.lacks_process || !self.members.has(node)
+    }
+
+    /// Whether a fault has put a node out of action: the heal left it out, a disk fault keeps it from serving, or it
+    /// was killed (and, under crash-recovery, not restarted).
+    pub fn is_broken(&self, node: Node) -> bool {
+        let state = self.nodes.get(node);
+        let has_disk_fault = state.is_excused();
+        if state.unhealed || has_disk_fault && self.fails_to_serve(node) {
+            return true;
+        }
+
+        match self.crashes {
+            Crashes::Stop => state.crashes > 0,
+            Crashes::Recover => state.down == Some(ExitCause::Kill),
+        }
+    }
+
+    /// Whether a node has not become ready since its restart, or has failed all its reads after the heal.
+    fn fails_to_serve(&self, node: Node) -> bool {
+        self.service.unready.contains_key(&node) || self.service.read_after_heal.get(&node) == Some(&false)
+    }
+
+    /// How many nodes are not gone; `usize::MAX` if the number of nodes is unknown or can grow.
+    #[inline]
+    pub fn staying(&self) -> usize {
+        self.size.map_or(usize::MAX, |size| size.saturating_sub(self.nodes.gone()))
+    }
+
+    /// Whether it is certain that every node which is not gone has delivered a message.
+    pub fn is_everywhere(&self, id: Id) -> bool {
+        let Some(size) = self.size else { return false };
+        (0..size as u16).map(Node).all(|node| self.nodes.get(node).gone || self.nodes.has(node, id))
+    }
+}

@@ -1,0 +1,93 @@
+//! Explains to the user why programs' logs are not enough to decide a property.
+//!
+//! Events are parsed from log output with one user-supplied pattern for each *key* (`broadcast`, `deliver`, `leader`,
+//! ...). The parser lists its problems in `Logs::summary`. Each method here turns one of them into a sentence, or
+//! returns `None` if it did not occur. A `report` is the kind of event that a property needs; several keys may supply
+//! it.
+
+use super::{BROADCAST, DELIVER, Logs};
+use crate::text::quoted;
+
+impl Logs {
+    /// Why the lines with this key have no order.
+    pub fn unordered(&self, key: &str) -> Option<String> {
+        let keys = match key {
+            "leader" => "leader`, `follows` and `steps-down",
+            DELIVER if self.declares("session") => "deliver` and `session",
+            _ => key,
+        };
+        if !self.summary.unordered.contains(key) {
+            return None;
+        }
+
+        let why = format!("`{keys}` lines are in several streams, and only lines of one stream are ordered");
+        Some(match self.summary.stray_lines.get(key) {
+            Some((node, line)) => format!("{node}'s {why} (narrow the pattern if it should not match {line})"),
+            None => format!("a node's {why}"),
+        })
+    }
+
+    /// Why some lines that feed this report were not understood.
+    pub fn unknown_name(&self, report: &str) -> Option<String> {
+        let key = match report {
+            "leader" => "follows",
+            "term" => "vote",
+            key => key,
+        };
+        let name = quoted(self.summary.unknown_names.get(key)?);
+        let missing = if self.summary.of_files { "; for a node without a log, pass NAME=empty.log" } else { "" };
+        Some(format!(
+            "a `{key}` line names {name}, which is not a known node (an `identity` pattern can name each node{missing})"
+        ))
+    }
+
+    /// Reports a line that names an unknown node `0`. The program then counts its nodes from 0, so that every other
+    /// number means the wrong node.
+    pub fn misnumbered(&self) -> Option<String> {
+        let (key, _) = self.summary.unknown_names.iter().find(|(_, name)| *name == "0")?;
+        self.unknown_name(key)
+    }
+
+    /// Reports an id that names two broadcasts.
+    pub fn reused(&self) -> Option<String> {
+        let id = quoted(self.summary.reused.as_ref()?);
+        Some(format!("the id {id} was broadcast twice (name such messages by <sender> and <number>)"))
+    }
+
+    /// Why one number may name two messages.
+    pub fn unclear_numbers(&self) -> Option<String> {
+        if let Some(number) = self.summary.repeated_number {
+            let advice = "add <sender> to the `deliver` pattern, or use <id>";
+            return Some(format!("a node delivered number {number} twice, so there may be several senders ({advice})"));
+        }
+        let node = self.summary.unseen_restart.as_ref()?;
+        Some(format!("the numbers of {node} go back, and it may have restarted in the missing lines of its log"))
+    }
+
+    /// Why the history lacks events that the logs have.
+    pub fn unread(&self) -> Option<String> {
+        if self.summary.truncated {
+            return Some("the logs have more events than temblor reads".to_owned());
+        }
+
+        // `leader` lines are recorded as they come, so they are complete even without the parser's final summary.
+        let is_unread = !self.has_summary && self.declared.keys().any(|key| key != "leader");
+        is_unread.then(|| "the run ended before its logs were read".to_owned())
+    }
+
+    /// Why a line that feeds this report was not used.
+    pub fn skipped(&self, report: &str) -> Option<String> {
+        let keys: &[&str] = match report {
+            DELIVER => &[DELIVER, BROADCAST, "installed", "state", "start", "session"],
+            "leader" => &["leader", "follows", "steps-down", "term", "start"],
+            _ => &["vote", "term"],
+        };
+        keys.iter().find_map(|key| self.summary.skipped.get(*key)).cloned()
+    }
+
+    /// The deliveries that no order compares, in words.
+    pub fn left_out(&self) -> Option<String> {
+        let count = self.summary.ambiguous;
+        (count > 0).then(|| format!("deliveries not compared, since their numbers fit several incarnations: {count}"))
+    }
+}
