@@ -66,6 +66,10 @@ impl Property for EventualLeadership {
             self.claim_lines.insert(node, at.index);
         }
 
+        // A node that follows itself keeps its claim. Leaders are identified by the first node that had their name.
+        let follows_itself =
+            matches!(report.what, ReportContent::Follows(_, leader) if leader == ledger.members.first(node));
+
         // This must come first, while a node that steps down is still among the claimants.
         if let Some(sigterm_line) = ledger.logs.stopped
             && matches!(report.what, ReportContent::StepsDown(_) | ReportContent::Follows(..))
@@ -85,9 +89,7 @@ impl Property for EventualLeadership {
             ReportContent::Claims { .. } => {
                 self.claimants.insert((node, report.group.clone()));
             }
-            // A node that names itself as its leader keeps its claim.
-            ReportContent::Follows(_, leader) if leader == node => {}
-            ReportContent::StepsDown(_) | ReportContent::Follows(..) => {
+            ReportContent::StepsDown(_) | ReportContent::Follows(..) if !follows_itself => {
                 self.claimants.remove(&(node, report.group.clone()));
             }
             ReportContent::Exited(..) => self.claimants.retain(|(claimant, _)| *claimant != node),
