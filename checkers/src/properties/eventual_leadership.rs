@@ -75,7 +75,7 @@ impl Property for EventualLeadership {
             && matches!(report.what, ReportContent::StepsDown(_) | ReportContent::Follows(..))
             && self.leads(ledger, node)
         {
-            self.has_resigned = true;
+            self.has_resigned |= !follows_itself;
             if self.claim_lines.get(&node).is_some_and(|line| *line < sigterm_line) {
                 self.led_until_stop.insert(node);
             }
