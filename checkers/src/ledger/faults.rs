@@ -278,9 +278,11 @@ impl FaultLedger {
     }
 
     fn forget_clock_fault(&mut self, id: u64) {
-        for faults in self.of_clocks.values_mut() {
+        // A name without faults must not count towards the bound on names.
+        self.of_clocks.retain(|_, faults| {
             faults.remove(&id);
-        }
+            !faults.is_empty()
+        });
     }
 
     fn end(&mut self, id: u64, at: Position) {

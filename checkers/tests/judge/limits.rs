@@ -2,7 +2,7 @@
 
 use temblor_checkers::header::{Acknowledges, Header};
 use temblor_checkers::options::Options;
-use temblor_checkers::verdict::Judgement;
+use temblor_checkers::verdict::{Judgement, Standing};
 
 use crate::judge::random::find;
 use crate::judge::script::{header, judge, ops, render};
@@ -69,4 +69,24 @@ fn of_many_messages_that_are_acknowledged_for_ever_none_is_forgotten() {
     let verdict = judge(Some(&forever), &ops(&format!("{many} nemesis ok drained")), &Options::default());
     let uniform = find(&verdict, "uniform-agreement");
     assert_eq!(uniform.violations, 150);
+}
+
+#[test]
+fn clock_faults_that_were_not_applied_leave_room_for_one_that_excuses_a_lease() {
+    let mut lines = vec!["n1 start".to_owned()];
+    for id in 2..1_100 {
+        for kind in ["invoke", "fail"] {
+            lines.push(format!(r#"nemesis {kind} clock-{id} {{"id":{id},"class":"clock","node":"n1"}}"#));
+        }
+    }
+    let ending = r#"
+        nemesis invoke clock-jump {"id":1,"class":"clock","node":"n1"}
+        nemesis ok clock-jump {"id":1,"class":"clock","node":"n1"}
+        c1 invoke acquire n1 {"key":0,"lease_ms":9}
+        c1 ok acquire n1 {"key":0,"lease_ms":9,"token":7}
+        c1 invoke renew n1 {"key":0,"token":7,"lease_ms":9}
+        c1 fail renew n1 {"key":0,"token":7,"lease_ms":9,"error_code":22}
+        nemesis ok drained"#;
+    let verdict = judge(Some(&header(1, &["lease-kept"])), &ops(&(lines.join("\n") + ending)), &Options::default());
+    assert!(matches!(find(&verdict, "lease-kept").standing, Standing::NotInForce(_)));
 }
