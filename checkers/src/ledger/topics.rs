@@ -34,6 +34,15 @@ pub struct OffsetEntry {
     pub is_polled: bool,
 }
 
+/// A further message at an offset that already has one.
+#[derive(Clone, Copy, Debug)]
+pub struct Conflict {
+    /// The first line that shows it there.
+    pub line: u64,
+    /// The nodes that showed it there, as in [`OffsetEntry::witnesses`].
+    pub witnesses: u64,
+}
+
 /// A message of a topic.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TopicMessage {
@@ -138,8 +147,8 @@ pub(crate) struct Reversal {
 pub struct TopicHistory {
     /// By offset.
     pub entries: BTreeMap<i64, OffsetEntry>,
-    /// By offset and message: further messages at an offset that already has one, with their first lines.
-    pub conflicts: BTreeMap<(i64, Id), u64>,
+    /// By offset and message: further messages at an offset that already has one.
+    pub conflicts: BTreeMap<(i64, Id), Conflict>,
     /// By message.
     pub sent: BTreeMap<Id, TopicMessage>,
     /// Messages that a poll returned before any client sent them, with their first lines.
@@ -349,6 +358,16 @@ pub fn before(commits: &[Commit], line: u64) -> Option<Commit> {
 }
 
 impl TopicHistory {
+    /// A message that one of `nodes` (one bit each) showed at the offset of `entry`, with its first line there.
+    pub fn shown_by(&self, nodes: u64, offset: i64, entry: &OffsetEntry) -> Option<(Id, u64)> {
+        if entry.witnesses & nodes != 0 {
+            return Some((entry.message, entry.line));
+        }
+        let mut others = self.conflicts.range((offset, Id(0))..=(offset, Id(u32::MAX)));
+        let (&(_, message), conflict) = others.find(|(_, conflict)| conflict.witnesses & nodes != 0)?;
+        Some((message, conflict.line))
+    }
+
     /// Compares an acknowledged offset with the client's previous one at that node. Returns whether there was one.
     fn check_send_order(&mut self, reply: &RecordedRequest, offset: i64) -> bool {
         let RecordedRequest { client, node, at, .. } = *reply;
@@ -422,10 +441,11 @@ impl TopicHistory {
             is_new_offset = true;
             OffsetEntry { message, line, acknowledged: NEVER, node, witnesses: 0, is_polled: false }
         });
-        entry.witnesses |= witness;
-        if entry.message != message {
+        if entry.message == message {
+            entry.witnesses |= witness;
+        } else {
             is_new_offset = !self.conflicts.contains_key(&(offset, message));
-            self.conflicts.entry((offset, message)).or_insert(line);
+            self.conflicts.entry((offset, message)).or_insert(Conflict { line, witnesses: 0 }).witnesses |= witness;
         }
 
         if is_new_offset {

@@ -65,7 +65,8 @@ impl Property for Unique {
             });
         }
         for (key, topic) in &topics.topics {
-            for ((offset, message), line) in &topic.conflicts {
+            for ((offset, message), conflict) in &topic.conflicts {
+                let line = &conflict.line;
                 let there = &topic.entries[offset];
                 let names = [there.message, *message].map(|id| topics.values.text(id));
                 tally.add(None, Rank::First, *line, || taken(key, *offset, names, [there.line, *line]));

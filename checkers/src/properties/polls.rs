@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::durability::{Object, despite_lateness};
+use crate::ledger::messages::Id;
 use crate::ledger::requests::NEVER;
 use crate::ledger::topics::{Disorder, FinalPoll, OffsetEntry, TopicHistory};
 use crate::op::Node;
@@ -58,10 +59,14 @@ impl Property for InOrder {
             }
 
             // A gap is a pair of consecutive offsets in a reply. It is a skip if a trusted node ever showed a message
-            // in between; `witnesses` has a bit for each node that did.
+            // in between.
             for ((before, after), (line, node)) in &topic.gaps {
                 let mut between = topic.entries.range(before + 1..*after);
-                if let Some(skipped) = between.find(|(_, entry)| entry.witnesses & trusted != 0) {
+                let skipped = between.find_map(|(&offset, entry)| {
+                    let (message, shown_at) = topic.shown_by(trusted, offset, entry)?;
+                    Some((offset, message, shown_at))
+                });
+                if let Some(skipped) = skipped {
                     tally.add(None, Rank::First, *line, || skip_proof(key, skipped, *after, *line, *node, end));
                 }
             }
@@ -250,14 +255,14 @@ fn disorder_proof(key: &str, disorder: &Disorder, end: &Ending<'_>) -> Proof {
 }
 
 /// Explains that the reply of `node` in `line` returned offset `after`, but skipped an earlier message.
-fn skip_proof(key: &str, skipped: (&i64, &OffsetEntry), after: i64, line: u64, node: Node, end: &Ending<'_>) -> Proof {
-    let (offset, entry) = skipped;
+fn skip_proof(key: &str, skipped: (i64, Id, u64), after: i64, line: u64, node: Node, end: &Ending<'_>) -> Proof {
+    let (offset, message, shown_at) = skipped;
     let name = end.name(node);
-    let message = end.ledger.topics.values.text(entry.message);
+    let message = end.ledger.topics.values.text(message);
     let sentence =
         format!("{name} returned offset {after} of log {key:?} but skipped offset {offset}, which holds {message}");
     let points = vec![
-        Point::find(OpRef::Line(entry.line), format!("{message} is at offset {offset}")),
+        Point::find(OpRef::Line(shown_at), format!("{message} is at offset {offset}")),
         Point::find(OpRef::Line(line), format!("the reply has {after} but not {offset}")),
     ];
     proof(sentence, points, vec![node], "poll-skip")

@@ -75,3 +75,25 @@ fn a_poll_may_return_a_message_unless_all_of_its_sends_were_refused() {
         assert_eq!(random::find(&verdict, strict[0]).violations, violations, "{ends} {promises:?}");
     }
 }
+
+#[test]
+fn a_skip_names_the_message_of_a_correct_node() {
+    use crate::judge::{random, script};
+
+    let ops = script::ops(
+        r#"n1 n2 n3 start
+        c1 invoke send n1 {"key":"a","msg":30}
+        c1 ok send n1 {"key":"a","msg":30,"offset":3}
+        nemesis kills n1 #1
+        c1 invoke send n2 {"key":"a","msg":31}
+        c1 ok send n2 {"key":"a","msg":31,"offset":3}
+        c1 invoke send n2 {"key":"a","msg":70}
+        c1 ok send n2 {"key":"a","msg":70,"offset":7}
+        c2 invoke poll n3 {"offsets":{"a":0}}
+        c2 ok poll n3 {"offsets":{"a":0},"msgs":{"a":[[7,70]]}}
+        nemesis ok drained"#,
+    );
+    let verdict = script::judge(Some(&script::header(3, &["polls-in-order"])), &ops, &Default::default());
+    let witness = &random::find(&verdict, "polls-in-order").witnesses[0];
+    assert_eq!(witness.sentence, r#"n3 returned offset 7 of log "a" but skipped offset 3, which holds 31"#);
+}
