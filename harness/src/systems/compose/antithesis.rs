@@ -1,7 +1,8 @@
 //! Finds the service whose image has test commands for Antithesis. Those are the workload, and its entrypoint only waits for them.
 
-use super::kinds::{Kind, is_test, waits_for_ever};
+use super::kinds::{Kind, is_test};
 use super::project::{Project, Service};
+use super::scripts::waits_for_ever;
 use super::sources::Sources;
 use super::texts::has_word;
 use crate::systems::daemons::ANTITHESIS_TESTS;

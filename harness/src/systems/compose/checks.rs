@@ -1,4 +1,8 @@
-//! How temblor learns that a node serves: by its health check, or else by a connection to its port. Without `--test`, these are the tests.
+//! Decides how temblor learns that a node imported from a Compose file is ready: by its Docker health check, or else by
+//! a connection to its port. If the user gave no `--test`, the same checks also serve as the tests.
+//!
+//! The results are lines of the *description*, the TOML file that defines a system under test. A *role* is a group of
+//! nodes that run the same software. *Remarks* list for the user what was guessed, dropped or left to do (`Open`).
 
 use super::life::Health;
 use super::ports;
@@ -9,10 +13,10 @@ use super::sources::Sources;
 use super::texts::{Replacements, is_in, string};
 use crate::host::text::seconds;
 
-/// The least time to get ready.
+/// The time allowed for a node to get ready, as a TOML key.
 const LIMIT: &str = "limit = \"90s\"";
 
-/// What makes the load and judges.
+/// The user's choice of test, which generates the load and checks the results.
 #[derive(Debug)]
 pub(crate) enum Workload {
     /// The service with this name.
@@ -27,10 +31,11 @@ pub(crate) enum Workload {
 #[derive(Debug)]
 pub(super) struct Checks<'a> {
     pub role: &'a Role<'a>,
-    /// The line `ready = ...` of each node, which may be empty.
-    pub each: Vec<String>,
+    /// The `ready = ...` line of each node. The line is empty if the node can't be checked.
+    pub ready_lines: Vec<String>,
     /// The command of each node's health check, in TOML.
     commands: Vec<Option<String>>,
+    /// The port on which each node most likely serves.
     ports: Vec<Option<u16>>,
 }
 
@@ -41,6 +46,7 @@ impl Workload {
 }
 
 impl<'a> Checks<'a> {
+    /// Chooses a check for each node of `role`. `texts` replaces fixed IP addresses in the commands with placeholders.
     pub fn new(
         project: &Project,
         role: &'a Role<'a>,
@@ -49,22 +55,24 @@ impl<'a> Checks<'a> {
         remarks: &mut Remarks,
     ) -> Self {
         let ports = Vec::from_iter(role.nodes.iter().map(|node| ports::likeliest(project, node)));
-        let counted = |(node, port): (&Node, &Option<u16>)| {
-            health_keys(project, node.service, texts, *port).and_then(|_| whole_command(node.service, sources))
-        };
-        let words = Vec::from_iter(role.nodes.iter().zip(&ports).map(counted));
-        let commands = |texts: &[Replacements]| {
-            Vec::from_iter(texts.iter().zip(&words).map(|(texts, words)| Some(texts.list(words.as_ref()?))))
-        };
-        // Checks that differ only in the node's own name are one check.
+        let mut health_commands = Vec::new();
+        for (node, port) in role.nodes.iter().zip(&ports) {
+            let uses_health_check = health_keys(project, node.service, texts, *port).is_some();
+            health_commands.push(if uses_health_check { whole_command(node.service, sources) } else { None });
+        }
+
+        // Checks that differ only in the node's own name become one check, with `{host}` in place of the name.
         let general = Vec::from_iter(role.nodes.iter().map(|node| texts.with(&node.hosts[0], "{host}")));
         let literal = vec![texts.clone(); role.nodes.len()];
-        let texts = if !are_equal(&commands(&literal)) && are_equal(&commands(&general)) { general } else { literal };
-        let mut each = Vec::new();
+        let differ_only_in_host = !are_equal(&commands_as_toml(&health_commands, &literal))
+            && are_equal(&commands_as_toml(&health_commands, &general));
+        let texts = if differ_only_in_host { general } else { literal };
+
+        let mut ready_lines = Vec::new();
         for ((node, texts), port) in role.nodes.iter().zip(&texts).zip(&ports) {
             let keys = health_keys(project, node.service, texts, *port);
             remark(node, keys.as_deref(), *port, remarks);
-            each.push(match (keys, port) {
+            ready_lines.push(match (keys, port) {
                 (Some(keys), _) => {
                     format!("ready = {{ in = {}, healthcheck = true{keys}, {LIMIT} }}\n", string(&role.name))
                 }
@@ -72,64 +80,81 @@ impl<'a> Checks<'a> {
                 (None, None) => String::new(),
             });
         }
-        Self { role, each, commands: commands(&texts), ports }
+        Self { role, ready_lines, commands: commands_as_toml(&health_commands, &texts), ports }
     }
 
-    /// The line that all its nodes have.
+    /// The `ready` line, if all nodes of the role have the same one.
     pub fn common(&self) -> Option<&str> {
-        are_equal(&self.each).then(|| &*self.each[0])
+        are_equal(&self.ready_lines).then(|| &*self.ready_lines[0])
     }
 
     /// The keys of a test that runs the health check: on all nodes if they have the same, else on the first.
     fn test_keys(&self) -> Option<String> {
         let command = self.commands[0].as_ref()?;
-        let (role, which) = (&self.role.name, if are_equal(&self.commands) { "all" } else { "first" });
+        let role = &self.role.name;
+        let which = if are_equal(&self.commands) { "all" } else { "first" };
         Some(format!("on = \"{role}.{which}\"\nin = \"{role}\"\ncommand = {command}\n{LIMIT}\n"))
     }
 }
 
-/// The further keys of `ready`, if a health check counts. That of the image alone counts if it is awaited, or if nothing else is known.
+/// Writes each node's command as a TOML array, after applying that node's replacements.
+fn commands_as_toml(commands: &[Option<Vec<String>>], replacements: &[Replacements]) -> Vec<Option<String>> {
+    replacements.iter().zip(commands).map(|(texts, words)| Some(texts.list(words.as_ref()?))).collect()
+}
+
+/// The keys of `ready` that configure a service's health check, or `None` if no health check is used.
 fn health_keys(project: &Project, service: &Service, texts: &Replacements, port: Option<u16>) -> Option<String> {
-    let (is_awaited, of_image) = (project.awaits_health(service), Health::default());
+    let is_awaited = project.awaits_health(service);
+    let image_defaults = Health::default();
     let check = match &service.health {
-        // One that always passes is a way to wait for its interval.
+        // A check that another service awaits is kept even if it always passes, since that is a way to wait for its
+        // interval. A check without a command uses the image's command.
         Some(check) if is_awaited || check.command.is_empty() => check,
-        Some(_) => health(service)?,
-        None => Some(&of_image).filter(|_| !service.is_unchecked && (is_awaited || port.is_none()))?,
+        Some(_) => fallible_health_check(service)?,
+        // The image's own check is used only if it is awaited, or if there is no port to probe.
+        None if !service.disables_health_check && (is_awaited || port.is_none()) => &image_defaults,
+        None => return None,
     };
+
     let mut keys = match check.command.last() {
         Some(script) if check.is_script => format!(", shell = {}", texts.text(script)),
         Some(_) => format!(", command = {}", texts.list(&check.command)),
         None => port.map(|port| format!(", port = {port}")).unwrap_or_default(),
     };
     keys.extend(check.times.iter().map(|(key, us)| format!(", {key} = \"{}s\"", seconds(*us))));
-    // Compose gives up on an unhealthy service only if another one waits for it.
-    keys.extend(if is_awaited { check.retries } else { Some(0) }.map(|count| format!(", retries = {count}")));
+
+    // Compose gives up on an unhealthy service only if another one waits for it. With 0, failures are tolerated.
+    let retries = if is_awaited { check.retries } else { Some(0) };
+    if let Some(count) = retries {
+        keys += &format!(", retries = {count}");
+    }
     Some(keys)
 }
 
-/// Says what was guessed or dropped about a node with these keys of a health check.
+/// Reports what was guessed or dropped about a node's check. `keys` is the result of [`health_keys`].
 fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Remarks) {
-    let (name, own) = (&node.service.name, node.service.health.as_ref().filter(|check| !check.command.is_empty()));
+    let name = &node.service.name;
+    let own = node.service.health.as_ref().filter(|check| !check.command.is_empty());
     if own.is_some() && keys.is_none() {
         remarks.add(Level::Dropped, name, "healthcheck (it can't fail)");
     }
     for sidecar in node.sidecars.iter().filter(|sidecar| sidecar.health.is_some()) {
         remarks.add(Level::Dropped, &sidecar.name, "healthcheck (a node uses only its first process's check)");
     }
+
     let why = if keys.is_some() { "unless its image has a HEALTHCHECK" } else { "because it has no health check" };
-    match (own.filter(|_| keys.is_some()), port) {
-        (Some(Health { times, .. }), _) => {
+    match (own, port) {
+        (Some(Health { times, .. }), _) if keys.is_some() => {
             if !times.contains_key("start-period") && times.get("interval").is_none_or(|us| *us >= 30_000_000) {
                 let text = "as in Docker, its first health check waits for the interval (30 s by default). A shorter \
                             `ready.interval` makes each run faster";
                 remarks.add(Level::Guessed, name, text);
             }
         }
-        (None, Some(port)) => {
+        (_, Some(port)) => {
             remarks.add(Level::Guessed, name, format!("ready when port {port} accepts a connection, {why}"))
         }
-        (None, None) => remarks.add(
+        (_, None) => remarks.add(
             Level::Open,
             name,
             format!("no port is known, so it counts as ready immediately, {why}. Add a `ready` check"),
@@ -137,32 +162,44 @@ fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Rema
     }
 }
 
-/// The command of its health check, with what its image adds if that is a file.
+/// The full command of a service's health check. If the image is a local file, it supplies the shell for a script, and
+/// the command for a service that has none.
 fn whole_command(service: &Service, sources: &Sources) -> Option<Vec<String>> {
     let image = sources.open_image(&service.image);
-    let inherits = !service.is_unchecked && service.health.as_ref().is_none_or(|check| check.command.is_empty());
-    match (health(service), image.as_ref().map(|image| &image.config.health)) {
-        (Some(check), Some(of_image)) if check.is_script => Some([&of_image.shell, &check.command[2..]].concat()),
+    let inherits =
+        !service.disables_health_check && service.health.as_ref().is_none_or(|check| check.command.is_empty());
+    match (fallible_health_check(service), image.as_ref().map(|image| &image.config.health)) {
+        // The first two words of a script's command are the default shell and `-c`.
+        (Some(check), Some(image_check)) if check.is_script => Some([&image_check.shell, &check.command[2..]].concat()),
         (Some(check), _) => Some(check.command.clone()),
-        (None, of_image) => Some(of_image?.command.clone()).filter(|words| inherits && !words.is_empty()),
+        (None, Some(image_check)) if inherits && !image_check.command.is_empty() => Some(image_check.command.clone()),
+        (None, _) => None,
     }
 }
 
-/// The keys of each test that stands in for a real one.
+/// The TOML keys of each test that is generated when the user gave none.
 pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -> Vec<String> {
-    let (mut tests, mut places) = (Vec::new(), String::new());
+    // Run the health checks, and probe the ports of the nodes that those don't cover.
+    let mut tests = Vec::new();
+    let mut places = String::new();
     for checks in all {
-        let keys = checks.test_keys();
-        let covered = keys.as_ref().map_or(0, |_| if are_equal(&checks.commands) { checks.each.len() } else { 1 });
-        tests.extend(keys.map(|keys| format!("name = \"{}-is-healthy\"\n{keys}", checks.role.name)));
+        let mut covered = 0;
+        if let Some(keys) = checks.test_keys() {
+            covered = if are_equal(&checks.commands) { checks.ready_lines.len() } else { 1 };
+            tests.push(format!("name = \"{}-is-healthy\"\n{keys}", checks.role.name));
+        }
         for (node, port) in checks.role.nodes.iter().zip(&checks.ports).skip(covered) {
-            places.extend(port.map(|port| format!(" {}/{port}", node.own_host(roles))));
+            if let Some(port) = port {
+                places += &format!(" {}/{port}", node.own_host(roles));
+            }
         }
     }
     if !places.is_empty() {
         let script = string(&format!("for place in{places}; do (exec 3<>/dev/tcp/$place) || exit 1; done"));
         tests.push(format!("name = \"ports-are-open\"\ncommand = [\"bash\", \"-c\", {script}]\n"));
     }
+
+    // With nothing to check, the test must fail rather than pass without evidence.
     if tests.is_empty() {
         let advice =
             "Replace the command of each [[test]] with one that exercises the system and exits with 0 if it works";
@@ -173,6 +210,7 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
         );
         return vec![format!("name = \"missing\"\ncommand = [\"sh\", \"-c\", \"echo '{advice}' >&2; exit 1\"]\n")];
     }
+
     let text = "There is no --test, so the tests check only that the nodes come back, not that their data is \
          correct. Write a real [[test]], or pass --test SERVICE or --test COMMAND";
     remarks.add(Level::Open, "", text);
@@ -183,18 +221,21 @@ fn are_equal<T: PartialEq>(all: &[T]) -> bool {
     all.iter().all(|one| *one == all[0])
 }
 
-/// Its health check, unless that always passes.
-fn health(service: &Service) -> Option<&Health> {
-    service.health.as_ref().filter(|health| {
-        let is_script = health.command.len() == 3 && health.command[1] == "-c";
-        let script = if is_script { health.command[2].clone() } else { health.command.join(" ") };
-        let script = script.trim().trim_end_matches(';');
-        let passes = |text: &str| {
-            let program = text.split_whitespace().next().and_then(|word| word.rsplit('/').next()).unwrap_or("true");
-            text.trim() == "exit 0" || (is_in(program, "true : echo") && !text.contains(['|', '&', ';', '>', '\n']))
-        };
-        let is_excused =
-            is_script && !script.contains("exit 1") && script.rsplit_once("||").is_some_and(|(_, last)| passes(last));
-        !passes(script) && !is_excused
-    })
+/// The health check of a service, unless it always passes, like `true` or `curl ... || exit 0`.
+fn fallible_health_check(service: &Service) -> Option<&Health> {
+    let health = service.health.as_ref()?;
+    let is_script = health.command.len() == 3 && health.command[1] == "-c";
+    let script = if is_script { health.command[2].clone() } else { health.command.join(" ") };
+    let script = script.trim().trim_end_matches(';');
+
+    let ignores_failure = is_script
+        && !script.contains("exit 1")
+        && script.rsplit_once("||").is_some_and(|(_, last)| always_succeeds(last));
+    if always_succeeds(script) || ignores_failure { None } else { Some(health) }
+}
+
+/// Whether a script is empty, or a single statement that can't fail.
+fn always_succeeds(script: &str) -> bool {
+    let program = script.split_whitespace().next().and_then(|word| word.rsplit('/').next()).unwrap_or("true");
+    script.trim() == "exit 0" || (is_in(program, "true : echo") && !script.contains(['|', '&', ';', '>', '\n']))
 }

@@ -1,4 +1,10 @@
-//! Writes the text of the description.
+//! The last step of importing a Compose file: writes the *description*, the TOML file that defines a system under test.
+//!
+//! By now the long-running services are grouped into *roles* (nodes that run the same software), which are identified
+//! by their index. A *sidecar* is a service that shares a node's network, and becomes an extra process on that node.
+//! Each *job* (a service that runs once) is either a *preparation*, which fills a node's volume before its first start,
+//! or a *set-up step*, which runs against started nodes. *Remarks* list for the user what was guessed, dropped or left
+//! to do (`Open`).
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -11,17 +17,19 @@ use super::mounts::{Borrowed, Source};
 use super::ports;
 use super::project::{Condition, Project, Service};
 use super::remarks::{Level, Remarks};
-use super::roles::{self, Node, Role, owner, plain, stem};
+use super::roles::{self, Node, Role, network_owner, plain, stem};
 use super::sources::Sources;
 use super::texts::{Replacements, array, one_line, string};
 use crate::systems::daemons::{ANTITHESIS_TESTS, node_name};
 
+/// The default fault model, since a Compose file declares none.
 const MODEL: &str = r#"
 [model]
 crashes = "recover"                       # "stop" if a node that crashed can't come back
 settle = "20s"                            # time allowed for recovery after the last fault
 patience = "1s"                           # how long the other nodes take to consider a silent node dead
 "#;
+/// When each test runs, relative to the faults, and the comment that explains a failure at that time.
 const TIMES: [(&str, &str); 3] = [
     ("before", "a failure here is a setup error"),
     ("during", "the workload: failures are reported, and count only if they match fail-on"),
@@ -40,7 +48,9 @@ pub(super) struct Outline<'a> {
 
 struct Writer<'a> {
     outline: Outline<'a>,
+    /// Replaces the fixed IP addresses of the Compose file with placeholders.
     addresses: Replacements,
+    /// The host's files that will be copied next to the description.
     sources: &'a mut Sources,
     remarks: &'a mut Remarks,
     /// The tables so far.
@@ -52,11 +62,16 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
     let Outline { name, project, roles, .. } = outline;
     let addresses = roles::addresses(project, roles, remarks);
     let checks = Vec::from_iter(roles.iter().map(|role| Checks::new(project, role, &addresses, sources, remarks)));
+
     let mut writer = Writer { outline, addresses, sources, remarks, text: String::new() };
-    checks.iter().enumerate().try_for_each(|(at, checks)| writer.role(at, checks))?;
-    writer.setup()?;
-    writer.tests(&checks)?;
+    for (index, role_checks) in checks.iter().enumerate() {
+        writer.write_role(index, role_checks)?;
+    }
+    writer.write_setup()?;
+    writer.write_tests(&checks)?;
     let tables = writer.text;
+
+    // The head of the file is written last, because it lists the remarks of all other steps.
     let localhost = ports::localhost(roles, remarks);
     let text = "A Compose file declares no guarantees. Review [model] and each role's `faulty`, and set `survives` \
          to add disk and clock faults";
@@ -79,54 +94,102 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
     ))
 }
 
+impl Outline<'_> {
+    /// The entry of `volumes` that lets a job or a test read a node's volume.
+    fn volume_entry(&self, Borrowed { owner, from, path }: &Borrowed) -> Option<String> {
+        let role = self.roles.iter().find(|role| role.has(owner))?;
+        let index = role.nodes.iter().position(|node| node.services().any(|service| service.name == *owner))?;
+        let from = Replacements::default().text(from);
+        let path = Replacements::default().text(path);
+        Some(format!("{{ node = \"{}\", from = {from}, path = {path} }}", node_name(&role.name, index + 1)))
+    }
+
+    /// The roles with a service or a set-up step on which `service` depends, with the condition `least` or a stronger.
+    fn roles_needed_by(&self, service: &Service, least: Condition) -> BTreeSet<usize> {
+        let is_needed = |other: &Service| service.needs.get(&other.name) >= Some(&least);
+        let mut needed = BTreeSet::new();
+        for (index, role) in self.roles.iter().enumerate() {
+            let mut steps = self.jobs.iter().filter(|job| job.place == Place::Setup(index));
+            if role.services().any(is_needed) || steps.any(|job| is_needed(job.service)) {
+                needed.insert(index);
+            }
+        }
+        needed
+    }
+}
+
 impl Writer<'_> {
-    fn role(&mut self, at: usize, checks: &Checks) -> Result<(), String> {
-        let (role, name) = (checks.role, &checks.role.name);
+    /// Writes the role with this index: its start order, preparations, processes and nodes.
+    fn write_role(&mut self, index: usize, checks: &Checks) -> Result<(), String> {
+        let role = checks.role;
+        let name = &role.name;
         let _ = writeln!(self.text, "\n[role.{name}]\nfaulty = \"{}\"", role.faulty());
-        self.order(&role.after, &role.awaited);
-        self.text += if role.is_in_turn { "in-turn = true\n" } else { "" };
-        self.text.extend(checks.common());
-        for job in
-            self.outline.jobs.iter().filter(|job| matches!(&job.place, Place::Prepare(roles) if roles.contains(&at)))
-        {
-            self.preparation(job, role)?;
+        self.write_order(&role.after, &role.awaited);
+        if role.starts_in_turn {
+            self.text += "in-turn = true\n";
         }
-        let mut own = role.nodes.iter().map(|node| self.container(node.service)).collect::<Result<Vec<_>, _>>()?;
-        self.process(name, name, &Container::take_common(&mut own));
-        let mut taken = vec![name.clone()];
-        for sidecar in &role.nodes[0].sidecars {
-            let own = if role.nodes.len() > 1 { stem(&sidecar.name) } else { plain(&sidecar.name) };
-            let free = Some(own).filter(|name| !name.is_empty() && !taken.contains(name));
-            taken.push(free.unwrap_or_else(|| format!("process-{}", taken.len())));
-            let container = self.container(sidecar)?;
-            self.process(name, &taken[taken.len() - 1], &container);
+        if let Some(ready) = checks.common() {
+            self.text += ready;
         }
-        for ((node, container), check) in role.nodes.iter().zip(&own).zip(&checks.each) {
+
+        for job in self.outline.jobs {
+            if matches!(&job.place, Place::Prepare(roles) if roles.contains(&index)) {
+                self.write_preparation(job, role)?;
+            }
+        }
+
+        // The settings that all nodes share move to the main process, so each node lists only what differs.
+        let mut containers =
+            role.nodes.iter().map(|node| self.container(node.service)).collect::<Result<Vec<_>, _>>()?;
+        self.write_process(name, name, &Container::take_common(&mut containers));
+        self.write_sidecars(role)?;
+
+        for ((node, container), ready_line) in role.nodes.iter().zip(&containers).zip(&checks.ready_lines) {
             let hosts = array(&Vec::from_iter(node.hosts.iter().map(|host| string(host))));
-            let ready = if checks.common().is_none() { check } else { "" };
+            let ready = if checks.common().is_none() { ready_line } else { "" };
             let _ = write!(self.text, "\n[[role.{name}.node]]\nhosts = {hosts}\n{container}{ready}");
         }
         Ok(())
     }
 
-    fn process(&mut self, role: &str, name: &str, container: &Container) {
+    /// Writes a uniquely named process for each sidecar. All nodes of a role have the same sidecars.
+    fn write_sidecars(&mut self, role: &Role) -> Result<(), String> {
+        let mut used_names = vec![role.name.clone()];
+        for sidecar in &role.nodes[0].sidecars {
+            // A process that runs on several nodes loses its number: `agent-1` becomes `agent`.
+            let mut name = if role.nodes.len() > 1 { stem(&sidecar.name) } else { plain(&sidecar.name) };
+            if name.is_empty() || used_names.contains(&name) {
+                name = format!("process-{}", used_names.len());
+            }
+
+            let container = self.container(sidecar)?;
+            self.write_process(&role.name, &name, &container);
+            used_names.push(name);
+        }
+        Ok(())
+    }
+
+    fn write_process(&mut self, role: &str, name: &str, container: &Container) {
         let _ =
             write!(self.text, "\n[[role.{role}.process]]\nname = \"{name}\"\n{container}forbidden = [\"<crashes>\"]\n");
     }
 
-    fn preparation(&mut self, job: &Job, role: &Role) -> Result<(), String> {
-        let (moves, mut service) = (job.moves(role), job.service.clone());
+    /// Writes a job as a preparation of `role`. If the two mount a volume at different paths, the job's mounts and
+    /// texts are changed to the role's path.
+    fn write_preparation(&mut self, job: &Job, role: &Role) -> Result<(), String> {
+        let moves = job.moves(role);
+        let mut service = job.service.clone();
         let mut texts = self.addresses.clone();
         for (old, new) in &moves.0 {
             self.remarks.add(Level::Guessed, &service.name, format!("{old} is {new} here, as in {}", role.name));
             texts = texts.with(old, &Replacements::default().applied(new));
-            let is_moved = |target: &String, source: &Source| target == old && matches!(source, Source::Volume(_));
-            service
-                .mounts
-                .iter_mut()
-                .filter(|of| is_moved(&of.target, &of.source))
-                .for_each(|of| of.target.clone_from(new));
+            for mount in &mut service.mounts {
+                if mount.target == *old && matches!(mount.source, Source::Volume(_)) {
+                    mount.target.clone_from(new);
+                }
+            }
         }
+
         let container = Container::new(&service, &texts, self.sources, self.remarks)?.for_preparation();
         let _ = write!(
             self.text,
@@ -138,33 +201,39 @@ impl Writer<'_> {
     }
 
     /// Writes which roles start before one, and which of them have to be ready by then.
-    fn order(&mut self, earlier: &BTreeSet<usize>, awaited: &BTreeSet<usize>) {
+    fn write_order(&mut self, earlier: &BTreeSet<usize>, awaited: &BTreeSet<usize>) {
         for (key, roles) in [("after", awaited), ("after-start", &(earlier - awaited))] {
-            self.list(key, &Vec::from_iter(roles.iter().map(|at| string(&self.outline.roles[*at].name))));
+            self.write_list(key, &Vec::from_iter(roles.iter().map(|at| string(&self.outline.roles[*at].name))));
         }
     }
 
-    fn list(&mut self, key: &str, values: &[String]) {
-        self.text.extend((!values.is_empty()).then(|| format!("{key} = {}\n", array(values))));
+    fn write_list(&mut self, key: &str, values: &[String]) {
+        if !values.is_empty() {
+            let _ = writeln!(self.text, "{key} = {}", array(values));
+        }
     }
 
-    fn setup(&mut self) -> Result<(), String> {
+    fn write_setup(&mut self) -> Result<(), String> {
         for Job { service, place } in self.outline.jobs {
             let Place::Setup(on) = *place else { continue };
-            let (role, name) = (&self.outline.roles[on].name, one_line(&service.name));
-            self.check_network(service);
+            let role = &self.outline.roles[on].name;
+            let name = one_line(&service.name);
+            self.report_lost_settings(service);
             let _ = write!(self.text, "\n# The service {name}.\n[[setup]]\non = \"{role}.first\"\n");
-            self.awaits(service, on);
-            let keys = self.execution(service)?;
+            self.write_awaits(service, on);
+            let keys = self.execution_keys(service)?;
             self.text += &keys;
         }
         Ok(())
     }
 
-    /// A step begins before its role is ready, and a job may exit with 0 although it came too early.
-    fn awaits(&mut self, job: &Service, on: usize) {
-        let (roles, mut places) = (self.outline.roles, Vec::new());
-        let is_awaited = |node: &Node| node.services().any(|of| job.needs.get(&of.name) == Some(&Condition::Healthy));
+    /// Writes which nodes must be ready before a set-up step runs on the role `on`. By default a step begins before its
+    /// role is ready, and a job may exit with 0 although it came too early.
+    fn write_awaits(&mut self, job: &Service, on: usize) {
+        let roles = self.outline.roles;
+        let mut places = Vec::new();
+        let is_awaited =
+            |node: &Node| node.services().any(|service| job.needs.get(&service.name) == Some(&Condition::Healthy));
         for (at, role) in roles.iter().enumerate() {
             let which = match (is_awaited(&role.nodes[0]), role.nodes[1..].iter().any(is_awaited)) {
                 (false, false) => continue,
@@ -172,6 +241,8 @@ impl Writer<'_> {
                 (false, true) => "others",
                 (true, true) => "all",
             };
+
+            // Waiting for a role that itself starts after `on` could deadlock.
             if ancestors(roles, at).contains(&on) {
                 self.remarks.add(
                     Level::Dropped,
@@ -182,28 +253,26 @@ impl Writer<'_> {
                 places.push(format!("\"{}.{which}\"", role.name));
             }
         }
-        self.list("awaits", &places);
+        self.write_list("awaits", &places);
     }
 
     /// The keys of a set-up step or a test that runs a service.
-    fn execution(&mut self, service: &Service) -> Result<String, String> {
-        let entry = |Borrowed { owner, from, path }: &Borrowed| {
-            let role = self.outline.roles.iter().find(|role| role.has(owner))?;
-            let at = role.nodes.iter().position(|node| node.services().any(|of| of.name == *owner))?;
-            let [from, path] = [from, path].map(|path| Replacements::default().text(path));
-            Some(format!("{{ node = \"{}\", from = {from}, path = {path} }}", node_name(&role.name, at + 1)))
-        };
-        let volumes = Vec::from_iter(service.borrowed.iter().filter_map(entry));
+    fn execution_keys(&mut self, service: &Service) -> Result<String, String> {
+        let volumes = Vec::from_iter(service.borrowed.iter().filter_map(|volume| self.outline.volume_entry(volume)));
         let volumes = if volumes.is_empty() { String::new() } else { format!("volumes = {}\n", array(&volumes)) };
         Ok(format!("{}{volumes}limit = \"5m\"\n", self.container(service)?.for_one_execution()))
     }
 
-    /// Writes `[antithesis]`, if an image has such commands. Returns whether one has.
-    fn antithesis(&mut self) -> Result<bool, String> {
+    /// Writes `[antithesis]` if an image has test commands for the Antithesis platform, and returns whether one has. A
+    /// service that exists only for its commands is preferred to a node.
+    fn write_antithesis(&mut self) -> Result<bool, String> {
         let Outline { project, roles, .. } = self.outline;
         let own = project.services.iter().find(|service| service.kind == Kind::Workload);
         let chosen = match (own, roles.iter().find(|role| role.nodes[0].service.has_commands)) {
-            (Some(service), _) => self.workload(service).map(|()| service)?,
+            (Some(service), _) => {
+                self.write_workload(service)?;
+                service
+            }
             (None, Some(role @ Role { name, .. })) => {
                 let _ = write!(self.text, "\n[antithesis]\non = \"{name}.first\"\nin = \"{name}\"\n");
                 role.nodes[0].service
@@ -215,6 +284,7 @@ impl Writer<'_> {
             &chosen.name,
             format!("the commands in its {ANTITHESIS_TESTS} are the workload"),
         );
+
         for other in project.services.iter().filter(|other| other.has_commands && other.image != chosen.image) {
             self.remarks.add(
                 Level::Dropped,
@@ -225,19 +295,18 @@ impl Writer<'_> {
         Ok(true)
     }
 
-    /// The same for a service that is there only for its commands. Its machine starts when the service would.
-    fn workload(&mut self, service: &Service) -> Result<(), String> {
-        let Outline { roles, jobs, .. } = self.outline;
-        let needed = |least: Condition| {
-            let is_needed = |other: &Service| service.needs.get(&other.name) >= Some(&least);
-            let has_job = |at: usize| jobs.iter().any(|job| job.place == Place::Setup(at) && is_needed(job.service));
-            BTreeSet::from_iter((0..roles.len()).filter(|at| roles[*at].services().any(is_needed) || has_job(*at)))
-        };
+    /// Writes `[antithesis]` for a service that exists only for its test commands. The service gets a role with one
+    /// node, which starts when the service would.
+    fn write_workload(&mut self, service: &Service) -> Result<(), String> {
+        let roles = self.outline.roles;
         let mut names = (0..).map(|count| format!("{}workload", "test-".repeat(count)));
         let name = names.find(|name| roles.iter().all(|role| role.name != *name)).expect("there are few roles");
         let _ = write!(self.text, "\n[role.{name}]\nnodes = 1\n");
-        self.order(&needed(Condition::Started), &needed(Condition::Healthy));
-        self.check_network(service);
+        let earlier = self.outline.roles_needed_by(service, Condition::Started);
+        let awaited = self.outline.roles_needed_by(service, Condition::Healthy);
+        self.write_order(&earlier, &awaited);
+
+        self.report_lost_settings(service);
         if service.folder.is_some() {
             self.remarks.add(
                 Level::Dropped,
@@ -245,6 +314,7 @@ impl Writer<'_> {
                 "working_dir (the entrypoint starts in the image's working directory)",
             );
         }
+
         let mut service = service.clone();
         service.folder = None;
         let container = self.container(&service)?.for_one_execution();
@@ -252,9 +322,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn tests(&mut self, checks: &[Checks]) -> Result<(), String> {
+    /// Writes the user's test. With neither that nor Antithesis commands, the readiness checks serve as tests.
+    fn write_tests(&mut self, checks: &[Checks]) -> Result<(), String> {
         let Outline { project, roles, workload, .. } = self.outline;
-        let has_commands = self.antithesis()?;
+        let has_commands = self.write_antithesis()?;
         let tests = match (workload, project.services.iter().find(|service| service.kind == Kind::Test)) {
             (Workload::Command(keys), _) => {
                 let text = "The test runs on its own machine. It reaches nodes by their host names and container \
@@ -263,17 +334,20 @@ impl Writer<'_> {
                 vec![format!("{keys}\n")]
             }
             (_, Some(service)) => {
-                self.check_network(service);
+                self.report_lost_settings(service);
                 let text = "it runs before, during and after the faults against the same data, so it has to pass more than once";
                 self.remarks.add(Level::Guessed, &service.name, text);
-                let host = roles.iter().find(|role| role.has(&owner(project, service).name));
+
+                // A test that shares a node's network runs on that node's role.
+                let host = roles.iter().find(|role| role.has(&network_owner(project, service).name));
                 let on = host.map(|role| format!("on = \"{}.first\"\n", role.name)).unwrap_or_default();
                 let name = Some(plain(&service.name)).filter(|name| !name.is_empty()).unwrap_or("suite".to_owned());
-                vec![format!("name = \"{name}\"\n{on}{}", self.execution(service)?)]
+                vec![format!("name = \"{name}\"\n{on}{}", self.execution_keys(service)?)]
             }
             _ if has_commands => Vec::new(),
             _ => checks::stand_ins(checks, roles, self.remarks),
         };
+
         for (when, meaning) in TIMES {
             for keys in &tests {
                 let _ = write!(self.text, "\n{:<42}# {meaning}\nwhen = \"{when}\"\n{keys}", "[[test]]");
@@ -282,10 +356,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Says what a job or the test loses, since it has no node of its own.
-    fn check_network(&mut self, service: &Service) {
+    /// Reports the settings that a job or the test loses, since it has no node of its own.
+    fn report_lost_settings(&mut self, service: &Service) {
         let Outline { project, roles, .. } = self.outline;
-        let owner = &owner(project, service).name;
+        let owner = &network_owner(project, service).name;
         if let Some(role) = roles.iter().find(|role| role.has(owner) && role.nodes[0].service.name != *owner) {
             let text = format!(
                 "it runs on the first node of {}, not on {owner}. Check what it expects at localhost",
@@ -293,6 +367,7 @@ impl Writer<'_> {
             );
             self.remarks.add(Level::Open, &service.name, text);
         }
+
         if service.health.is_some() {
             self.remarks.add(Level::Dropped, &service.name, "healthcheck (its exit code is used instead)");
         }

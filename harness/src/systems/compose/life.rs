@@ -62,7 +62,7 @@ fn read_restart(service: &mut Service, keys: &mut Keys, mut policy: Keys) -> Res
 
 fn read_health(service: &mut Service, mut check: Keys) -> Result<(), String> {
     let (mut health, is_given) = (Health::default(), check.left().next().is_some());
-    service.is_unchecked = check.take("disable")?;
+    service.disables_health_check = check.take("disable")?;
     match check.take::<Vec<String>>("test")?.split_first() {
         Some((form, words)) if form == "CMD" => health.command = words.to_vec(),
         Some((form, words)) if form == "CMD-SHELL" => {
@@ -73,7 +73,7 @@ fn read_health(service: &mut Service, mut check: Keys) -> Result<(), String> {
             }
             (health.command, health.is_script) = (vec!["/bin/sh".to_owned(), "-c".to_owned(), script], true);
         }
-        Some((form, _)) if form == "NONE" => service.is_unchecked = true,
+        Some((form, _)) if form == "NONE" => service.disables_health_check = true,
         Some((form, _)) => {
             return Err(format!("{}.test: must start with CMD, CMD-SHELL or NONE, not {form}", check.place));
         }
@@ -84,7 +84,7 @@ fn read_health(service: &mut Service, mut check: Keys) -> Result<(), String> {
     }
     health.retries = check.take::<Option<u32>>("retries")?.filter(|count| *count > 0);
     check.left().for_each(|key| service.drop_key(&format!("healthcheck.{key}"), "not supported in descriptions"));
-    service.health = (is_given && !service.is_unchecked).then_some(health);
+    service.health = (is_given && !service.disables_health_check).then_some(health);
     Ok(())
 }
 

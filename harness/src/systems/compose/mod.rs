@@ -17,6 +17,8 @@ pub(crate) mod project;
 pub(crate) mod remarks;
 pub(crate) mod resolve;
 mod roles;
+mod scripts;
+mod shared_volumes;
 pub(crate) mod sources;
 pub(crate) mod texts;
 
@@ -46,7 +48,7 @@ pub(crate) fn translate(
     kinds::sort(&mut project, workload.service(), &mut remarks)?;
     mounts::locate(&mut project, sources);
     ports::read_settings(&mut project, sources);
-    jobs::share_volumes(&mut project, sources, &mut remarks);
+    shared_volumes::unshare(&mut project, sources, &mut remarks);
     project.check(&mut remarks)?;
     let mut roles = roles::grouped(&project, &mut remarks)?;
     let jobs = jobs::placed(&project, &mut roles, &mut remarks);

@@ -1,4 +1,9 @@
-//! Volumes, binds, configs and secrets. Each becomes a data path on the node's disk, a copied file, or both.
+//! Translates the volumes, binds, configs and secrets of a Compose file for a *description*, the TOML file that defines
+//! a system under test.
+//!
+//! Each mount becomes a `data` path (a folder on the node's disk), a `file` entry (content that is put into the
+//! container), or both. The host's files are copied to the folder [`COPIES`] next to the description; [`Sources`]
+//! inspects them and plans those copies. *Remarks* list for the user what was guessed, dropped or left to do (`Open`).
 
 use std::path::{Path, PathBuf};
 
@@ -26,9 +31,11 @@ pub(super) struct Mount {
 /// A volume of a daemon in the container of a job or the test.
 #[derive(Clone, Debug)]
 pub(super) struct Borrowed {
-    /// The daemon's service, and its path there.
+    /// The daemon's service.
     pub owner: String,
+    /// The volume's path in the daemon's container.
     pub from: String,
+    /// The volume's path in the reader's container.
     pub path: String,
 }
 
@@ -56,6 +63,7 @@ pub(super) struct Storage {
 /// Translates the mounts of one service.
 struct Mounter<'a> {
     service: &'a Service,
+    /// Replaces fixed IP addresses and moved paths in the content of files.
     replacements: &'a Replacements,
     sources: &'a mut Sources,
     remarks: &'a mut Remarks,
@@ -64,32 +72,8 @@ struct Mounter<'a> {
 
 /// Reads all keys that mount something.
 pub(super) fn read(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Result<(), String> {
-    for mut volume in keys.take_each("volumes")? {
-        let (kind, name): (String, String) = (volume.take("type")?, volume.take("source")?);
-        let target = absolute("/", &volume.take::<String>("target")?);
-        let (declared, options) = (&resolved.json["volumes"][&name], volume.take::<Value>("volume")?);
-        let device = declared["driver_opts"]["device"].as_str();
-        let device = device.filter(|_| declared["driver_opts"]["o"].as_str().is_some_and(|of| of.contains("bind")));
-        let source = match (&*kind, device, options["subpath"].as_str()) {
-            ("bind", ..) => Source::Host(name.into()),
-            ("volume", Some(device), below) => Source::Host(Path::new(device).join(below.unwrap_or_default())),
-            ("volume", ..) if name.is_empty() => Source::Volume(format!("{}{target}", service.name)),
-            ("volume", _, below) => Source::Volume(below.map_or(name.clone(), |below| format!("{name}/{below}"))),
-            ("tmpfs", ..) => {
-                service.tmpfs.push(target);
-                continue;
-            }
-            _ => {
-                service
-                    .remarks
-                    .push((Level::Open, format!("the {kind} mount at {target} was not converted. Add it as a `file`")));
-                continue;
-            }
-        };
-        if declared["external"] == true {
-            service.remarks.push((Level::Guessed, format!("the external volume at {target} starts empty")));
-        }
-        service.mounts.push(Mount { target, source, is_read_only: volume.take("read_only")? });
+    for volume in keys.take_each("volumes")? {
+        read_volume(service, volume, resolved)?;
     }
     for entry in keys.take::<Vec<String>>("tmpfs")? {
         service.tmpfs.push(absolute("/", entry.split(':').next().unwrap_or_default()));
@@ -101,7 +85,43 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys, resolved: &Resolved) 
     read_files(service, keys, resolved)
 }
 
-/// Resolves `volumes_from`.
+/// Reads one entry of a service's `volumes`.
+fn read_volume(service: &mut Service, mut volume: Keys, resolved: &Resolved) -> Result<(), String> {
+    let kind: String = volume.take("type")?;
+    let name: String = volume.take("source")?;
+    let target = absolute("/", &volume.take::<String>("target")?);
+    let options: Value = volume.take("volume")?;
+
+    // The top-level declaration of a named volume can bind it to a folder of the host.
+    let declared = &resolved.json["volumes"][&name];
+    let is_bind = declared["driver_opts"]["o"].as_str().is_some_and(|flags| flags.contains("bind"));
+    let device = if is_bind { declared["driver_opts"]["device"].as_str() } else { None };
+
+    let source = match (&*kind, device, options["subpath"].as_str()) {
+        ("bind", ..) => Source::Host(name.into()),
+        ("volume", Some(device), subpath) => Source::Host(Path::new(device).join(subpath.unwrap_or_default())),
+        ("volume", ..) if name.is_empty() => Source::Volume(format!("{}{target}", service.name)),
+        ("volume", _, Some(subpath)) => Source::Volume(format!("{name}/{subpath}")),
+        ("volume", _, None) => Source::Volume(name),
+        ("tmpfs", ..) => {
+            service.tmpfs.push(target);
+            return Ok(());
+        }
+        _ => {
+            let text = format!("the {kind} mount at {target} was not converted. Add it as a `file`");
+            service.remarks.push((Level::Open, text));
+            return Ok(());
+        }
+    };
+
+    if declared["external"] == true {
+        service.remarks.push((Level::Guessed, format!("the external volume at {target} starts empty")));
+    }
+    service.mounts.push(Mount { target, source, is_read_only: volume.take("read_only")? });
+    Ok(())
+}
+
+/// Replaces each `volumes_from` with the mounts of the service that it names.
 pub(super) fn inherit(services: &mut [Service]) {
     let all = services.to_vec();
     for service in services {
@@ -113,6 +133,8 @@ pub(super) fn inherit(services: &mut [Service]) {
                 continue;
             };
             seen.push(name);
+
+            // The service's own mounts win. An empty target is another `volumes_from`, which a later round resolves.
             for mount in &giver.mounts {
                 if mount.target.is_empty() || service.mounts.iter().all(|own| own.target != mount.target) {
                     service.mounts.push(Mount { is_read_only: is_read_only || mount.is_read_only, ..mount.clone() });
@@ -122,7 +144,8 @@ pub(super) fn inherit(services: &mut [Service]) {
     }
 }
 
-/// Makes the paths of the host comparable, and takes out those that belong to the host itself.
+/// Makes host paths relative to the Compose file where possible, so that they can be compared. Mounts of the host's
+/// system files are dropped, and those of its devices and sockets are marked as refused, which fails the import.
 pub(super) fn locate(project: &mut Project, sources: &Sources) {
     for service in &mut project.services {
         for mut mount in std::mem::take(&mut service.mounts) {
@@ -159,16 +182,17 @@ pub(super) fn storage(
     for mount in mounts {
         mounter.add(mount).map_err(|why| format!("services.{}, at {}: {why}", service.name, mount.target))?;
     }
+
     // The container of a job is in memory anyway, so it only needs the folder.
     for path in service.tmpfs.iter().filter(|path| !service.kind.is_node() && !is_in(path, "/tmp /run /dev/shm")) {
-        mounter.text(&format!("{path}/.keep"), "", None);
+        mounter.add_inline_file(&format!("{path}/.keep"), "", None);
     }
     Ok(mounter.storage)
 }
 
 impl Mount {
-    /// Whether it is a folder that has nothing until a container writes to it.
-    pub fn is_blank(&self, sources: &Sources) -> bool {
+    /// Whether the mount is a folder that has nothing until a container writes to it.
+    pub fn starts_empty(&self, sources: &Sources) -> bool {
         match &self.source {
             Source::Volume(_) => true,
             Source::Host(path) if self.is_like_file(path) || has_word(&self.target, "script scripts initdb") => false,
@@ -177,24 +201,29 @@ impl Mount {
         }
     }
 
+    /// Guesses from its two paths whether the mount is a file rather than a folder.
     fn is_like_file(&self, source: &Path) -> bool {
-        let has_ending =
-            |path: &Path| path.extension().and_then(|of| of.to_str()).is_some_and(|of| !is_in(of, "d data etcd db"));
-        has_ending(Path::new(&self.target)) || (has_ending(source) && !has_word(&self.target, WRITTEN))
+        has_file_extension(Path::new(&self.target)) || (has_file_extension(source) && !has_word(&self.target, WRITTEN))
     }
 
-    /// Whether its container writes to it, by the last word of its path that says anything.
+    /// Guesses whether the container writes to the mount, from the last known word of its path. `None` if it has none.
     pub fn is_written(&self) -> Option<bool> {
+        if self.is_read_only {
+            return Some(false);
+        }
+
         let mut words = words_of(&self.target);
-        // There `db` and the like are the names of programs.
-        words.retain(|word| !self.target.starts_with("/etc/") || is_in(word, "etc data"));
-        let last = words.iter().rev().find(|word| is_in(word, WRITTEN) || is_in(word, READ) || word.ends_with("data"));
-        if self.is_read_only { Some(false) } else { last.map(|word| !is_in(word, READ)) }
+        // Below /etc, `db` and the like are the names of programs.
+        if self.target.starts_with("/etc/") {
+            words.retain(|word| is_in(word, "etc data"));
+        }
+        let last = words.iter().rfind(|word| is_in(word, WRITTEN) || is_in(word, READ) || word.ends_with("data"))?;
+        Some(!is_in(last, READ))
     }
 }
 
 impl Source {
-    /// Its name in the compose file.
+    /// The name of the source in messages.
     pub fn shown(&self) -> String {
         match self {
             Source::Host(path) if Sources::is_inside(path) => format!("./{}", path.display()),
@@ -204,7 +233,7 @@ impl Source {
         }
     }
 
-    /// Its place below the copies.
+    /// The path of the source's copy below [`COPIES`].
     pub fn place(&self) -> PathBuf {
         match self {
             Source::Host(path) if Sources::is_inside(path) => path.clone(),
@@ -221,20 +250,25 @@ impl Source {
 impl Mounter<'_> {
     fn add(&mut self, mount: &Mount) -> Result<(), String> {
         match &mount.source {
-            Source::Volume(_) => self.data(&mount.target),
+            Source::Volume(_) => self.add_data_path(&mount.target),
             Source::Host(path) => return self.bind(mount, path),
-            Source::Text(text, mode) => self.text(&mount.target, text, mode.as_deref()),
-            Source::Unfilled(path) => self.file(&mount.target, path),
+            Source::Text(text, mode) => self.add_inline_file(&mount.target, text, mode.as_deref()),
+            Source::Unfilled(path) => self.add_copied_file(&mount.target, path),
             Source::Service(_) => {}
         }
         Ok(())
     }
 
+    /// Adds a bind mount of the host's `path`. Only what is inside the Compose file's folder can be copied. A folder
+    /// that the container writes to can start empty instead.
     fn bind(&mut self, mount: &Mount, path: &Path) -> Result<(), String> {
-        let (target, shown, is_inside) = (&mount.target, mount.source.shown(), Sources::is_inside(path));
+        let target = &mount.target;
+        let shown = mount.source.shown();
+        let is_inside = Sources::is_inside(path);
         let found = self.sources.look(path);
         let is_folder = self.sources.is_folder(path) || (found == Found::Nothing && !mount.is_like_file(path));
         let is_written = if is_folder { mount.is_written() } else { Some(false) };
+
         let starts_empty = format!("{target} starts empty, and the host's directory is not used");
         match found {
             Found::Something if !is_inside && is_written != Some(true) => {
@@ -250,38 +284,42 @@ impl Mounter<'_> {
                     Level::Open,
                     format!("{shown} was not found. Put it at {COPIES}/{} next to the description", place.display()),
                 );
-                self.file(target, &place);
+                self.add_copied_file(target, &place);
             }
             Found::Something if is_inside => match self.sources.plan(path) {
-                Ok(()) => self.copied(mount, path, is_written),
-                // It is probably what an earlier `docker compose up` left.
+                Ok(()) => self.bind_copy(mount, path, is_written),
+                // Data that can't be copied is probably what an earlier `docker compose up` left.
                 Err(why) if is_written == Some(true) => {
                     self.remark(Level::Guessed, format!("{starts_empty}: {why}"));
-                    self.data(target);
+                    self.add_data_path(target);
                 }
                 Err(why) => return Err(why),
             },
             _ => {
                 self.remark(Level::Guessed, starts_empty);
-                self.data(target);
+                self.add_data_path(target);
             }
         }
         Ok(())
     }
 
-    fn copied(&mut self, mount: &Mount, path: &Path, is_written: Option<bool>) {
+    /// Adds a bind mount whose content is copied from the host's `path`.
+    fn bind_copy(&mut self, mount: &Mount, path: &Path, is_written: Option<bool>) {
         let target = &mount.target;
         if is_written != Some(false) && self.service.kind.is_node() {
             self.remark(
                 Level::Guessed,
                 format!("{target} is on the node's disk, and starts as a copy of the host's directory"),
             );
-            self.data(target);
+            self.add_data_path(target);
         }
+
+        // Text files that need replacements are inlined. `rest` is a file's path below the mount. If it is empty, the
+        // mount is that file, and the copy is not used.
         let texts = self.sources.texts(path).filter(|(_, text, _)| self.replacements.apply_to(text));
         let texts = Vec::from_iter(texts.map(|(rest, text, mode)| (rest.display().to_string(), text, mode)));
         if texts.iter().all(|(rest, ..)| !rest.is_empty()) {
-            self.file(target, path);
+            self.add_copied_file(target, path);
         }
         for (rest, text, mode) in texts {
             let place = absolute(target, &rest);
@@ -289,22 +327,23 @@ impl Mounter<'_> {
                 Level::Guessed,
                 format!("{place} contains hard-coded addresses or paths, so it is inlined in the description"),
             );
-            self.text(&place, &text, Some(&format!("{mode:o}")));
+            self.add_inline_file(&place, &text, Some(&format!("{mode:o}")));
         }
     }
 
-    fn data(&mut self, target: &str) {
+    fn add_data_path(&mut self, target: &str) {
         self.storage.data.push(target.to_owned());
     }
 
-    fn file(&mut self, target: &str, place: &Path) {
+    fn add_copied_file(&mut self, target: &str, place: &Path) {
         let source = from_here(&Path::new(COPIES).join(place));
         self.storage.files.push(format!("{{ path = {}, source = {source} }}", Replacements::default().text(target)));
     }
 
-    fn text(&mut self, target: &str, text: &str, mode: Option<&str>) {
+    fn add_inline_file(&mut self, target: &str, text: &str, mode: Option<&str>) {
         let mode = mode.map(|mode| format!(", mode = {}", string(mode))).unwrap_or_default();
-        let (path, text) = (Replacements::default().text(target), self.replacements.text(text));
+        let path = Replacements::default().text(target);
+        let text = self.replacements.text(text);
         self.storage.files.push(format!("{{ path = {path}{mode}, text = {text} }}"));
     }
 
@@ -313,6 +352,7 @@ impl Mounter<'_> {
     }
 }
 
+/// Reads a service's `configs` and `secrets` as read-only mounts.
 fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Result<(), String> {
     for (key, folder) in [("configs", "/"), ("secrets", "/run/secrets")] {
         for mut entry in keys.take_each(key)? {
@@ -322,23 +362,9 @@ fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Re
                 Value::String(digits) => u64::from_str_radix(&digits, 8).ok(),
                 number => number.as_u64(),
             };
-            let declared = &resolved.json[key][&name];
-            let variable = declared["environment"].as_str().and_then(|name| resolved.variables.get(name));
-            let source =
-                match (declared["file"].as_str(), declared["content"].as_str().or(variable.map(|text| &**text))) {
-                    (Some(file), _) => Source::Host(file.into()),
-                    (_, Some(text)) => Source::Text(text.to_owned(), mode.map(|mode| format!("{:o}", mode & 0o777))),
-                    _ => {
-                        let place = Path::new(key).join(name.replace(['/', '.'], "-"));
-                        let text = format!(
-                            "the contents of {key}.{name} are not available. Put them at {COPIES}/{} next to the \
-                             description",
-                            place.display()
-                        );
-                        service.remarks.push((Level::Open, text));
-                        Source::Unfilled(place)
-                    }
-                };
+
+            let source = declared_source(&resolved.json[key][&name], mode, resolved)
+                .unwrap_or_else(|| request_content(service, key, &name));
             if key == "secrets" && !matches!(source, Source::Unfilled(_)) {
                 service.remarks.push((
                     Level::Open,
@@ -351,10 +377,39 @@ fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Re
     Ok(())
 }
 
-/// A path of a container, which may be relative to a folder, in its shortest form.
+/// The content of a config or a secret, if its declaration has a file, a text or a variable that is set.
+fn declared_source(declared: &Value, mode: Option<u64>, resolved: &Resolved) -> Option<Source> {
+    if let Some(file) = declared["file"].as_str() {
+        return Some(Source::Host(file.into()));
+    }
+
+    let variable = declared["environment"].as_str().and_then(|name| resolved.variables.get(name));
+    let text = declared["content"].as_str().or(variable.map(|text| &**text))?;
+    Some(Source::Text(text.to_owned(), mode.map(|mode| format!("{:o}", mode & 0o777))))
+}
+
+/// Asks the user to supply a config or a secret, and returns where it is expected.
+fn request_content(service: &mut Service, key: &str, name: &str) -> Source {
+    let place = Path::new(key).join(name.replace(['/', '.'], "-"));
+    let text = format!(
+        "the contents of {key}.{name} are not available. Put them at {COPIES}/{} next to the description",
+        place.display()
+    );
+    service.remarks.push((Level::Open, text));
+    Source::Unfilled(place)
+}
+
+/// Whether a path has an extension other than those that folders often have, as in `conf.d`.
+fn has_file_extension(path: &Path) -> bool {
+    let extension = path.extension().and_then(|extension| extension.to_str());
+    extension.is_some_and(|extension| !is_in(extension, "d data etcd db"))
+}
+
+/// Normalizes a path in a container. A relative path starts at `folder`.
 fn absolute(folder: &str, path: &str) -> String {
     let mut parts = Vec::new();
-    for part in folder.split('/').filter(|_| !path.starts_with('/')).chain(path.split('/')) {
+    let base = if path.starts_with('/') { "" } else { folder };
+    for part in base.split('/').chain(path.split('/')) {
         match part {
             "" | "." => {}
             ".." => drop(parts.pop()),

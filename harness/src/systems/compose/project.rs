@@ -1,4 +1,8 @@
-//! The services of a resolved compose file. Each key is taken out as it is read, so whatever remains is known to be dropped.
+//! The first step of importing a Compose file: parses the JSON of `docker compose config` into services. Later steps
+//! turn these into a *description*, the TOML file that defines a system under test.
+//!
+//! Each key is removed as it is read, so whatever remains is known to be unsupported. Such a key is *dropped* with a
+//! *remark* to the user, or *refused* with an error if it needs access to the host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +27,7 @@ pub(crate) const LABEL: &str = "temblor.as";
 #[derive(Debug)]
 pub(crate) struct Project {
     pub name: String,
-    /// In the order of their names, with numbers by their values.
+    /// The services, sorted by name so that `n2` comes before `n10`.
     pub services: Vec<Service>,
     /// The names of its networks in Docker, which are domains too.
     pub networks: Vec<String>,
@@ -37,6 +41,7 @@ pub(crate) struct Project {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Service {
     pub name: String,
+    /// Whether the service is a daemon, a one-time job or the test. A later step decides this.
     pub(super) kind: Kind,
     pub image: String,
     /// What its image is built from, as JSON.
@@ -44,49 +49,51 @@ pub(crate) struct Service {
     pub entrypoint: Option<Vec<String>>,
     pub command: Option<Vec<String>>,
     pub user: Option<String>,
+    /// The `working_dir`.
     pub folder: Option<String>,
     pub stop_signal: Option<String>,
     pub environment: BTreeMap<String, String>,
     pub(super) mounts: Vec<Mount>,
-    /// Its folders in memory.
+    /// The service's folders in memory.
     pub tmpfs: Vec<String>,
     /// The volumes of daemons that it reads.
     pub(super) borrowed: Vec<mounts::Borrowed>,
     pub has_init: bool,
-    /// Its restart policy, in TOML.
+    /// The service's restart policy, in TOML.
     pub restart: Option<String>,
-    /// Whether its image has test commands for Antithesis.
+    /// Whether the service's image has test commands for Antithesis.
     pub has_commands: bool,
+    /// The `depends_on`, by service name.
     pub needs: BTreeMap<String, Condition>,
     pub(super) health: Option<Health>,
-    /// Whether it turns off the health check of its image.
-    pub is_unchecked: bool,
+    /// Whether the service turns off the health check of its image.
+    pub disables_health_check: bool,
     pub hostname: Option<String>,
-    /// Its other names, besides that of the service.
+    /// The service's other names, besides that of the service.
     pub aliases: Vec<String>,
-    /// Its fixed IPv4 addresses.
+    /// The service's fixed IPv4 addresses.
     pub addresses: Vec<String>,
-    /// Its TCP ports in the container.
+    /// The service's TCP ports in the container.
     pub ports: Vec<u16>,
     pub(super) published: Vec<Published>,
     /// The port that one of its mounted files sets.
     pub configured_port: Option<u16>,
     pub replicas: usize,
-    /// The service whose network it uses.
-    pub beside: Option<String>,
+    /// The service whose network this one shares, through `network_mode: service:NAME`.
+    pub shares_network_of: Option<String>,
     /// Whether Docker would restart it even after an exit with 0.
     pub always_restarts: bool,
     pub has_terminal: bool,
-    /// Its profiles, if they are all off.
+    /// The service's profiles, if they are all off.
     pub off_profiles: Option<Vec<String>>,
     /// The value of [`LABEL`].
     pub label: Option<String>,
     /// The keys that would give it a part of the host.
     pub refused: Vec<String>,
-    /// They count only if the service is kept.
+    /// Remarks that are shown only if the service is kept.
     pub remarks: Vec<(Level, String)>,
-    /// The names that it gives to others, each with a service or an address.
-    given_names: Vec<(String, String)>,
+    /// The `links` and `extra_hosts`: each is an alias, and the service or address that it refers to.
+    aliases_for_others: Vec<(String, String)>,
 }
 
 /// What a service waits for in another, from the weakest to the strongest.
@@ -106,26 +113,30 @@ pub(crate) struct Keys {
 
 /// Reads a resolved file.
 pub(crate) fn read(mut resolved: Resolved) -> Result<Project, String> {
-    undouble(&mut resolved.json);
+    unescape_dollars(&mut resolved.json);
     let services = resolved.json["services"].as_object().filter(|services| !services.is_empty());
     let services = services.ok_or("it has no services")?;
     if services.len() > SERVICES_MAX {
         return Err(format!("it has {} services, and the limit is {SERVICES_MAX}", services.len()));
     }
+
     let name = resolved.json["name"].as_str().unwrap_or("compose").to_owned();
     let services = services.iter().map(|(service, json)| read_service(&name, service, json, &resolved));
     let mut services = services.collect::<Result<Vec<_>, _>>()?;
-    services.sort_by_cached_key(|service| by_numbers(&service.name));
+    services.sort_by_cached_key(|service| natural_sort_key(&service.name));
+
     let networks = resolved.json["networks"].as_object().into_iter().flat_map(Map::values);
     let ranges = networks.clone().filter_map(|network| network["ipam"]["config"].as_array()).flatten();
     let subnets = ranges.filter_map(|range| range["subnet"].as_str()).filter(|subnet| subnet.contains('.'));
     let networks = networks.filter_map(|network| Some(network["name"].as_str()?.to_owned())).collect();
     let mut project =
         Project { name, services, networks, subnets: subnets.map(str::to_owned).collect(), unset: resolved.unset };
-    project.give_names();
+
+    // Resolve the references between services: aliases, `volumes_from` and `network_mode`.
+    project.resolve_aliases();
     mounts::inherit(&mut project.services);
     for service in &project.services {
-        if let Some(other) = service.beside.as_ref().filter(|other| project.service(other).is_none()) {
+        if let Some(other) = service.shares_network_of.as_ref().filter(|other| project.service(other).is_none()) {
             return Err(format!("services.{}.network_mode: there is no service {other}", service.name));
         }
     }
@@ -144,9 +155,10 @@ impl Project {
 
     /// Refuses what no node can have, and passes on the remarks of the services that are left.
     pub fn check(&self, remarks: &mut Remarks) -> Result<(), String> {
-        let refused =
-            self.services.iter().flat_map(|of| of.refused.iter().map(|key| format!("services.{}.{key}", of.name)));
-        let refused = Vec::from_iter(refused);
+        let mut refused = Vec::new();
+        for service in &self.services {
+            refused.extend(service.refused.iter().map(|key| format!("services.{}.{key}", service.name)));
+        }
         if !refused.is_empty() {
             return Err(format!(
                 "{}: nodes can't use the host's privileges, devices, sockets or namespaces. Remove the setting, or \
@@ -154,14 +166,12 @@ impl Project {
                 refused.join("; ")
             ));
         }
+
         for service in &self.services {
-            let image = &service.image;
-            if image.is_empty() || image.starts_with('-') || image.ends_with([':', '/', '@']) || image.contains(":-") {
-                let unset = String::from_iter(self.unset.iter().map(|name| format!(" --env {name}=VALUE")));
-                let hint = if unset.is_empty() { unset } else { format!("; pass the missing variables:{unset}") };
-                return Err(format!("services.{}.image: \"{image}\" is not a valid image name{hint}", service.name));
+            self.check_image_name(service)?;
+            for (level, text) in &service.remarks {
+                remarks.add(*level, &service.name, text);
             }
-            service.remarks.iter().for_each(|(level, text)| remarks.add(*level, &service.name, text));
             if service.texts().any(|text| text.contains("host.docker.internal")) {
                 let text =
                     "host.docker.internal does not resolve. If it refers to a node, use that node's name and port";
@@ -171,11 +181,22 @@ impl Project {
         Ok(())
     }
 
+    /// Rejects an image name with a missing part, as an unset variable leaves in `redis:${TAG}`.
+    fn check_image_name(&self, service: &Service) -> Result<(), String> {
+        let image = &service.image;
+        if image.is_empty() || image.starts_with('-') || image.ends_with([':', '/', '@']) || image.contains(":-") {
+            let unset = String::from_iter(self.unset.iter().map(|name| format!(" --env {name}=VALUE")));
+            let hint = if unset.is_empty() { unset } else { format!("; pass the missing variables:{unset}") };
+            return Err(format!("services.{}.image: \"{image}\" is not a valid image name{hint}", service.name));
+        }
+        Ok(())
+    }
+
     /// Turns `links` and `extra_hosts` into aliases.
-    fn give_names(&mut self) {
+    fn resolve_aliases(&mut self) {
         for giver in 0..self.services.len() {
-            for (name, target) in std::mem::take(&mut self.services[giver].given_names) {
-                match self.services.iter().position(|of| of.name == target || of.addresses.contains(&target)) {
+            for (name, target) in std::mem::take(&mut self.services[giver].aliases_for_others) {
+                match self.services.iter().position(|other| other.name == target || other.addresses.contains(&target)) {
                     Some(at) => self.services[at].aliases.push(name),
                     None => {
                         self.services[giver].drop_key(&format!("extra_hosts {name}"), "it does not refer to a service")
@@ -187,12 +208,12 @@ impl Project {
 }
 
 impl Service {
-    /// Its entrypoint and its command.
+    /// The service's entrypoint and its command.
     pub fn words(&self) -> impl Iterator<Item = &String> {
         self.entrypoint.iter().chain(&self.command).flatten()
     }
 
-    /// The texts in which it may name others.
+    /// The texts in which the service may name others: its command, variables and health check.
     pub fn texts(&self) -> impl Iterator<Item = &String> {
         self.words().chain(self.environment.values()).chain(self.health.iter().flat_map(|health| &health.command))
     }
@@ -207,24 +228,25 @@ impl Service {
         self.names().chain(&self.addresses).any(|name| mentions(text, name))
     }
 
-    /// Whether it depends on another service, or names it.
+    /// Whether the service depends on another service, or names it.
     pub fn uses(&self, other: &Service) -> bool {
-        let is_beside = self.beside.as_ref() == Some(&other.name);
+        let is_beside = self.shares_network_of.as_ref() == Some(&other.name);
         self.name != other.name
             && (is_beside || self.needs.contains_key(&other.name) || self.texts().any(|text| other.is_named_in(text)))
     }
 
-    /// Its image without the tag or the digest.
+    /// The service's image without the tag or the digest.
     pub fn repository(&self) -> &str {
         let image = self.image.split('@').next().unwrap_or_default();
         image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(repository, _)| repository)
     }
 
-    /// The last part of that.
+    /// The last part of the image's repository: `redis` for `bitnami/redis:7`.
     pub fn product(&self) -> &str {
         self.repository().rsplit('/').next().unwrap_or_default()
     }
 
+    /// Notes for the user that a key was ignored, and why.
     pub fn drop_key(&mut self, key: &str, why: &str) {
         self.remarks.push((Level::Dropped, format!("{key} ({why})")));
     }
@@ -246,7 +268,7 @@ impl Keys {
         serde_json::from_value(value).map_err(|error| format!("{}.{key}: {error}, {source}", self.place))
     }
 
-    /// The same for a list of objects.
+    /// Removes a key whose value is a list of objects.
     pub fn take_each(&mut self, key: &str) -> Result<Vec<Keys>, String> {
         let entries = self.take::<Vec<Value>>(key)?;
         entries.iter().enumerate().map(|(at, json)| Keys::new(format!("{}.{key}[{at}]", self.place), json)).collect()
@@ -256,11 +278,12 @@ impl Keys {
         Keys::new(format!("{}.{key}", self.place), &self.take(key)?)
     }
 
+    /// Removes a key whose value is a string. An empty string counts as absent.
     pub fn take_text(&mut self, key: &str) -> Result<Option<String>, String> {
         Ok(self.take::<Option<String>>(key)?.filter(|text| !text.is_empty()))
     }
 
-    /// The keys that are left and say something.
+    /// The unread keys, except those that are null, false or an empty object.
     pub fn left(&self) -> impl Iterator<Item = &String> {
         let is_blank =
             |value: &Value| value.is_null() || *value == false || value.as_object().is_some_and(Map::is_empty);
@@ -276,6 +299,8 @@ fn read_service(project: &str, name: &str, json: &Value, resolved: &Resolved) ->
     service.image = keys.take_text("image")?.or(built).unwrap_or_default();
     let profiles = keys.take("profiles")?;
     service.off_profiles = resolved.inactive.contains(name).then_some(profiles);
+
+    // Each reader removes the keys that it supports. `life` reads dependencies, replicas, restarts and health checks.
     read_process(&mut service, &mut keys)?;
     life::read(&mut service, &mut keys)?;
     read_network(&mut service, &mut keys)?;
@@ -284,48 +309,54 @@ fn read_service(project: &str, name: &str, json: &Value, resolved: &Resolved) ->
     mounts::read(&mut service, &mut keys, resolved)?;
     let mut labels = keys.take_object("labels")?;
     service.label = labels.take_text(LABEL)?;
-    let others = labels.left().next().map(|_| "labels".to_owned());
-    for key in keys.left().chain(&others) {
-        match (&**key, keys.rest.get(key).and_then(Value::as_str)) {
-            ("privileged" | "devices" | "device_cgroup_rules" | "gpus" | "use_api_socket", _) => {
-                service.refused.push(key.clone())
-            }
-            ("pid" | "ipc" | "uts" | "userns_mode" | "cgroup", Some("host")) => {
-                service.refused.push(format!("{key} is host"))
-            }
-            ("pre_start" | "post_start", _) => {
-                service
-                    .remarks
-                    .push((Level::Open, format!("{key} does not run. Write its commands as [[setup]] steps")));
-            }
-            _ => service.drop_key(key, "not supported in descriptions"),
-        }
+
+    for key in keys.left() {
+        note_unsupported(&mut service, key, &keys);
+    }
+    if labels.left().next().is_some() {
+        note_unsupported(&mut service, "labels", &keys);
     }
     Ok(service)
 }
 
+/// Refuses or drops a key that no reader has used.
+fn note_unsupported(service: &mut Service, key: &str, keys: &Keys) {
+    match (key, keys.rest.get(key).and_then(Value::as_str)) {
+        ("privileged" | "devices" | "device_cgroup_rules" | "gpus" | "use_api_socket", _) => {
+            service.refused.push(key.to_owned())
+        }
+        ("pid" | "ipc" | "uts" | "userns_mode" | "cgroup", Some("host")) => {
+            service.refused.push(format!("{key} is host"))
+        }
+        ("pre_start" | "post_start", _) => {
+            service.remarks.push((Level::Open, format!("{key} does not run. Write its commands as [[setup]] steps")));
+        }
+        _ => service.drop_key(key, "not supported in descriptions"),
+    }
+}
+
+/// Reads the keys that define the container's process.
 fn read_process(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     service.entrypoint = keys.take("entrypoint")?;
-    service.entrypoint.iter_mut().filter(|words| **words == [""]).for_each(Vec::clear);
+    if let Some(words) = &mut service.entrypoint
+        && *words == [""]
+    {
+        words.clear();
+    }
     // Docker takes an empty command for none.
     service.command = keys.take::<Option<Vec<String>>>("command")?.filter(|words| !words.is_empty());
     service.folder = keys.take_text("working_dir")?;
-    service.stop_signal = keys.take_text("stop_signal")?.map(|signal| match signal.to_ascii_uppercase() {
-        name if name.starts_with("SIG") => name,
-        name => name
-            .parse::<i32>()
-            .ok()
-            .and_then(|number| nix::sys::signal::Signal::try_from(number).ok())
-            .map_or(format!("SIG{name}"), |signal| signal.to_string()),
-    });
+    service.stop_signal = keys.take_text("stop_signal")?.map(|signal| signal_name(&signal));
     service.user = keys.take_text("user")?.filter(|user| !user.starts_with(':'));
     service.has_init = keys.take("init")?;
+
     for (name, value) in keys.take::<BTreeMap<String, Option<String>>>("environment")? {
         match value {
             Some(value) => drop(service.environment.insert(name, value)),
             None => service.drop_key(&format!("environment.{name}"), "it comes from the shell; pass it with --env"),
         }
     }
+
     for key in ["tty", "stdin_open"] {
         if keys.take(key)? {
             service.has_terminal = true;
@@ -335,12 +366,25 @@ fn read_process(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     Ok(())
 }
 
+/// The full name of a signal: `SIGTERM` for `term` or `15`.
+fn signal_name(signal: &str) -> String {
+    let name = signal.to_ascii_uppercase();
+    if let Ok(number) = name.parse::<i32>()
+        && let Ok(signal) = nix::sys::signal::Signal::try_from(number)
+    {
+        return signal.to_string();
+    }
+    if name.starts_with("SIG") { name } else { format!("SIG{name}") }
+}
+
+/// Reads a service's host names, addresses and network mode.
 fn read_network(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     service.hostname = keys.take_text("hostname")?;
     service.aliases.extend(keys.take_text("container_name")?);
     if let Some(domain) = keys.take_text("domainname")? {
         service.aliases.push(format!("{}.{domain}", service.hostname.as_ref().unwrap_or(&service.name)));
     }
+
     let networks = keys.take::<BTreeMap<String, Value>>("networks")?;
     if networks.keys().any(|name| name != "default") {
         service.drop_key("networks", "all nodes share one network");
@@ -351,39 +395,43 @@ fn read_network(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
         service.addresses.extend(network.take_text("ipv4_address")?);
         network.left().for_each(|key| service.drop_key(key, "temblor sets up the network"));
     }
+
     match keys.take_text("network_mode")? {
         Some(mode) if mode == "host" || mode.starts_with("container:") => {
             service.refused.push(format!("network_mode is {mode}"))
         }
         Some(mode) if mode.starts_with("service:") => {
-            service.beside = mode.split_once(':').map(|(_, name)| name.to_owned())
+            service.shares_network_of = mode.split_once(':').map(|(_, name)| name.to_owned())
         }
         Some(_) => service.drop_key("network_mode", "all nodes share one network"),
         None => {}
     }
+
     for link in keys.take::<Vec<String>>("links")? {
-        service.given_names.extend(link.split_once(':').map(|(target, name)| (name.to_owned(), target.to_owned())));
+        if let Some((target, alias)) = link.split_once(':') {
+            service.aliases_for_others.push((alias.to_owned(), target.to_owned()));
+        }
     }
     for host in keys.take::<Vec<String>>("extra_hosts")? {
-        service
-            .given_names
-            .extend(host.split_once(['=', ':']).map(|(name, target)| (name.to_owned(), target.to_owned())));
+        if let Some((alias, target)) = host.split_once(['=', ':']) {
+            service.aliases_for_others.push((alias.to_owned(), target.to_owned()));
+        }
     }
     Ok(())
 }
 
 /// A key by which `n2` comes before `n10`.
-fn by_numbers(name: &str) -> Vec<(usize, Vec<u8>)> {
+fn natural_sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
     let runs = name.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
     runs.map(|run| (if run[0].is_ascii_digit() { run.len() } else { 0 }, run.to_vec())).collect()
 }
 
-/// Compose doubles each `$` in its output.
-fn undouble(json: &mut Value) {
+/// Turns `$$` into `$` in all strings, because Compose doubles each `$` in its output.
+fn unescape_dollars(json: &mut Value) {
     match json {
         Value::String(text) => *text = text.replace("$$", "$"),
-        Value::Array(values) => values.iter_mut().for_each(undouble),
-        Value::Object(values) => values.values_mut().for_each(undouble),
+        Value::Array(values) => values.iter_mut().for_each(unescape_dollars),
+        Value::Object(values) => values.values_mut().for_each(unescape_dollars),
         _ => {}
     }
 }

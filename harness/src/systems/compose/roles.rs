@@ -1,4 +1,9 @@
-//! Groups daemons into roles: services that run the same software, and whose names differ only in a number or in a word like `replica`.
+//! Groups the *daemons* (long-running services) of a Compose file into *roles*, the groups of like nodes by which a
+//! *description* (temblor's TOML file for a system) sets the start order and limits crashes.
+//!
+//! Services share a role if they run the same software, and their names differ only in a number or in a word like
+//! `replica`. A *sidecar* is a daemon that shares another's network, and so runs on the same node. *Remarks* list for
+//! the user what was guessed or dropped.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -26,14 +31,15 @@ const SUBNET: &str = "10.77.0.0/16";
 /// The nodes of one kind.
 #[derive(Debug)]
 pub(super) struct Role<'a> {
-    /// Also the name of its first process.
+    /// The name of the role, and of its first process.
     pub name: String,
     pub nodes: Vec<Node<'a>>,
     /// The positions of the roles that start before it.
     pub after: BTreeSet<usize>,
-    /// Those among them that have to be ready and set up by then.
+    /// The roles in `after` that must also be ready and set up before this one starts.
     pub awaited: BTreeSet<usize>,
-    pub is_in_turn: bool,
+    /// Whether the nodes start one after another.
+    pub starts_in_turn: bool,
 }
 
 /// One container of a service, with those that use its network.
@@ -41,7 +47,7 @@ pub(super) struct Role<'a> {
 pub(super) struct Node<'a> {
     pub service: &'a Service,
     pub sidecars: Vec<&'a Service>,
-    /// Its host name first. There is at least one.
+    /// The node's host name, followed by its aliases. Never empty.
     pub hosts: Vec<String>,
 }
 
@@ -54,7 +60,7 @@ impl<'a> Role<'a> {
         self.services().any(|service| service.name == name)
     }
 
-    /// How many of its nodes may crash.
+    /// How many of the role's nodes may crash. Helpers, such as load balancers, are not under test and never do.
     pub fn faulty(&self) -> &'static str {
         match self.nodes.len() {
             _ if self.services().all(|service| service.kind == Kind::Helper) => "none",
@@ -73,50 +79,65 @@ impl<'a> Node<'a> {
     /// A host name that no other node has, if there is one.
     pub fn own_host(&self, roles: &[Role]) -> &String {
         let count =
-            |host: &String| roles.iter().flat_map(|role| &role.nodes).filter(|of| of.hosts.contains(host)).count();
+            |host: &String| roles.iter().flat_map(|role| &role.nodes).filter(|node| node.hosts.contains(host)).count();
         self.hosts.iter().find(|host| count(host) == 1 && !is_in(host, RESERVED)).unwrap_or(&self.hosts[0])
     }
 }
 
 /// The roles of the daemons, without `after`.
 pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result<Vec<Role<'a>>, String> {
-    let daemons = || project.services.iter().filter(|service| service.kind.is_node());
-    let mut nodes = Vec::new();
-    for service in daemons().filter(|service| owner(project, service).name == service.name) {
-        let is_sidecar = |other: &&Service| other.name != service.name && owner(project, other).name == service.name;
-        let sidecars = Vec::from_iter(daemons().filter(is_sidecar));
-        for sidecar in &sidecars {
-            let text = format!(
-                "runs as an extra process on the same node as {}, so partitions can't separate the two",
-                service.name
-            );
-            remarks.add(Level::Guessed, &sidecar.name, text);
-        }
-        for number in 1..=service.replicas.min(NODES_MAX + 1) {
-            let mut node = Node { service, sidecars: sidecars.clone(), hosts: Vec::new() };
-            node.hosts = hosts(project, &node, number, remarks);
-            nodes.push(node);
-        }
-    }
+    let nodes = create_nodes(project, remarks);
     let all_hosts = Vec::from_iter(nodes.iter().flat_map(|node| node.hosts.clone()));
+
     let mut roles: Vec<Role> = Vec::new();
     for (stem, nodes) in groups(nodes) {
         if nodes.len() > NODES_MAX {
             return Err(format!("services.{}: a role can have at most {NODES_MAX} nodes", nodes[0].service.name));
         }
-        let mut role =
-            Role { name: String::new(), nodes, after: BTreeSet::new(), awaited: BTreeSet::new(), is_in_turn: false };
+        let mut role = Role {
+            name: String::new(),
+            nodes,
+            after: BTreeSet::new(),
+            awaited: BTreeSet::new(),
+            starts_in_turn: false,
+        };
         order_nodes(&mut role, remarks);
         role.name = free_name(&stem, &role, &roles, &all_hosts);
         roles.push(role);
     }
+
     if roles.len() > ROLES_MAX {
         return Err(format!("its services need {} roles, but the limit is {ROLES_MAX}", roles.len()));
     }
     Ok(roles)
 }
 
-/// The words that take the place of fixed addresses.
+/// Creates a node for each replica of each daemon that is not a sidecar.
+fn create_nodes<'a>(project: &'a Project, remarks: &mut Remarks) -> Vec<Node<'a>> {
+    let daemons = project.services.iter().filter(|service| service.kind.is_node());
+    let mut nodes = Vec::new();
+    for service in daemons.clone().filter(|service| network_owner(project, service).name == service.name) {
+        let name = &service.name;
+        let sidecars = Vec::from_iter(
+            daemons.clone().filter(|other| other.name != *name && network_owner(project, other).name == *name),
+        );
+        for sidecar in &sidecars {
+            let text =
+                format!("runs as an extra process on the same node as {name}, so partitions can't separate the two");
+            remarks.add(Level::Guessed, &sidecar.name, text);
+        }
+
+        // One node over the limit is enough for the caller to reject the role.
+        for number in 1..=service.replicas.min(NODES_MAX + 1) {
+            let mut node = Node { service, sidecars: sidecars.clone(), hosts: Vec::new() };
+            node.hosts = hosts(project, &node, number, remarks);
+            nodes.push(node);
+        }
+    }
+    nodes
+}
+
+/// Maps the file's fixed subnets to temblor's own, and its fixed addresses to placeholders like `{pg1.address}`.
 pub(super) fn addresses(project: &Project, roles: &[Role], remarks: &mut Remarks) -> Replacements {
     let mut replacements = Vec::from_iter(project.subnets.iter().map(|subnet| (subnet.clone(), SUBNET.to_owned())));
     for node in roles.iter().flat_map(|role| &role.nodes) {
@@ -151,34 +172,54 @@ pub(super) fn plain(name: &str) -> String {
 }
 
 /// The daemon whose network a service uses; else the service itself.
-pub(super) fn owner<'a>(project: &'a Project, service: &'a Service) -> &'a Service {
-    let next = |of: &&'a Service| project.service(of.beside.as_ref()?).filter(|other| other.kind.is_node());
-    let chain = Vec::from_iter(std::iter::successors(Some(service), next).take(project.services.len() + 1));
-    // A longer chain is a circle.
-    chain.last().copied().filter(|_| chain.len() <= project.services.len()).unwrap_or(service)
+pub(super) fn network_owner<'a>(project: &'a Project, service: &'a Service) -> &'a Service {
+    let mut current = service;
+    for _ in 0..project.services.len() {
+        match current.shares_network_of.as_ref().and_then(|name| project.service(name)) {
+            Some(next) if next.kind.is_node() => current = next,
+            _ => return current,
+        }
+    }
+    // A chain that is longer than the list of services is a cycle.
+    service
+}
+
+/// Nodes with equal keys form a role.
+#[derive(Clone, PartialEq)]
+struct GroupKey {
+    name: String,
+    software: String,
 }
 
 /// The nodes of each role, with the name that they share.
 fn groups(nodes: Vec<Node>) -> Vec<(String, Vec<Node>)> {
-    let keys = |name_of: &dyn Fn(&str) -> String| {
-        Vec::from_iter(nodes.iter().map(|node| (name_of(&node.service.name), software(node))))
-    };
-    let near = keys(&|name| family(&stem(name)));
-    let far = keys(&|name| family(&plain(&name.replace(|c: char| c.is_ascii_digit(), ""))));
-    let count = |keys: &[(String, String)], at: usize| keys.iter().filter(|other| **other == keys[at]).count();
-    let mut groups: Vec<((String, String), Vec<Node>)> = Vec::new();
-    for (at, node) in nodes.into_iter().enumerate() {
-        let key = match (count(&near, at), count(&far, at)) {
-            (1, 1) => (plain(&node.service.name), near[at].1.clone()),
-            (1, _) => far[at].clone(),
-            _ => near[at].clone(),
+    // A narrow key ignores the last number of a name, which keeps `shard1-a` and `shard2-a` apart. A wide key ignores
+    // all digits.
+    let mut narrow = Vec::new();
+    let mut wide = Vec::new();
+    for node in &nodes {
+        let without_digits = node.service.name.replace(|c: char| c.is_ascii_digit(), "");
+        narrow.push(GroupKey { name: family(&stem(&node.service.name)), software: software(node) });
+        wide.push(GroupKey { name: family(&plain(&without_digits)), software: software(node) });
+    }
+
+    // Each node uses the narrowest key that it shares with another. A node that shares neither keeps its full name.
+    let is_shared = |keys: &[GroupKey], index: usize| keys.iter().filter(|key| **key == keys[index]).count() > 1;
+    let mut groups: Vec<(GroupKey, Vec<Node>)> = Vec::new();
+    for (index, node) in nodes.into_iter().enumerate() {
+        let key = if is_shared(&narrow, index) {
+            narrow[index].clone()
+        } else if is_shared(&wide, index) {
+            wide[index].clone()
+        } else {
+            GroupKey { name: plain(&node.service.name), software: narrow[index].software.clone() }
         };
         match groups.iter_mut().find(|(other, _)| *other == key) {
             Some((_, group)) => group.push(node),
             None => groups.push((key, vec![node])),
         }
     }
-    groups.into_iter().map(|((stem, _), nodes)| (stem, nodes)).collect()
+    groups.into_iter().map(|(key, nodes)| (key.name, nodes)).collect()
 }
 
 /// A plain name without the words that tell a primary from its replicas.
@@ -186,53 +227,50 @@ fn family(name: &str) -> String {
     Vec::from_iter(name.split('-').filter(|word| !is_in(word, LEADERS) && !is_in(word, FOLLOWERS))).join("-")
 }
 
-/// What the nodes of a role must have in common. Only its first process can differ from node to node.
+/// A fingerprint of what the nodes of a role must have in common. A description can vary only the first process from
+/// node to node, so the sidecars must be identical.
 fn software(node: &Node) -> String {
-    let origin = |of: &Service| {
-        if of.build.is_some() && of.image.ends_with(&of.name) {
-            "built".to_owned()
-        } else {
-            of.product().replace(|c: char| c.is_ascii_digit(), "")
-        }
+    let service = node.service;
+    // Compose names a built image after its service, so that name is no evidence of different software.
+    let origin = if service.build.is_some() && service.image.ends_with(&service.name) {
+        "built".to_owned()
+    } else {
+        service.product().replace(|c: char| c.is_ascii_digit(), "")
     };
-    let sidecars = node.sidecars.iter().map(|of| {
-        let mounts = of
-            .mounts
-            .iter()
-            .map(|of| (&of.target, Some(&of.source).filter(|source| !matches!(source, Source::Volume(_)))));
-        format!(
-            "{:?}",
-            (
-                &of.image,
-                &of.entrypoint,
-                &of.command,
-                &of.environment,
-                &of.user,
-                &of.folder,
-                &of.restart,
-                &of.tmpfs,
-                of.has_init,
-                Vec::from_iter(mounts)
-            )
-        )
-    });
-    format!("{} {:?} {}", origin(node.service), node.service.stop_signal, String::from_iter(sidecars))
+    let sidecars = String::from_iter(node.sidecars.iter().copied().map(sidecar_fingerprint));
+    format!("{origin} {:?} {sidecars}", service.stop_signal)
+}
+
+/// The settings of a sidecar, without the names of its volumes, since each node has its own.
+fn sidecar_fingerprint(sidecar: &Service) -> String {
+    let Service { image, entrypoint, command, environment, user, folder, restart, tmpfs, has_init, .. } = sidecar;
+    let mounts = Vec::from_iter(sidecar.mounts.iter().map(|mount| match &mount.source {
+        Source::Volume(_) => (&mount.target, None),
+        source => (&mount.target, Some(source)),
+    }));
+    format!("{:?}", (image, entrypoint, command, environment, user, folder, restart, tmpfs, has_init, mounts))
 }
 
 /// The names by which Docker's DNS would know the container with this number.
 fn hosts(project: &Project, node: &Node, number: usize, remarks: &mut Remarks) -> Vec<String> {
     let service = node.service;
     let numbered = ["-", "_"].map(|mark| format!("{}{mark}{}{mark}{number}", project.name, service.name));
-    let is_used = |name: &&String| project.services.iter().flat_map(Service::texts).any(|text| mentions(text, name));
-    let own = (service.replicas > 1).then_some(&numbered[0]);
-    let names = service.hostname.iter().chain(own).chain(node.services().flat_map(Service::names));
+
+    // The numbered and qualified names that Docker generates are kept only if some service mentions them.
+    let mut qualified = Vec::new();
+    for name in service.names().chain(&numbered) {
+        qualified.extend(project.networks.iter().map(|network| format!("{name}.{network}")));
+    }
+    let mentioned = numbered
+        .iter()
+        .chain(&qualified)
+        .filter(|name| project.services.iter().flat_map(Service::texts).any(|text| mentions(text, name)));
+
+    let replica_name = if service.replicas > 1 { Some(&numbered[0]) } else { None };
+    let names = service.hostname.iter().chain(replica_name).chain(node.services().flat_map(Service::names));
     let mut hosts = Vec::new();
-    let qualified = |name: &String| Vec::from_iter(project.networks.iter().map(|network| format!("{name}.{network}")));
-    let qualified = Vec::from_iter(service.names().chain(&numbered).flat_map(qualified));
-    for name in names.chain(numbered.iter().chain(&qualified).filter(is_used)) {
-        let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        let is_taken = name == "localhost" || name.parse::<Ipv4Addr>().is_ok();
-        if !is_plain || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || name.len() > 63 || is_taken {
+    for name in names.chain(mentioned) {
+        if !is_valid_host_name(name) {
             remarks.add(Level::Dropped, &service.name, format!("the name \"{name}\" (it can't be a node's host name)"));
         } else if !hosts.contains(name) {
             hosts.push(name.clone());
@@ -244,28 +282,45 @@ fn hosts(project: &Project, node: &Node, number: usize, remarks: &mut Remarks) -
     hosts
 }
 
-/// Puts a primary first. Lets the nodes start in turn if one waits until another is healthy, or a replica waits for its primary.
+fn is_valid_host_name(name: &str) -> bool {
+    let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let is_reserved = name == "localhost" || name.parse::<Ipv4Addr>().is_ok();
+    is_plain && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.len() <= 63 && !is_reserved
+}
+
+/// Whether `service` must not start until `other`, in the same role, is ready.
+fn must_wait_for(service: &Service, other: &Service) -> bool {
+    match service.needs.get(&other.name) {
+        Some(Condition::Healthy | Condition::Completed) => true,
+        // A replica waits for its primary, unless that has a health check: the check may need the replicas, and
+        // Compose does not wait for it here.
+        Some(Condition::Started) => has_word(&other.name, LEADERS) && other.health.is_none(),
+        None => false,
+    }
+}
+
+/// Puts a role's primary first. If one node must wait for another, all start in turn, in dependency order.
 fn order_nodes(role: &mut Role, remarks: &mut Remarks) {
     role.nodes.sort_cold_by_key(|node| !has_word(&node.service.name, LEADERS));
     let services = Vec::from_iter(role.nodes.iter().map(|node| node.service));
-    let needs = |service: &Service| {
-        Vec::from_iter(services.iter().filter_map(|other| Some((*other, *service.needs.get(&other.name)?))))
-    };
-    // A health check of the primary may need the replicas, and Compose does not wait for it here.
-    let is_strict = |(other, need): &(&Service, Condition)| {
-        *need > Condition::Started || (has_word(&other.name, LEADERS) && other.health.is_none())
-    };
-    role.is_in_turn = services.iter().any(|service| needs(service).iter().any(is_strict));
     if services.iter().any(|service| stem(&service.name) != stem(&services[0].name)) {
         let text = format!("in the same role as {}", services[0].name);
-        services[1..].iter().for_each(|service| remarks.add(Level::Guessed, &service.name, &text));
+        for service in &services[1..] {
+            remarks.add(Level::Guessed, &service.name, &text);
+        }
     }
-    if !role.is_in_turn {
-        for service in services.iter().filter(|service| !needs(service).is_empty()) {
-            remarks.add(Level::Dropped, &service.name, "depends_on within its role (these nodes start together)");
+
+    role.starts_in_turn = services.iter().any(|service| services.iter().any(|other| must_wait_for(service, other)));
+    if !role.starts_in_turn {
+        for service in &services {
+            if services.iter().any(|other| service.needs.contains_key(&other.name)) {
+                remarks.add(Level::Dropped, &service.name, "depends_on within its role (these nodes start together)");
+            }
         }
         return;
     }
+
+    // Sort topologically. If only cycles are left, the first waiting node goes next.
     let mut waiting = std::mem::take(&mut role.nodes);
     while !waiting.is_empty() {
         let is_free = |node: &Node| waiting.iter().all(|other| !node.service.needs.contains_key(&other.service.name));
@@ -273,20 +328,23 @@ fn order_nodes(role: &mut Role, remarks: &mut Remarks) {
     }
 }
 
-/// A name for a role. temblor calls its nodes NAME1, NAME2 and so on, and none of these may be the host name of another node.
+/// Chooses an unused name for a role, as close to `stem` as possible.
 fn free_name(stem: &str, role: &Role, others: &[Role], all_hosts: &[String]) -> String {
-    let is_free = |name: &String| {
-        let mark = if name.ends_with(|c: char| c.is_ascii_digit()) { "-" } else { "" };
-        let is_clear = role.nodes.iter().zip(1..).all(|(node, number)| {
-            let own = format!("{name}{mark}{number}");
-            all_hosts.iter().filter(|host| host.eq_ignore_ascii_case(&own)).count()
-                == usize::from(node.hosts.contains(&own))
-        });
-        !name.is_empty() && !is_in(name, RESERVED) && is_clear && others.iter().all(|other| other.name != *name)
-    };
     let is_vague = stem.is_empty() || is_in(stem, RESERVED);
     let base = if is_vague { "server" } else { stem };
     let names =
         [base.to_owned(), format!("{base}-node")].into_iter().chain((2..).map(|count| format!("{base}-{count}-node")));
-    names.into_iter().find(is_free).expect("there are more names than hosts")
+    let mut unused = names.filter(|name| !is_in(name, RESERVED) && others.iter().all(|other| other.name != *name));
+    unused.find(|name| are_node_names_free(name, role, all_hosts)).expect("there are more names than hosts")
+}
+
+/// Whether none of NAME1, NAME2 and so on, as temblor would call the role's nodes, is the host name of another node.
+fn are_node_names_free(name: &str, role: &Role, all_hosts: &[String]) -> bool {
+    let separator = if name.ends_with(|c: char| c.is_ascii_digit()) { "-" } else { "" };
+    role.nodes.iter().zip(1..).all(|(node, number)| {
+        let node_name = format!("{name}{separator}{number}");
+        let uses = all_hosts.iter().filter(|host| host.eq_ignore_ascii_case(&node_name)).count();
+        let own_uses = usize::from(node.hosts.contains(&node_name));
+        uses == own_uses
+    })
 }
