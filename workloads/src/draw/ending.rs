@@ -14,10 +14,10 @@ impl Draft<'_> {
         if !self.recovers() {
             return;
         }
-        if self.setting.consensus && self.one_in(3) && self.has("kill") {
+        if self.setting.consensus && self.one_in(3) && self.allows_fault("kill") {
             self.leave_behind();
         }
-        if self.one_in(4) && self.has("loss") && self.wishes.rate > 0 && self.plan.length_us > 1 {
+        if self.one_in(4) && self.allows_fault("loss") && self.options.rate > 0 && self.plan.length_us > 1 {
             self.lose_last_words();
         }
         if self.one_in(3) {
@@ -59,7 +59,7 @@ impl Draft<'_> {
         let count = if self.one_in(2) { most } else { self.chance.random_range(0..=most) };
         for node in nodes {
             if self.plan.faulty.len() < count && !self.plan.faulty.contains(&node) && self.may_crash(&node) {
-                self.comes_back(&node);
+                self.count_as_victim(&node);
                 self.plan.faulty.push(node);
             }
         }

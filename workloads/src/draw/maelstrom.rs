@@ -12,18 +12,18 @@ const TURNS_MAX: usize = 2_000;
 impl Draft<'_> {
     /// Whether this is a plan of `temblor test`.
     pub(super) fn is_like_maelstrom(&self) -> bool {
-        self.wishes.requests.is_some()
+        self.options.requests.is_some()
     }
 
     /// Whether it is also for the user's own nodes, with one fault at a time.
     pub(super) fn is_strict(&self) -> bool {
-        self.is_like_maelstrom() && self.setting.foreign && self.wishes.interval_us.is_some()
+        self.is_like_maelstrom() && self.setting.foreign && self.options.interval_us.is_some()
     }
 
     /// One fault at a time. Faults and pauses last up to two intervals, and one on average. A run has room for few, so
     /// each named fault first comes once for a whole interval.
     pub(super) fn fill_varied_intervals(&mut self, interval_us: u64) {
-        let (length, named) = (self.plan.length_us, &self.wishes.nemesis);
+        let (length, named) = (self.plan.length_us, &self.options.nemesis);
         let interval = interval_us.min(length).max(4);
         let spare = length.saturating_sub(interval * (2 * named.len() as u64).saturating_sub(1));
         let mut at_us = self.chance.random_range(interval / 4..=interval).min((spare / 2).max(length / 10));
@@ -55,10 +55,10 @@ impl Draft<'_> {
     }
 
     /// Decides how clients and services treat the user's own nodes. The operations are in the order of their times.
-    pub(super) fn surround(&mut self) {
-        if self.setting.foreign && self.wishes.latency_us > 0 {
-            self.plan.surroundings.latency_us = self.wishes.latency_us;
-            self.plan.surroundings.latency = self.wishes.latency;
+    pub(super) fn draw_surroundings(&mut self) {
+        if self.setting.foreign && self.options.latency_us > 0 {
+            self.plan.surroundings.latency_us = self.options.latency_us;
+            self.plan.surroundings.latency = self.options.latency;
         }
         if !self.is_strict() {
             return;

@@ -1,13 +1,20 @@
-//! Drawing a plan: a pure function of (setting, wishes, seed).
+//! Generates (*draws*) a plan: the requests and faults of one run. A plan is a pure function of the *setting* (the
+//! system and its fault model), the user's options ([`Wishes`]) and a seed. All arithmetic is in integers.
 //!
-//! A quarter of the plans consist of scenes (`scenes/`), and so does every plan of a real system that is long enough for them.
-//! At least half of the others follow templates: stories that are known to bring out a class of bugs ([`TEMPLATES`]). The rest are
-//! random, with some kinds of fault switched off and the others weighted at random (swarm testing, Groce et al. 2012).
-//! Whatever was asked for by name is in the plan, and finds live nodes and frames on their way. All arithmetic is in integers.
+//! The faults come from one of three sources:
+//! - *Scenes* are groups of overlapping faults around one node. A quarter of the plans have them, and so does every
+//!   long enough plan of a *real* system, which is one that a description file defines.
+//! - *Stories* are scripted sequences that expose a class of bugs ([`TEMPLATES`]). At least half of the other plans
+//!   have them.
+//! - The rest are random, with some kinds of fault switched off and the others weighted at random (swarm testing,
+//!   Groce et al. 2012).
 //!
-//! Everybody who needs a plan draws it here: a run says how large and how long it is, a search varies that too ([`vary`]), and where time
-//! is virtual crashes move into the middle of steps ([`to_points`]). A search also draws storms ([`draw_storm`]).
+//! A *requested* fault is one that the user named. It is always in the plan, at a time when it can have an effect.
+//!
+//! A search also varies the size and length of runs ([`vary`]), and draws storms ([`draw_storm`]). Where time is
+//! virtual, crashes move into the middle of steps ([`to_points`]).
 
+mod assembly;
 mod clients;
 mod ending;
 mod faults;
@@ -53,38 +60,17 @@ const CLIENTS: usize = 2;
 /// A real system gets one client for so many requests a second, up to so many.
 const RATE_OF_CLIENT: u32 = 25;
 const CLIENTS_MAX: u32 = 60;
-/// A new client steps in for one that has waited this long, us. Otherwise two lost requests would silence a node for seconds.
+/// A new client steps in for one that has waited this long, us. Otherwise two lost requests would silence a node for
+/// seconds.
 const OVERDUE_US: u64 = 250_000;
-/// A run goes on for at most so many times the patience, until each requested fault has had its effect.
-const OVERTIME: u64 = 30;
+
 /// Fewer requests than this are few.
 const REQUESTS_FEW: u64 = 20;
-/// Sets the choice of scenes apart from all other draws.
-const SCENES: u64 = 0x53_43_45_4E_45_53;
+
 /// The most broadcasts that are drawn for one plan.
 pub const OPERATIONS_MAX: u64 = 10_000_000;
 
-/// Where the faults of a plan without scenes come from.
-#[derive(Clone, Copy)]
-enum Source {
-    LeadersInTurn,
-    RotatingQuorums,
-    CompetingCandidates,
-    Broadcasts,
-    Random,
-}
-
-/// Their odds where leaders are elected, and elsewhere.
-const ODDS_WITH_ELECTIONS: [(Source, u32); 5] = [
-    (Source::LeadersInTurn, 2),
-    (Source::RotatingQuorums, 5),
-    (Source::CompetingCandidates, 2),
-    (Source::Broadcasts, 1),
-    (Source::Random, 2),
-];
-const ODDS: [(Source, u32); 3] = [(Source::RotatingQuorums, 2), (Source::Broadcasts, 4), (Source::Random, 6)];
-
-/// The user's wishes.
+/// The user's options for a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wishes {
     /// The workload's name.
@@ -101,7 +87,7 @@ pub struct Wishes {
     pub burst_size: u32,
     /// Whether faults outside the model are allowed.
     pub beyond_model: bool,
-    /// Instead of lanes: one fault at a time, this long after the last, us.
+    /// If set, faults don't overlap: each comes this long after the previous one, us.
     pub interval_us: Option<u64>,
     /// The delay of every frame on every link, us.
     pub latency_us: u64,
@@ -145,46 +131,51 @@ impl std::error::Error for DrawError {}
 /// A plan in the making.
 struct Draft<'a> {
     setting: &'a Setting,
-    wishes: &'a Wishes,
+    options: &'a Wishes,
     workload: &'static Workload,
     chance: Generator,
     plan: Plan,
     /// The faults to choose from.
     faults: Vec<&'static FaultEntry>,
-    /// What each of them may hit.
+    /// Each fault with a role (kind of node) that it may hit.
     targets: Vec<Target>,
-    /// The setting of each role, and what is spent of its budget.
+    /// The setting of each role.
     roles: &'a [Setting],
+    /// The nodes of each role that the plan has crashed or damaged so far.
     spent: Vec<Spent>,
     /// The nodes at the other end of the current scene's links, if they are not just those of its role.
     linked: Option<Vec<String>>,
-    /// The actions to choose from.
+    /// The operator's commands to choose from.
     actions: Vec<Action>,
     /// The unit of time in scenes, us.
     pace_us: u64,
-    /// Nodes that the plan kills, and when at the earliest, us.
+    /// The nodes that count towards the model's limit on crashes, each with the earliest time at which it is killed for
+    /// good, us. That is `u64::MAX` for one that restarts.
     victims: Vec<(String, u64)>,
     /// The nodes of a real system whose files the plan damages.
     damaged: Vec<String>,
-    /// How many broadcasts belong to the steady rate: the messages 1 to this one.
+    /// The requests with the numbers 1 to this one make up the steady load.
     steady: u64,
-    /// This many of these belong together, and go to the same node: 1, or the size of a burst.
+    /// How many steady requests in a row go to the same node: 1, or the size of a burst.
     unit: u64,
-    /// How many broadcasts there are.
-    broadcasts: u64,
+    /// The number of requests so far, of any kind, and so the number of the latest one.
+    request_count: u64,
     /// How many links all faults together name.
     links: usize,
-    /// The wishes of a search.
+    /// What a search wants this plan to try.
     guide: Option<&'a Guide>,
+    /// What the scenes have deferred until all are drawn.
     scenery: Scenery,
 }
 
-/// Generates a plan for the system in `setting`, with the workload and faults in `wishes`. The same arguments give the same plan.
+/// Generates a plan for the system in `setting`, with the workload and faults in `wishes`. The same arguments give the
+/// same plan.
 pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawError> {
     Ok(draw_with(setting, wishes, seed, None)?.0)
 }
 
-/// Draws a plan for a search, and says which scenes it has. It requests no fault: the search as a whole has to have each.
+/// Draws a plan for a search, and says which scenes it has. It requests no fault: the search as a whole has to have
+/// each.
 ///
 /// # Errors
 /// As for [`draw`].
@@ -199,10 +190,15 @@ pub fn draw_guided(
 
 /// The shortest run in which a real system has a scene for each requested fault, us.
 pub fn scenes_need_us(setting: &Setting, wishes: &Wishes) -> Option<u64> {
-    let (targets, requested) = selection::choose(setting, wishes).ok()?;
-    let scenes =
-        requested.iter().filter(|name| targets.iter().any(|of| of.name == **name && of.fault.class != VERSION));
-    let pace_us = setting.patience_us.filter(|_| targets.iter().any(|of| of.fault.class != VERSION))?;
+    let (mut targets, requested) = selection::choose(setting, wishes).ok()?;
+    let pace_us = setting.patience_us?;
+
+    // Upgrades need no scene.
+    targets.retain(|target| target.fault.class != VERSION);
+    if targets.is_empty() {
+        return None;
+    }
+    let scenes = requested.iter().filter(|name| targets.iter().any(|target| target.name == **name));
     Some((pace_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
 }
 
@@ -215,24 +211,32 @@ fn draw_with(
     let workload = selection::workload(&wishes.workload, setting)?;
     check_size(setting, wishes)?;
     let (targets, requested) = selection::choose(setting, wishes)?;
+
     // Upgrades are added to a plan that is complete without them.
     let (upgrades, targets): (Vec<Target>, _) = targets.into_iter().partition(|target| target.fault.class == VERSION);
-    let (of_upgrades, requested): (Vec<String>, _) =
+    let (requested_upgrades, requested): (Vec<String>, _) =
         requested.into_iter().partition(|name| upgrades.iter().any(|target| target.name == *name));
-    let (roles, requested) = (setting.by_role(), if guide.is_some() { Vec::new() } else { requested });
+
+    let roles = setting.by_role();
     let mut draft = Draft { guide, ..Draft::new((setting, &roles), wishes, workload, targets, seed) };
-    draft.plan.requested = requested;
+    if guide.is_none() {
+        draft.plan.requested = requested;
+    }
+
+    // Draw the requests, for the nodes that serve clients. Single-value consensus gets competing first proposals.
     draft.plan.nodes = setting.serving();
     draft.draw_operations(workload.pattern);
     draft.plan.nodes.clone_from(&setting.nodes);
     if draft.decides_once() {
-        draft.draw_duel();
+        draft.draw_competing_proposals();
     }
-    draft.slow_links();
+
+    draft.add_base_latency();
     draft.draw_faults();
     draft.finish();
+
     draft.draw_upgrades(&upgrades);
-    draft.plan.requested.extend(of_upgrades);
+    draft.plan.requested.extend(requested_upgrades);
     if !upgrades.is_empty() {
         draft.sort();
     }
@@ -258,14 +262,11 @@ fn empty_plan(setting: &Setting, wishes: &Wishes, workload: &Workload, seed: u64
     }
 }
 
-/// Each algorithm has its own plans. Real systems share theirs, so that another path, variant or version is a fair control.
+/// The random generator for a seed. Each algorithm has its own plans. Real systems share theirs, so that another path,
+/// variant or version is a fair control.
 fn generator(setting: &Setting, seed: u64) -> Generator {
     let names = if setting.is_real() { [""; 2] } else { [&*setting.algorithm, setting.over.as_deref().unwrap_or("")] };
     Generator::new(mix(seed, &names.map(|name| of_bytes(name.as_bytes()))))
-}
-
-fn chooses_scenes(seed: u64) -> bool {
-    mix(seed, &[SCENES]).is_multiple_of(4)
 }
 
 /// How many broadcasts the steady rate makes: at least one, unless none are wanted.
@@ -273,13 +274,15 @@ fn steady(wishes: &Wishes) -> u64 {
     if let Some(requests) = wishes.requests {
         return requests;
     }
-    let (length, rate) = (u128::from(wishes.length_us), u128::from(wishes.rate));
-    let count = u64::try_from(length * rate / 1_000_000).unwrap_or(u64::MAX);
-    count.max(u64::from(wishes.rate > 0 && wishes.length_us > 0))
+    if wishes.rate == 0 || wishes.length_us == 0 {
+        return 0;
+    }
+    let count = u128::from(wishes.length_us) * u128::from(wishes.rate) / 1_000_000;
+    u64::try_from(count).unwrap_or(u64::MAX).max(1)
 }
 
-/// If an object is judged by concurrent requests, there are only as many clients as a person could follow, unless a real
-/// system needs more to reach its rate.
+/// If an object is judged by concurrent requests, there are only as many clients as a person could follow, unless a
+/// real system needs more to reach its rate.
 fn clients_max(pattern: Pattern, setting: &Setting, wishes: &Wishes) -> Option<u32> {
     let few = u32::try_from(CLIENTS * setting.serving().len()).unwrap_or(u32::MAX);
     let for_rate = if setting.is_real() { (wishes.rate / RATE_OF_CLIENT).min(CLIENTS_MAX) } else { 0 };
@@ -311,7 +314,7 @@ impl<'a> Draft<'a> {
     ) -> Self {
         Self {
             setting,
-            wishes,
+            options: wishes,
             workload,
             chance: generator(setting, seed),
             plan: empty_plan(setting, wishes, workload, seed),
@@ -326,111 +329,16 @@ impl<'a> Draft<'a> {
             damaged: Vec::new(),
             steady: 0,
             unit: 1,
-            broadcasts: 0,
+            request_count: 0,
             links: 0,
             guide: None,
             scenery: Scenery::default(),
         }
     }
 
-    /// Fits the requests and the surroundings to the faults.
-    fn finish(&mut self) {
-        if !self.damaged.is_empty() || self.plan.faults.iter().any(|fault| fault.fault.changes_members()) {
-            // A damaged node may stay down, and the others have to be a majority without it, or without one that leaves.
-            self.plan.faulty.clear();
-        }
-        // Of two nodes, some stories leave no link to cut.
-        let cuts = |kind: &Kind| !matches!(kind, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty());
-        self.plan.faults.retain(|fault| cuts(&fault.fault));
-        self.maybe_add_long_holders();
-        self.empty_quiet_times();
-        self.spare_the_dead();
-        self.sort();
-        // Scenes have requests of their own.
-        if self.plan.scenes.is_empty() && !self.plan.surroundings.from_first_start {
-            self.aim();
-        }
-        self.shape_data();
-        self.finish_scenes();
-        self.add_details();
-    }
-
-    /// Adds the surroundings, and the bodies of the requests.
-    fn add_details(&mut self) {
-        let setting = self.setting;
-        self.surround();
-        self.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
-        let goes_on = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
-        self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
-        let may_hide_losses =
-            setting.asks == Ask::Enqueue || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
-        self.plan.surroundings.keeps_evidence = may_hide_losses && !self.is_like_maelstrom();
-        self.maybe_postpone_dequeues();
-        self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
-        self.plan.surroundings.faulty_return = setting.is_real();
-        self.add_tears();
-        self.draw_disk();
-        if self.has_no_requests() {
-            // Tests make the load. The requests have only given the scenes their shape.
-            self.plan.operations.clear();
-            self.plan.sizes.clear();
-        }
-        if let Some(bodies) = self.workload.bodies {
-            (bodies.draw)(&mut self.plan, setting, &mut self.chance);
-        }
-        self.send_to_adapters();
-    }
-
+    /// Whether only the user's own tests make the load.
     fn has_no_requests(&self) -> bool {
         self.workload.requests.is_empty() && self.setting.asks == Ask::Own && self.setting.features.requests.is_empty()
-    }
-
-    fn draw_faults(&mut self) {
-        if self.has_targets() {
-            return self.draw_scenes();
-        }
-        if let Some(interval_us) = self.wishes.interval_us {
-            match self.is_like_maelstrom() {
-                true => self.fill_varied_intervals(interval_us),
-                false => self.fill_intervals(interval_us),
-            }
-            return self.add_what_was_requested();
-        }
-        if self.has_room_for_scenes() {
-            return self.draw_scenes();
-        }
-        if self.decides_once() {
-            self.disturb_duel();
-        }
-        if !(self.maybe_add_scenes() || self.maybe_add_stories() || self.decides_once() && self.one_in(2)) {
-            self.fill_lanes();
-        }
-        self.draw_weather();
-        self.add_what_was_requested();
-        self.draw_ending();
-    }
-
-    /// May add scenes. They need a system that keeps working, not one that decides once.
-    fn maybe_add_scenes(&mut self) -> bool {
-        chooses_scenes(self.plan.seed)
-            && !self.setting.is_real()
-            && !self.decides_once()
-            && !self.is_like_maelstrom()
-            && self.add_scenes()
-    }
-
-    /// May add stories: where leaders are elected, mostly how they follow each other.
-    fn maybe_add_stories(&mut self) -> bool {
-        match self.by_odds(if self.elects() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
-            Some(Source::LeadersInTurn) => self.add_in_turn() || self.add_regimes(),
-            Some(Source::RotatingQuorums) if self.elects() || self.recovers() => self.add_regimes(),
-            Some(Source::CompetingCandidates) => self.add_rivals(),
-            // The stories of broadcasts are over before a real system notices them.
-            Some(Source::RotatingQuorums | Source::Broadcasts) if self.elects() || !self.setting.is_real() => {
-                self.add_stories()
-            }
-            _ => false,
-        }
     }
 
     fn sort(&mut self) {
@@ -438,28 +346,36 @@ impl<'a> Draft<'a> {
         self.plan.operations.sort_by_key(|operation| (due_us(&operation.when), operation.number));
     }
 
-    fn has(&self, name: &str) -> bool {
+    /// Whether the plan never kills this node for good.
+    fn survives(&self, node: &str) -> bool {
+        self.death_us(node) == u64::MAX
+    }
+
+    /// Whether the user and the model allow the fault with this name.
+    fn allows_fault(&self, name: &str) -> bool {
         self.faults.iter().any(|fault| fault.name == name)
     }
 
     /// Whether a pause of this node falls into this time, us.
     fn is_paused(&self, node: &str, time: Range<u64>) -> bool {
-        let hits = |kind: &Kind| match kind {
-            Kind::Pause { node: paused } | Kind::Stutter { node: paused, .. } => paused == node,
+        self.plan.faults.iter().any(|fault| match &fault.fault {
+            Kind::Pause { node: paused } | Kind::Stutter { node: paused, .. } => {
+                paused == node && overlaps(fault, &time)
+            }
             _ => false,
-        };
-        self.plan.faults.iter().any(|fault| hits(&fault.fault) && overlaps(fault, &time))
+        })
     }
 
-    /// One more request; its number is the next one. A server is asked by one of its clients.
+    /// Adds a request of the workload, whatever its kind, and returns its number. In the payment workload the first
+    /// node is the server, so one of its clients gets the request instead.
     fn broadcast(&mut self, node: &str, when: When) -> u64 {
-        self.broadcasts += 1;
+        self.request_count += 1;
         let serves = self.setting.asks == Ask::Charge && node == self.plan.nodes[0];
         let node = if serves { self.any_client() } else { node.to_owned() };
-        let (ask, key) = self.draw_ask(self.broadcasts);
-        let operation = Operation { when, node, ask, number: self.broadcasts, key };
+        let (ask, key) = self.draw_ask(self.request_count);
+        let operation = Operation { when, node, ask, number: self.request_count, key };
         self.plan.operations.push(operation);
-        self.broadcasts
+        self.request_count
     }
 
     /// Adds a fault that lasts this long, unless it ends by itself or never.
@@ -487,7 +403,9 @@ fn due_us(when: &When) -> u64 {
 
 /// Whether a timed fault is in force at some moment of this time, us.
 fn overlaps(fault: &plan::Fault, time: &Range<u64>) -> bool {
-    let (begin, open_us) = (due_us(&fault.when), if matches!(fault.fault, Kind::Action { .. }) { 1 } else { u64::MAX });
+    let begin = due_us(&fault.when);
+    // Without a length, an operator's command takes an instant, and any other fault lasts until the end.
+    let open_us = if matches!(fault.fault, Kind::Action { .. }) { 1 } else { u64::MAX };
     begin < time.end && time.start < begin.saturating_add(fault.for_us.unwrap_or(open_us))
 }
 

@@ -67,14 +67,14 @@ pub fn draw_storm(
     storm.draft.plan.nodes = setting.serving();
     storm.add_requests(limits);
     storm.draft.plan.nodes.clone_from(&setting.nodes);
-    storm.draft.slow_links();
+    storm.draft.add_base_latency();
     storm.draft.plan.nodes.clone_from(&roles[0].nodes);
     if !storm.add_faults() {
         return Ok(None);
     }
     storm.add_ending();
     let Storm { mut draft, .. } = storm;
-    draft.spare_the_dead();
+    draft.redirect_from_dead_nodes();
     draft.plan.nodes.clone_from(&setting.nodes);
     if draft.has_no_requests() {
         // Only a scene waits until the user's tests have reached a server.
@@ -114,14 +114,14 @@ impl<'a> Storm<'a> {
         let pattern = draft.workload.pattern;
         if limits.keeps_rate {
             return draft
-                .draw_requests(pattern, steady(&Wishes { length_us: draft.plan.length_us, ..draft.wishes.clone() }));
+                .draw_requests(pattern, steady(&Wishes { length_us: draft.plan.length_us, ..draft.options.clone() }));
         }
         let count = draft.log_uniform(3, 20);
         match pattern {
             _ if draft.decides_once() => self.add_bursts(count, 1, self.draft.plan.length_us / 8),
             Pattern::Steady | Pattern::Bursts => {
                 let size_max =
-                    if pattern == Pattern::Bursts { draft.wishes.burst_size.into() } else { draft.any_of(&[1, 1, 4]) };
+                    if pattern == Pattern::Bursts { draft.options.burst_size.into() } else { draft.any_of(&[1, 1, 4]) };
                 self.add_bursts(count, size_max, self.draft.plan.length_us);
             }
             Pattern::Clients => draft.draw_requests(pattern, count),
@@ -221,7 +221,8 @@ impl<'a> Storm<'a> {
             return;
         }
         if !self.draft.recovers() {
-            let count = if self.draft.has("kill") { self.draft.log_uniform(1, self.victims.len() as u64) } else { 0 };
+            let count =
+                if self.draft.allows_fault("kill") { self.draft.log_uniform(1, self.victims.len() as u64) } else { 0 };
             for _ in 0..count {
                 let at_us = self.any_moment();
                 self.draft.begin_kill(at_us);
@@ -235,9 +236,9 @@ impl<'a> Storm<'a> {
             let node = self.draft.any_of(&self.victims);
             if self.is_on("lose-unsynced", 50) {
                 self.draft.add(when, Some(1), Kind::LoseUnsynced { node, keep_ppm: 0, wait_us: 0, new_file: false });
-            } else if self.draft.has("restart") {
+            } else if self.draft.allows_fault("restart") {
                 self.draft.add(when, None, Kind::Restart { node });
-            } else if self.draft.has("kill") {
+            } else if self.draft.allows_fault("kill") {
                 self.draft.add(when, Some(1), Kind::Kill { node });
             }
         }
@@ -265,7 +266,7 @@ impl<'a> Storm<'a> {
         if !has_crashes && !setting.is_real() && !setting.foreign && self.with_chance(50) {
             self.draft.plan.unprobed.clone_from(&setting.nodes);
         }
-        if setting.consensus && self.draft.has("kill") && self.is_on("partition", 50) {
+        if setting.consensus && self.draft.allows_fault("kill") && self.is_on("partition", 50) {
             self.draft.plan.faulty = self.victims.iter().take((setting.nodes.len() - 1) / 2).cloned().collect();
             self.draft.plan.faulty.sort();
         }
@@ -273,7 +274,7 @@ impl<'a> Storm<'a> {
 
     /// Switches an allowed fault on with this chance.
     fn is_on(&mut self, fault: &str, percent: u32) -> bool {
-        self.draft.has(fault) && self.with_chance(percent)
+        self.draft.allows_fault(fault) && self.with_chance(percent)
     }
 
     fn with_chance(&mut self, percent: u32) -> bool {

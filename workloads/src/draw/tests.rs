@@ -2,7 +2,8 @@ use std::collections::BTreeSet;
 
 use expect_test::expect;
 
-use super::{OPERATIONS_MAX, TEMPLATES, Wishes, chooses_scenes, draw, due_us};
+use super::assembly::chooses_scenes;
+use super::{OPERATIONS_MAX, TEMPLATES, Wishes, draw, due_us};
 use crate::chance::of_bytes;
 use crate::faults::{BITES, FAULTS, class_of, name_of};
 use crate::plan::{Ask, Fault, Kind, LEADER, Link, PartitionMode, Plan, Seen, When};

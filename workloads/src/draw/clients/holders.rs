@@ -34,7 +34,7 @@ impl Draft<'_> {
         for nth in 0..self.log_uniform(1, HOLDERS_MAX) {
             let (key, node) = (first.max(FIRST_KEY) + nth, self.any_of(&nodes));
             self.add_request(When::AtUs(time.start + lasts_us / 1_000 * nth), node, Ask::Renew, key);
-            self.plan.bodies.insert(self.broadcasts, json!({ "renewals": (3 * lasts_us).div_ceil(lease_us) }));
+            self.plan.bodies.insert(self.request_count, json!({ "renewals": (3 * lasts_us).div_ceil(lease_us) }));
             for _ in 0..RIVALS {
                 let at_us = time.start + self.chance.random_range(lasts_us / 8..lasts_us);
                 let node = self.any_of(&nodes);

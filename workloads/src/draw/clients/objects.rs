@@ -52,14 +52,14 @@ impl Draft<'_> {
 
     /// Adds a request with the next number.
     pub(in crate::draw) fn add_request(&mut self, when: When, node: String, ask: Ask, key: u64) {
-        self.broadcasts += 1;
+        self.request_count += 1;
         let key = if ask.is_keyed() { key } else { 0 };
-        self.plan.operations.push(Operation { when, node, ask, number: self.broadcasts, key });
+        self.plan.operations.push(Operation { when, node, ask, number: self.request_count, key });
     }
 
     /// Whether it is a real system with enough requests to vary them.
     pub(in crate::draw) fn has_load(&self) -> bool {
-        self.setting.is_real() && steady(self.wishes) >= LIFE
+        self.setting.is_real() && steady(self.options) >= LIFE
     }
 
     /// How many requests use the same keys.
@@ -67,10 +67,10 @@ impl Draft<'_> {
         let Features { renewals, updates, .. } = self.setting.features;
         match self.setting.asks {
             _ if !self.setting.is_real() => LIFE,
-            Ask::Acquire if renewals || updates => LIFE.max(u64::from(self.wishes.rate) * LOCK_LIFE_S),
+            Ask::Acquire if renewals || updates => LIFE.max(u64::from(self.options.rate) * LOCK_LIFE_S),
             Ask::Acquire => LIFE,
             Ask::Put => u64::MAX,
-            _ => LIFE.max(steady(self.wishes) / LIVES_MAX),
+            _ => LIFE.max(steady(self.options) / LIVES_MAX),
         }
     }
 
@@ -84,7 +84,7 @@ impl Draft<'_> {
     pub(in crate::draw) fn draw_ask(&mut self, number: u64) -> (Ask, u64) {
         let principal = self.setting.asks;
         // An answer waits for a broadcast, and a burst consists of broadcasts.
-        let is_mixed = principal != Ask::Broadcast || self.setting.reads && self.wishes.workload == "broadcast";
+        let is_mixed = principal != Ask::Broadcast || self.setting.reads && self.options.workload == "broadcast";
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
         let halves = self.is_like_maelstrom() && Ask::Look.belongs_to(principal);
         let parts = |ask: Ask| if halves { 1 } else { ask.parts() };

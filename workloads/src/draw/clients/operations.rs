@@ -19,7 +19,7 @@ const GAP_MAX_US: u64 = 200;
 impl Draft<'_> {
     /// Draws what the workload's clients do.
     pub(in crate::draw) fn draw_operations(&mut self, pattern: Pattern) {
-        self.draw_requests(pattern, steady(self.wishes));
+        self.draw_requests(pattern, steady(self.options));
     }
 
     /// The same with this many requests.
@@ -68,7 +68,7 @@ impl Draft<'_> {
 
     /// Groups of chains: each begins with a broadcast, and each of its answers is by another node than what it answers.
     fn draw_chains(&mut self, count: u64) {
-        let depth = u64::from(self.wishes.chain_depth);
+        let depth = u64::from(self.options.chain_depth);
         let chains = count.div_ceil(1 + depth);
         let groups = chains.div_ceil(CHAINS_AT_ONCE);
         for group in 0..groups {
@@ -79,7 +79,7 @@ impl Draft<'_> {
                 self.broadcast(&node, When::AtUs(at_us));
             }
         }
-        self.steady = self.broadcasts;
+        self.steady = self.request_count;
         for chain in 0..chains {
             self.answer(chain, depth);
         }
@@ -91,15 +91,15 @@ impl Draft<'_> {
         let (mut node, mut message) = (begin.node.clone(), begin.number);
         for _ in 0..depth {
             node = self.another_node(&node);
-            self.broadcasts += 1;
-            self.plan.rules.push(Rule { on_deliver: message, node: node.clone(), broadcast: self.broadcasts });
-            message = self.broadcasts;
+            self.request_count += 1;
+            self.plan.rules.push(Rule { on_deliver: message, node: node.clone(), broadcast: self.request_count });
+            message = self.request_count;
         }
     }
 
     /// Bursts, each with one sender, or now and then with two that take turns.
     fn draw_bursts(&mut self, count: u64) {
-        self.unit = u64::from(self.wishes.burst_size.max(1));
+        self.unit = u64::from(self.options.burst_size.max(1));
         let bursts = count.div_ceil(self.unit);
         for burst in 0..bursts {
             let (mut at_us, gap_us) = (self.moment(burst, bursts), self.chance.random_range(0..=GAP_MAX_US));

@@ -37,7 +37,7 @@ impl Draft<'_> {
             .links()
             .iter()
             .filter(|link| self.carries(link))
-            .map(|link| (link, self.dies_us(&link.0).min(self.dies_us(&link.1)).min(end)))
+            .map(|link| (link, self.death_us(&link.0).min(self.death_us(&link.1)).min(end)))
             .collect();
         let end = deaths.iter().map(|(_, until)| *until).max().filter(|end| *end > begin)?;
         let living = deaths.into_iter().filter(|(_, until)| *until == end);

@@ -25,11 +25,11 @@ impl Draft<'_> {
         if self.setting.features.large_values && !self.one_in(3) {
             self.draw_sizes();
         }
-        self.enlarge_scenes();
+        self.enlarge_scene_values();
     }
 
     /// Makes the values of some scenes large, as far as the budget allows.
-    pub(in crate::draw) fn enlarge_scenes(&mut self) {
+    pub(in crate::draw) fn enlarge_scene_values(&mut self) {
         let times = std::mem::take(&mut self.scenery.large);
         let is_meant =
             |of: &&Operation| of.ask.has_value() && times.iter().any(|time| time.contains(&due_us(&of.when)));

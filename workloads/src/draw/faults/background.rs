@@ -13,8 +13,8 @@ const KINDS: &[&str] = &["reorder", "reorder", "loss", "duplicate", "jitter", "d
 
 impl Draft<'_> {
     /// Draws the weather, if this plan has any.
-    pub(in crate::draw) fn draw_weather(&mut self) {
-        let mut kinds: Vec<&'static str> = KINDS.iter().copied().filter(|name| self.has(name)).collect();
+    pub(in crate::draw) fn draw_background_faults(&mut self) {
+        let mut kinds: Vec<&'static str> = KINDS.iter().copied().filter(|name| self.allows_fault(name)).collect();
         if kinds.is_empty() || self.plan.nodes.len() < 2 || self.one_in(2) {
             return;
         }

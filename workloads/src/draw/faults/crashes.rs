@@ -1,8 +1,11 @@
-//! Faults that end lives, where the model lets nodes come back: whom they hit, and for how long.
+//! Draws the crashes of a plan whose system lets nodes restart (*reboots*): which node they hit, and for how long.
 //!
-//! Where nodes have stable storage, anybody may crash at any time, all at once included. Where they come back with nothing, no
-//! more than the model's number may be down or recovering at a time; how long a recovery takes nobody knows beforehand, so
-//! such a plan chooses that many nodes, and no other ever crashes.
+//! Where nodes have stable storage (`durable`), any may crash at any time, even all at once. Where they restart with
+//! nothing, at most `faulty_max` may be down or recovering at a time. The length of a recovery is not known in advance,
+//! so such a plan chooses that many nodes, its *victims*, and no other ever crashes.
+//!
+//! A node's *life* lasts from a start to the next crash. A *real* system is one that a description file defines, and
+//! *foreign* nodes are the user's own program. All times are in us.
 
 use std::ops::Range;
 
@@ -22,6 +25,13 @@ const SOON_US: u64 = 1_000;
 /// The most bytes that are damaged.
 const BYTES_MAX: u64 = 4_096;
 
+/// When a fault has a node down.
+struct Outage {
+    /// The time from the beginning of the fault.
+    after_us: u64,
+    lasts_us: u64,
+}
+
 impl Draft<'_> {
     /// Whether crashed nodes come back.
     pub(in crate::draw) fn recovers(&self) -> bool {
@@ -33,11 +43,13 @@ impl Draft<'_> {
         self.recovers() && find(name).is_some_and(FaultEntry::ends_lives)
     }
 
-    /// A fault of this name; `None` if whom it could hit is down then.
+    /// Builds the crash with this name for a random node; `None` if all that may crash are down during `time`.
     pub(in crate::draw) fn reboot(&mut self, name: &str, time: Range<u64>) -> Option<Kind> {
         let lasts_us = time.end - time.start;
         let lasts = lasts_us.max(4);
-        let (down_us, up_us) = (self.log_uniform(1_000, (lasts / 2).max(1_000)), self.life_us());
+        let down_us = self.log_uniform(1_000, (lasts / 2).max(1_000));
+        let up_us = self.life_us();
+
         match name {
             "kill-all" => return Some(Kind::KillAll {}),
             "rolling-restart" => {
@@ -46,11 +58,12 @@ impl Draft<'_> {
             }
             _ => {}
         }
-        let node = self.crashing(time)?;
+        let node = self.choose_victim(time)?;
         Some(self.crash(name, node, down_us, up_us, lasts_us))
     }
 
-    /// The same, of this node where a fault of this name hits but one; `None` if the model does not let it crash.
+    /// Builds the crash with this name for `node`, unless it hits all nodes; `None` if the model does not let `node`
+    /// crash.
     pub(in crate::draw) fn reboot_at(&mut self, name: &str, node: String, time: Range<u64>) -> Option<Kind> {
         if matches!(name, "kill-all" | "rolling-restart") {
             return self.reboot(name, time);
@@ -58,14 +71,17 @@ impl Draft<'_> {
         if !self.may_crash(&node) {
             return None;
         }
-        self.comes_back(&node);
+        self.count_as_victim(&node);
+
         let lasts_us = time.end - time.start;
-        let (down_us, up_us) = (self.log_uniform(1_000, (lasts_us / 2).max(1_000)), self.life_us());
+        let down_us = self.log_uniform(1_000, (lasts_us / 2).max(1_000));
+        let up_us = self.life_us();
         Some(self.crash(name, node, down_us, up_us, lasts_us))
     }
 
-    /// A fault of this name that hits one node.
+    /// Builds the crash with this name for one node. `down_us` and `up_us` pace the faults that crash it repeatedly.
     pub(in crate::draw) fn crash(&mut self, name: &str, node: String, down_us: u64, up_us: u64, lasts_us: u64) -> Kind {
+        // Damage may be redirected to a node that is damaged already, because a majority has to keep its data.
         let node = if find(name).is_some_and(FaultEntry::damages) { self.damaged(node) } else { node };
         match name {
             "lose-unsynced" => self.lose_unsynced(node, lasts_us),
@@ -86,28 +102,35 @@ impl Draft<'_> {
         }
     }
 
-    /// How long such a fault lasts: the down time of what leaves its node down.
+    /// The `for_us` of a fault. A crash has none if it is for good, or if it restarts its node by itself.
     pub(in crate::draw) fn down_us(&self, kind: &Kind, lasts_us: u64) -> Option<u64> {
-        if kind.ends_lives() { (self.recovers() && kind.leaves_down()).then_some(lasts_us) } else { Some(lasts_us) }
+        let has_length = !kind.ends_lives() || (self.recovers() && kind.leaves_down());
+        has_length.then_some(lasts_us)
     }
 
     /// The node that crashes in this time: one that is up then, sometimes the leader.
-    fn crashing(&mut self, time: Range<u64>) -> Option<String> {
+    fn choose_victim(&mut self, time: Range<u64>) -> Option<String> {
         if self.setting.durable && self.at_leader() {
             return Some(LEADER.to_owned());
         }
-        let up = |node: &&String| !self.is_down(node, time.clone()) && self.may_crash(node);
-        let up: Vec<&String> = self.plan.nodes.iter().filter(up).collect();
+
+        let up = self.crashable_nodes(&time);
         if up.is_empty() {
             return None;
         }
-        let node = up[self.chance.random_range(0..up.len())].clone();
-        self.comes_back(&node);
+        let node = self.any_of(&up);
+        self.count_as_victim(&node);
         Some(node)
     }
 
-    /// A node that crashes and comes back: the plan may crash it again.
-    pub(in crate::draw) fn comes_back(&mut self, node: &str) {
+    /// The nodes that are up throughout `time`, and that the model lets crash.
+    fn crashable_nodes(&self, time: &Range<u64>) -> Vec<String> {
+        let up = self.plan.nodes.iter().filter(|node| !self.is_down(node, time.clone()));
+        up.filter(|node| self.may_crash(node)).cloned().collect()
+    }
+
+    /// Counts a node among the victims, as one that is never killed for good. The plan may crash it again.
+    pub(in crate::draw) fn count_as_victim(&mut self, node: &str) {
         if !self.setting.durable && !self.victims.iter().any(|(victim, _)| victim == node) {
             self.victims.push((node.to_owned(), u64::MAX));
         }
@@ -121,9 +144,8 @@ impl Draft<'_> {
 
     /// A node that no crash of this plan hits in this time, if there is one.
     fn any_node_up(&mut self, time: Range<u64>) -> String {
-        let up = |node: &&String| !self.is_down(node, time.clone());
-        let up: Vec<String> = self.plan.nodes.iter().filter(up).cloned().collect();
-        if up.is_empty() { self.any_node() } else { up[self.chance.random_range(0..up.len())].clone() }
+        let up = Vec::from_iter(self.plan.nodes.iter().filter(|node| !self.is_down(node, time.clone())).cloned());
+        if up.is_empty() { self.any_node() } else { self.any_of(&up) }
     }
 
     /// Whether a crash has a node down at some moment of this time, as far as the plan says when it crashes.
@@ -131,22 +153,20 @@ impl Draft<'_> {
         self.is_down_besides(node, time, 0)
     }
 
-    /// The same, whatever becomes of it by the fault of this id.
+    /// Whether a crash other than the fault `id` has a node down at some moment of `time`. No fault has the id 0.
     pub(in crate::draw) fn is_down_besides(&self, node: &str, time: Range<u64>, id: u32) -> bool {
-        let hits = |kind: &Kind| {
-            let victims = kind.victims();
-            kind.ends_lives() && (victims.is_empty() || victims.contains(&node))
-        };
-        let mut others = self.plan.faults.iter().filter(|fault| fault.id != id && hits(&fault.fault));
+        let mut others = self.plan.faults.iter().filter(|fault| fault.id != id && crashes_node(&fault.fault, node));
         others.any(|fault| self.has_down(fault, node, time.clone()))
     }
 
     /// Whether a fault that hits this node has it down at some moment of this time.
     pub(in crate::draw) fn has_down(&self, fault: &Fault, node: &str, time: Range<u64>) -> bool {
-        let outage = |lasts: u64| (0, lasts.saturating_add(self.start_us()));
-        let (after, lasts) = fault.for_us.map_or_else(|| self.outage(&fault.fault, node), outage);
-        let begin = due_us(&fault.when).saturating_add(after);
-        begin < time.end && time.start < begin.saturating_add(lasts)
+        let outage = match fault.for_us {
+            Some(for_us) => Outage { after_us: 0, lasts_us: for_us.saturating_add(self.start_us()) },
+            None => self.outage(&fault.fault, node),
+        };
+        let begin = due_us(&fault.when).saturating_add(outage.after_us);
+        begin < time.end && time.start < begin.saturating_add(outage.lasts_us)
     }
 
     /// How long a node takes to start, us. A real system also has to find its peers.
@@ -159,23 +179,23 @@ impl Draft<'_> {
         self.log_uniform(LIFE_US.0, self.setting.patience_us.unwrap_or(LIFE_US.1))
     }
 
-    /// When a fault that starts its nodes again by itself has this one down: how long after it began, and for how long, us.
-    fn outage(&self, kind: &Kind, node: &str) -> (u64, u64) {
-        match kind {
-            Kind::Restart { .. } => (0, self.start_us()),
+    /// The outage of `node` in a crash without a length. It is endless unless the fault restarts the node by itself.
+    fn outage(&self, kind: &Kind, node: &str) -> Outage {
+        let lasts_us = match kind {
             Kind::RollingRestart { down_us, up_us } => {
-                let place = self.plan.nodes.iter().position(|other| other == node).unwrap_or(0);
-                (place as u64 * (down_us + up_us), down_us + self.start_us())
+                let turn = self.plan.nodes.iter().position(|other| other == node).unwrap_or(0);
+                return Outage { after_us: turn as u64 * (down_us + up_us), lasts_us: down_us + self.start_us() };
             }
-            Kind::CrashLoop { kills, down_us, up_us, .. } => {
-                (0, u64::from(*kills) * (down_us + up_us) + self.start_us())
-            }
-            Kind::CrashDuringRecovery { down_us, up_us, .. } => (0, 2 * down_us + up_us + self.start_us()),
-            _ => (0, u64::MAX),
-        }
+            Kind::Restart { .. } => self.start_us(),
+            Kind::CrashLoop { kills, down_us, up_us, .. } => u64::from(*kills) * (down_us + up_us) + self.start_us(),
+            Kind::CrashDuringRecovery { down_us, up_us, .. } => 2 * down_us + up_us + self.start_us(),
+            _ => u64::MAX,
+        };
+        Outage { after_us: 0, lasts_us }
     }
 
-    /// Unsynced data is lost at a node, or at the service if only it stores anything.
+    /// Builds a loss of unsynced data. In the payment workload it hits the first node, the only one that stores
+    /// anything.
     fn lose_unsynced(&mut self, node: String, lasts_us: u64) -> Kind {
         let node = if self.setting.asks == Ask::Charge { self.plan.nodes[0].clone() } else { node };
         let keep_ppm = if self.one_in(2) { 0 } else { self.chance.random_range(0..1_000_000) };
@@ -184,56 +204,72 @@ impl Draft<'_> {
         Kind::LoseUnsynced { node, keep_ppm, wait_us: (lasts_us / 2).min(WRITE_US), new_file }
     }
 
-    /// A fault of this name that finds somebody up.
+    /// Adds the crash with this name so that it is sure to have an effect.
     pub(in crate::draw) fn reboot_surely(&mut self, name: &str) {
-        let is_ours = !self.setting.is_real() && !self.setting.foreign;
-        if name == "lose-unsynced" && !self.setting.is_real()
-            || is_ours && matches!(name, "power-failure" | "crash-at-io")
-        {
-            // A node that stores little does so at the start: a first vote, a first proposal.
-            let lasts = (self.plan.length_us / 2).max(4);
-            let node = self.any_node_up(0..lasts);
-            self.comes_back(&node);
-            let mut kind = match self.crash(name, node.clone(), 0, 0, lasts) {
-                Kind::LoseUnsynced { node, keep_ppm, wait_us, .. } => {
-                    Kind::LoseUnsynced { node, keep_ppm, wait_us, new_file: false }
-                }
-                other => other,
-            };
-            self.make_sure(&mut kind, lasts);
-            self.add(When::AtUs(0), Some(lasts), kind);
-            if self.wishes.rate > 0 {
-                // So that there is something to be stored.
-                self.broadcast(&node, When::AtUs(SOON_US.min(lasts / 16)));
-            }
-            return;
+        let needs_early_write = match name {
+            "lose-unsynced" => !self.setting.is_real(),
+            "power-failure" | "crash-at-io" => !self.setting.is_real() && !self.setting.foreign,
+            _ => false,
+        };
+        if needs_early_write {
+            return self.crash_at_first_write(name);
         }
+
         let lasts = (self.plan.length_us / 8).max(4);
-        // Late if possible, so that it spoils no story.
+        // Late if possible, so that it spoils no scripted sequence of faults.
         let begins = [10, 12, 8, 6, 4, 2, 0].map(|part| self.plan.length_us / 16 * part);
         if begins.into_iter().any(|begin| self.reboot_within(name, begin..begin + lasts)) {
             return;
         }
+
+        // Remove the faults that are in the way. If that is not enough, settle for the shortest crash.
         let begin = self.make_room(self.plan.length_us, lasts);
         if !self.reboot_within(name, begin..begin + lasts) {
             self.reboot_within(name, begin..begin + 1);
         }
     }
 
-    /// A fault of this name hits somebody who is up in this time; `false` if there is nobody.
+    /// Adds a crash that waits for a write from the beginning of the run. A node that stores little does so then: a
+    /// first vote, a first proposal.
+    fn crash_at_first_write(&mut self, name: &str) {
+        let lasts = (self.plan.length_us / 2).max(4);
+        let node = self.any_node_up(0..lasts);
+        self.count_as_victim(&node);
+
+        let mut kind = self.crash(name, node.clone(), 0, 0, lasts);
+        if let Kind::LoseUnsynced { new_file, .. } = &mut kind {
+            *new_file = false;
+        }
+        self.ensure_effect(&mut kind, lasts);
+        self.add(When::AtUs(0), Some(lasts), kind);
+
+        // A request gives the node something to store.
+        if self.options.rate > 0 {
+            self.broadcast(&node, When::AtUs(SOON_US.min(lasts / 16)));
+        }
+    }
+
+    /// Adds the crash with this name at a node that is up during `time`. Returns whether there is such a node.
     fn reboot_within(&mut self, name: &str, time: Range<u64>) -> bool {
-        let is_up = |node: &&String| !self.is_down(node, time.clone()) && self.may_crash(node);
-        let up: Vec<&String> = self.plan.nodes.iter().filter(is_up).collect();
+        let up = self.crashable_nodes(&time);
         let hits_all = matches!(name, "kill-all" | "rolling-restart") && time.end - time.start > 1;
         if up.is_empty() || hits_all && up.len() < self.plan.nodes.len() {
             return false;
         }
-        let node = up[self.chance.random_range(0..up.len())].clone();
-        let (begin, lasts) = (time.start, time.end - time.start);
+
+        let node = self.any_of(&up);
+        let begin = time.start;
+        let lasts = time.end - time.start;
         let Some(kind) = self.reboot_at(name, node, time) else { return false };
         let for_us = self.down_us(&kind, lasts);
         self.add(When::AtUs(begin), for_us, kind);
-        self.make_sure_at(self.plan.faults.len() - 1);
+        self.ensure_effect_at(self.plan.faults.len() - 1);
         true
     }
+}
+
+/// Whether a fault crashes this node. A crash that names no nodes hits all.
+fn crashes_node(kind: &Kind, node: &str) -> bool {
+    let victims = kind.victims();
+    kind.ends_lives() && (victims.is_empty() || victims.contains(&node))
 }

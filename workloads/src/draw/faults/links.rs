@@ -30,7 +30,9 @@ impl Draft<'_> {
         }
         let begin = time.start..time.start + 1;
         let free = |node: &&String| {
-            self.dies_us(node) > time.start && !self.is_paused(node, time.clone()) && !self.is_down(node, begin.clone())
+            self.death_us(node) > time.start
+                && !self.is_paused(node, time.clone())
+                && !self.is_down(node, begin.clone())
         };
         let free: Vec<&String> = self.plan.nodes.iter().filter(free).collect();
         if free.is_empty() {
@@ -40,8 +42,8 @@ impl Draft<'_> {
     }
 
     /// Whether what loses frames lies within what was asked for.
-    pub(in crate::draw) fn may_lose(&self) -> bool {
-        self.wishes.beyond_model || self.setting.links == Links::FairLoss
+    pub(in crate::draw) fn may_drop_frames(&self) -> bool {
+        self.options.beyond_model || self.setting.links == Links::FairLoss
     }
 
     /// A partition of a random shape, direction and mode.
@@ -68,7 +70,7 @@ impl Draft<'_> {
 
     /// Frames are mostly dropped, where links may lose any.
     pub(in crate::draw) fn mode(&mut self) -> PartitionMode {
-        if !self.may_lose() {
+        if !self.may_drop_frames() {
             return PartitionMode::Hold;
         }
         match self.chance.random_range(0..6) {

@@ -40,7 +40,7 @@ impl Draft<'_> {
             "fsync-error" => Kind::FsyncError { node, count, file: None },
             "read-error" => Kind::ReadError { node, count, file: None },
             "stall-at-io" => {
-                let crashes = !self.one_in(3) && self.setting.stores() && self.enlists(&node);
+                let crashes = !self.one_in(3) && self.setting.stores() && self.reserve_crash(&node);
                 // Before a crash, the other threads only need the time to answer as if the call were done.
                 let (least_us, most_us) =
                     if crashes { (STALL_MIN_US, lasts_us / 8) } else { (lasts_us / 16, lasts_us) };
@@ -83,10 +83,10 @@ impl Draft<'_> {
             Kind::ReadError { .. } => begin_us + RESTART_US,
             Kind::FsyncError { .. } | Kind::DiskFull { .. } => (begin_us + for_us).saturating_sub(RESTART_US),
             // The calls of a recovery are the least tested.
-            Kind::CrashAtIo { .. } if self.has("restart") && self.one_in(6) => begin_us + RESTART_US,
+            Kind::CrashAtIo { .. } if self.allows_fault("restart") && self.one_in(6) => begin_us + RESTART_US,
             _ => return,
         };
-        if at_us < self.plan.length_us && self.enlists(node) {
+        if at_us < self.plan.length_us && self.reserve_crash(node) {
             self.add(When::AtUs(at_us), None, Kind::Restart { node: node.to_owned() });
             // A full disk ends earlier, so that the node can append to what a short write has left.
             let is_full_disk = |fault: &&mut Fault| fault.id == id && matches!(fault.fault, Kind::DiskFull { .. });
@@ -103,7 +103,7 @@ impl Draft<'_> {
         let is_named = self.plan.nodes.contains(&node);
         let count = self.any_of(&[0, 0, self.plan.nodes.len() / 2, usize::MAX, usize::MAX, usize::MAX]);
         let others = others.into_iter().take(if is_named { count } else { 0 });
-        let others: Vec<String> = others.filter(|other| self.enlists(other)).collect();
+        let others: Vec<String> = others.filter(|other| self.reserve_crash(other)).collect();
         self.power_failure_of([vec![node], others].concat(), lasts_us)
     }
 
@@ -117,7 +117,7 @@ impl Draft<'_> {
     }
 
     /// Changes a crash so that it has an effect on any node that writes.
-    pub(in crate::draw) fn make_sure(&self, kind: &mut Kind, lasts_us: u64) {
+    pub(in crate::draw) fn ensure_effect(&self, kind: &mut Kind, lasts_us: u64) {
         match kind {
             Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, lasts_us / 2),
             Kind::LoseUnsynced { keep_ppm, wait_us, new_file, .. } if self.setting.is_real() => {
@@ -130,16 +130,16 @@ impl Draft<'_> {
 
     /// Does that to the first fault of a machine with this name, where one more would not keep to the interval. Returns whether the plan
     /// has one.
-    pub(in crate::draw) fn make_first_sure(&mut self, name: &str) -> bool {
+    pub(in crate::draw) fn ensure_effect_of_first(&mut self, name: &str) -> bool {
         let is_meant =
             find(name).is_some_and(|fault| fault.is_opt_in() || fault.is_of_machines() && self.setting.is_real());
         let first = self.plan.faults.iter().position(|fault| is_meant && name_of(&fault.fault) == name);
-        first.inspect(|at| self.make_sure_at(*at)).is_some()
+        first.inspect(|at| self.ensure_effect_at(*at)).is_some()
     }
 
-    pub(in crate::draw) fn make_sure_at(&mut self, at: usize) {
+    pub(in crate::draw) fn ensure_effect_at(&mut self, at: usize) {
         let Fault { mut fault, for_us, .. } = self.plan.faults[at].clone();
-        self.make_sure(&mut fault, for_us.unwrap_or(0));
+        self.ensure_effect(&mut fault, for_us.unwrap_or(0));
         self.plan.faults[at].fault = fault;
     }
 
@@ -168,7 +168,7 @@ impl Draft<'_> {
     /// Makes half of the power failures at a write or a sync tear unsynced data, which chance alone rarely does.
     ///
     /// The choice is a hash, not a draw, so that the rest of a seed's plan stays as released.
-    pub(in crate::draw) fn add_tears(&mut self) {
+    pub(in crate::draw) fn add_torn_writes(&mut self) {
         let seed = self.plan.seed;
         for fault in &mut self.plan.faults {
             let Kind::CrashAtIo { at, crash: Crash::PowerFailure { .. }, .. } = &mut fault.fault else { continue };
@@ -203,7 +203,8 @@ impl Draft<'_> {
 
     /// Only a system that claims to survive a loss of power gets one.
     fn io_crash(&mut self) -> Crash {
-        let claims = ["power-failure", "lose-unsynced"].iter().any(|name| self.has(name) || self.setting.claims(name));
+        let claims =
+            ["power-failure", "lose-unsynced"].iter().any(|name| self.allows_fault(name) || self.setting.claims(name));
         if claims && self.one_in(2) { Crash::PowerFailure { keep_ppm: self.keep_ppm() } } else { Crash::Kill }
     }
 

@@ -27,7 +27,7 @@ const LINKS_MAX: usize = 100_000;
 
 impl Draft<'_> {
     /// Fills the lanes of the faults that this run does not switch off.
-    pub(in crate::draw) fn fill_lanes(&mut self) {
+    pub(in crate::draw) fn add_random_faults(&mut self) {
         let on = self.swarm();
         // Kills first: the other faults look for nodes that are alive.
         if !self.recovers() && (on.contains(&"kill") || self.plan.requested.iter().any(|name| name == "kill")) {
@@ -57,13 +57,13 @@ impl Draft<'_> {
     }
 
     /// Every link takes its time, from the beginning to the heal. Maelstrom's `--latency`.
-    pub(in crate::draw) fn slow_links(&mut self) {
-        let (delay_us, nodes) = (self.wishes.latency_us, &self.plan.nodes);
+    pub(in crate::draw) fn add_base_latency(&mut self) {
+        let (delay_us, nodes) = (self.options.latency_us, &self.plan.nodes);
         if delay_us > 0 && nodes.len() > 1 {
             let links = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from.clone(), to.clone())));
             let links: Vec<_> = links.filter(|(from, to)| from != to).collect();
-            self.add(When::AtUs(0), None, self.wishes.latency.fault(delay_us, links.clone()));
-            if self.is_like_maelstrom() && self.wishes.latency != Latency::Constant {
+            self.add(When::AtUs(0), None, self.options.latency.fault(delay_us, links.clone()));
+            if self.is_like_maelstrom() && self.options.latency != Latency::Constant {
                 // Jitter alone keeps the order, but in Maelstrom a fast frame overtakes a slow one.
                 self.add(When::AtUs(0), None, Kind::Reorder { chance_ppm: 1_000_000, delay_us: 1, links });
             }
@@ -112,7 +112,7 @@ impl Draft<'_> {
             // Nobody notices a shorter fault.
             return (patience_us / 2).min(self.plan.length_us / 4).max(1);
         }
-        let between = 1_000_000 / u64::from(self.wishes.rate.max(1));
+        let between = 1_000_000 / u64::from(self.options.rate.max(1));
         (STATE_MIN_US.max(4 * between)).min(self.plan.length_us / 4).max(1)
     }
 

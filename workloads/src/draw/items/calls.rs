@@ -1,4 +1,10 @@
-//! The items of remote calls. One recording sends requests one at a time, or runs the tests once; each item repeats that with one fault.
+//! Lists and plans the *items* (entries of a search's worklist) that each disturb one remote call, for example by
+//! losing its reply, to test whether the caller's retries are safe.
+//!
+//! First a *recording* sends requests one at a time, or runs the tests once, without faults. Each of its *steps* is a
+//! *kind* of call (the same roles, name and shape of payload) with its *occurrences*. Each further item repeats that
+//! run with one fault at one occurrence. Items are tried in the order of their *rank*, a sum of penalties, lowest
+//! first. Calls are *alike* if they have the same *context*, which means that they probably run the same code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -8,7 +14,7 @@ use super::situations::{Situation, State};
 use super::{Access, Item, ItemPlanner, Occurrence, Recordings, RemoteCall, Step, Task};
 use crate::chance::mix;
 use crate::faults::{Call, Delivery, Effect, Hold, Response};
-use crate::plan::{Condition, Kind, Link, Plan};
+use crate::plan::{Aim, Condition, Kind, Link, Plan};
 use crate::setting::Crashes;
 
 /// The situations of the two recordings.
@@ -19,31 +25,32 @@ const REQUESTS: u64 = 10;
 const TESTS_US: u64 = 600_000_000;
 /// Tests that make random choices have to make those of the recording.
 const TEST_SEED: u64 = 1;
-/// In this round, an item goes by the position of its call alone. Its path or the shape of its payload may differ in each run.
+/// In this round, an item goes by the position of its call alone. Its path or the shape of its payload may differ in
+/// each run.
 pub(super) const BY_POSITION: u32 = 1;
 /// The most calls of a kind that was recorded with a count alone.
 const COUNTED_MAX: u32 = 100;
 
-/// A repeated read does no harm.
+/// The penalty for a read, since repeating one does no harm.
 const READING: u32 = 34;
-/// A transaction that loses its connection is rolled back.
+/// The penalty for a write within a transaction, which is rolled back if it loses its connection.
 const STAGED: u32 = 3;
-/// A conditional write is how stores commit, so other writes come after it.
+/// The penalty for a write without a condition, since a conditional write is how stores commit.
 const UNCONDITIONAL: u32 = 1;
-/// For a call whose kind has come before, and for one whose context has too.
+/// The penalty for a call whose kind has come before, and for one whose context has too.
 const KNOWN_KIND: u32 = 1;
 const KNOWN_CONTEXT: u32 = 3;
 /// After so many calls that are all alike, further ones fall back by one for each doubling.
 const ALIKE_MAX: u32 = 64;
 /// This many of the best faults are tried at every call that may write. The others are tried once for each kind.
 const BEST_FAULTS: usize = 2;
-/// For the second of them at the first call of a kind.
+/// The penalty for the second best fault at the first call of a kind.
 const SECOND_BEST: u32 = 2;
-/// All other faults wait until the best one has been tried at every call.
+/// The penalty for all other faults, which wait until the best one has been tried at every call.
 const RARER: u32 = 8;
-/// For each more promising fault of the same call.
+/// The penalty for each more promising fault of the same call.
 const PER_BETTER_FAULT: u32 = 2;
-/// For a fault that waits for another client, if the recording showed none.
+/// The penalty for a fault that waits for another client, if the recording showed none.
 const NO_RIVAL: u32 = 60;
 /// The rank of the recording of the first request, which the likeliest faults of the others precede.
 const FIRST_RANK: u32 = 4;
@@ -62,15 +69,19 @@ pub(super) enum Requests {
 pub(super) struct Aimed {
     fault: Call,
     links: Vec<Link>,
-    /// The same by the position of its call alone.
+    /// The fault for round [`BY_POSITION`], which ignores the call's payload and the parts of its path.
     by_position: Call,
 }
 
 impl Aimed {
     fn new(fault: Call, links: Vec<Link>, call: &RemoteCall, occurrence: &Occurrence) -> Self {
         let mut by_position = Call { payload: None, nth: occurrence.position, ..fault.clone() };
-        if let Some(name) = call.loose_name().filter(|_| occurrence.loose_position > 0) {
-            (by_position.name, by_position.exact, by_position.nth) = (Some(name), false, occurrence.loose_position);
+        if let Some(name) = call.loose_name()
+            && occurrence.loose_position > 0
+        {
+            by_position.name = Some(name);
+            by_position.exact = false;
+            by_position.nth = occurrence.loose_position;
         }
         Self { fault, links, by_position }
     }
@@ -87,18 +98,19 @@ impl ItemPlanner {
         self.faults() == [Call::NAME]
     }
 
+    /// The items that record calls, and those for the calls that have been recorded so far.
     pub(super) fn call_items(&self, recordings: &Recordings) -> Vec<Item> {
         if !self.faults().contains(&Call::NAME) {
             return Vec::new();
         }
-        let recording = |situation: &str, rank, requests| {
-            item(situation.to_owned(), "no fault", "record its calls".to_owned(), rank, Task::Call(None, requests))
-        };
-        let mut items = vec![recording(SITUATION, 0, Requests::Later)];
+
+        let mut items = vec![recording_item(SITUATION, 0, Requests::Later)];
         let calls = recorded(recordings);
-        if calls.iter().any(|(_, call, _)| call.during.is_some()) {
-            items.push(recording(FIRST_SITUATION, FIRST_RANK, Requests::First));
+        let some_call_serves_request = calls.iter().any(|(_, call, _)| call.during.is_some());
+        if some_call_serves_request {
+            items.push(recording_item(FIRST_SITUATION, FIRST_RANK, Requests::First));
         }
+
         // Of the reads with one name, the first stands for all.
         let mut read = BTreeSet::new();
         for (step, call, requests) in calls {
@@ -119,8 +131,11 @@ impl ItemPlanner {
             let is_first = accesses.insert(occurrence.access);
             let alike = *contexts.entry(occurrence.context).and_modify(|count| *count += 1).or_insert(0);
             let mut faults = self.faults_for(call, occurrence.access == Access::Reads);
-            faults.truncate(if is_first { usize::MAX } else { BEST_FAULTS });
+            if !is_first {
+                faults.truncate(BEST_FAULTS);
+            }
             faults.retain(|(_, fault)| call.is_http1() || !matches!(fault.caller, Response::Status(_)));
+
             for (better_faults, (name, fault)) in (0..).zip(faults) {
                 let mut rank = rank_of(call, occurrence, (!is_first).then_some(alike));
                 rank += match better_faults {
@@ -131,6 +146,7 @@ impl ItemPlanner {
                 if fault.hold == Some(Hold::Write) && occurrence.is_alone && call.during.is_none() {
                     rank += NO_RIVAL;
                 }
+
                 let fault = call.aim(&fault, occurrence.nth);
                 let text = text_of(name, &fault, occurrence.position);
                 let aimed = Aimed::new(fault, links.clone(), call, occurrence);
@@ -142,15 +158,13 @@ impl ItemPlanner {
 
     /// The links of a call; `None` if the user has aimed the fault elsewhere.
     fn links_of(&self, RemoteCall { roles: (caller, server), .. }: &RemoteCall) -> Option<Vec<Link>> {
-        let mut aims =
-            self.targets.iter().filter(|target| target.fault.name == Call::NAME).map(|target| target.aim.as_ref());
-        let ends = [(caller, server), (server, caller)];
-        aims.find(|aim| {
-            aim.is_none_or(|aim| {
-                ends.iter().any(|(one, other)| aim.role == **one && aim.peer.as_ref().is_none_or(|peer| peer == *other))
-            })
-        })?;
-        let (callers, servers) = (&self.setting.role(caller).ok()?.nodes, &self.setting.role(server).ok()?.nodes);
+        let mut targets = self.targets.iter().filter(|target| target.fault.name == Call::NAME);
+        if !targets.any(|target| target.aim.as_ref().is_none_or(|aim| covers_roles(aim, caller, server))) {
+            return None;
+        }
+
+        let callers = &self.setting.role(caller).ok()?.nodes;
+        let servers = &self.setting.role(server).ok()?.nodes;
         let all = callers.iter().flat_map(|from| servers.iter().map(move |to| (from.clone(), to.clone())));
         Some(all.filter(|(from, to)| from != to).collect())
     }
@@ -162,7 +176,16 @@ impl ItemPlanner {
             .filter(|(name, ..)| !reads || !name.starts_with("late") && !name.starts_with("lost, and 500"));
         let mut all =
             Vec::from_iter(plain.map(|&(name, server, caller)| (name, Call { server, caller, ..Call::default() })));
-        let held = |name, caller, hold: &Hold| (name, Call { caller, hold: Some(hold.clone()), ..Call::default() });
+        // The default, a closed connection, comes first: it suits every protocol, and is what most clients retry.
+        all.sort_by_key(|(_, fault)| *fault != Call::default());
+
+        all.splice(BEST_FAULTS..BEST_FAULTS, self.special_faults(call, reads));
+        all
+    }
+
+    /// The faults that hold a call until another write or an action (an operator's command) has happened, that kill the
+    /// caller, or that report a conflict.
+    fn special_faults(&self, call: &RemoteCall, reads: bool) -> Vec<(&'static str, Call)> {
         let mut more = vec![
             held("500 after a write", Response::Status(500), &Hold::Write),
             held("closed after a write", Response::Close, &Hold::Write),
@@ -175,22 +198,35 @@ impl ItemPlanner {
                 held("reply after an action", Response::Reply, &hold),
             ]);
         }
+
         let may_crash = self.setting.crashes == Crashes::Recover
             && self.setting.role(&call.roles.0).is_ok_and(|role| role.faulty_max > 0);
-        more.extend(may_crash.then(|| ("done, but killed", Call { caller: Response::Kill, ..Call::default() })));
+        if may_crash {
+            more.push(("done, but killed", Call { caller: Response::Kill, ..Call::default() }));
+        }
+
         more.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
         if call.is_to_s3 && call.is_conditional() && !reads {
             let conflict = Call { server: Delivery::Never, caller: Response::Status(409), ..Call::default() };
             more.push(("lost, and 409", conflict));
         }
-        // A closed connection suits every protocol, and is what most clients retry.
-        all.sort_by_key(|(_, fault)| *fault != Call::default());
-        all.splice(BEST_FAULTS..BEST_FAULTS, more);
-        all
+        more
     }
 }
 
-/// The rank of the best fault at a call. Unless it is the first of its kind, so many earlier ones were `alike`.
+/// A named fault that gives the `caller` this response only after `hold`.
+fn held(name: &'static str, caller: Response, hold: &Hold) -> (&'static str, Call) {
+    (name, Call { caller, hold: Some(hold.clone()), ..Call::default() })
+}
+
+/// Whether an aim such as `app` or `app/db` includes the links between two roles, in either direction.
+fn covers_roles(aim: &Aim, caller: &str, server: &str) -> bool {
+    [(caller, server), (server, caller)]
+        .into_iter()
+        .any(|(one, other)| aim.role == one && aim.peer.as_ref().is_none_or(|peer| peer == other))
+}
+
+/// The rank of the best fault at a call. `alike` counts the earlier calls like it; `None` for the first of its kind.
 fn rank_of(call: &RemoteCall, occurrence: &Occurrence, alike: Option<u32>) -> u32 {
     let base = match occurrence.access {
         Access::Reads => READING,
@@ -205,7 +241,8 @@ fn rank_of(call: &RemoteCall, occurrence: &Occurrence, alike: Option<u32>) -> u3
     }
 }
 
-/// `done, but closed at #3 (payload 5c1e07aa)`. A result must not pass to another call that takes its position.
+/// The text that identifies an item: `done, but closed at #3 (payload 5c1e07aa)`. It has the payload so that a result
+/// does not pass to another call that takes the same position.
 fn text_of(name: &str, fault: &Call, position: u32) -> String {
     let mut text = match &fault.hold {
         Some(Hold::Action(action)) => name.replace("an action", action),
@@ -234,60 +271,90 @@ fn item(situation: String, fault: &'static str, text: String, rank: u32, task: T
     Item::new(situation, fault, text, rank, Situation::plain(0, State::Follows), task)
 }
 
-/// Each recorded call, with the requests that make it. One that every write makes occurs at least twice among the later ones.
+fn recording_item(situation: &str, rank: u32, requests: Requests) -> Item {
+    item(situation.to_owned(), "no fault", "record its calls".to_owned(), rank, Task::Call(None, requests))
+}
+
+/// Each recorded kind of call, with the requests that make it.
 fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
-    let steps = |situation: &str| recordings.get(situation).into_iter().flatten();
-    let recurs = |step: &Step| steps(SITUATION).any(|later| later.event == step.event && later.times > 1);
-    let first = Vec::from_iter(steps(FIRST_SITUATION).filter(|step| !recurs(step)));
-    let later = steps(SITUATION).filter(|step| first.iter().all(|own| own.event != step.event));
+    let later = recordings.get(SITUATION).map_or(&[][..], Vec::as_slice);
+
+    // A call that every write makes occurs at least twice among the later requests. The other calls of the first
+    // request count as peculiar to it.
+    let mut first = Vec::from_iter(recordings.get(FIRST_SITUATION).into_iter().flatten());
+    first.retain(|step| !later.iter().any(|other| other.event == step.event && other.times > 1));
+    let later = later.iter().filter(|step| first.iter().all(|own| own.event != step.event));
+
     let all = later.map(|step| (step, Requests::Later)).chain(first.iter().map(|step| (*step, Requests::First)));
     all.filter_map(|(step, requests)| Some((step, RemoteCall::of(step)?, requests))).collect()
 }
 
 impl Script<'_> {
-    /// Writes the plan of the recording, or of this fault. Returns its id, and the scenes whose calls count.
+    /// Writes the plan of a recording, or of an item with this fault. Returns the fault's id, and the indices of the
+    /// plan's `scenes` (its waits for the system) during which calls count.
     pub fn play_calls(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
-        let (nodes, has_requests) = (self.planner.setting.serving(), !self.draft.has_no_requests());
-        let answered =
-            |script: &mut Self| script.wait_for(vec![Condition::Answered(nodes.clone())], 4 * script.settle_us());
+        let nodes = self.planner.setting.serving();
+        let has_requests = !self.draft.has_no_requests();
         if has_requests && requests == Requests::Later {
             self.wait_until_it_works(false);
-            answered(self);
+            self.await_replies(&nodes);
         }
-        let (first, id) = (self.draft.plan.scenes.len(), fault.map(|kind| self.draft.add(self.now(), None, kind)));
+
+        // Arm the fault. A recording has none, and has to ask for calls to pass through the proxy.
+        let first_scene = self.draft.plan.scenes.len();
+        let id = fault.map(|kind| self.draft.add(self.now(), None, kind));
         self.draft.plan.surroundings.proxy_calls = id.is_none();
         self.draft.plan.surroundings.test_seed = Some(TEST_SEED);
         self.now_us += 1;
+
+        if has_requests {
+            self.send_one_at_a_time(&nodes, requests);
+        } else {
+            self.wait_for(vec![Condition::Tested], TESTS_US);
+        }
+        let scenes = first_scene..self.draft.plan.scenes.len();
+
+        // End the fault, and give the checker some requests of every kind.
+        if let Some(id) = id {
+            self.lift(id);
+        }
+        if let (Requests::First, Some(node)) = (requests, nodes.last()) {
+            // The first write must not be the plan's last request, which `add_each_request` may turn into a read.
+            self.draft.add_request(self.now(), node.clone(), self.draft.setting.asks, 0);
+            self.await_replies(&nodes);
+        }
+        self.send_each_kind();
+        (Vec::from_iter(id), scenes)
+    }
+
+    /// Sends the requests whose calls count. They alternate between two keys, each of which is written first.
+    fn send_one_at_a_time(&mut self, nodes: &[String], requests: Requests) {
         let count = match requests {
-            _ if !has_requests => 0,
             Requests::First => 1,
             Requests::Later => REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64),
         };
         for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
             let ask = if nth < 2 { self.draft.setting.asks } else { self.draft.draw_ask(nth + 1).0 };
             self.draft.add_request(self.now(), node.clone(), ask, nth % 2);
-            answered(self);
+            self.await_replies(nodes);
         }
-        if !has_requests {
-            self.wait_for(vec![Condition::Tested], TESTS_US);
-        }
-        let scenes = first..self.draft.plan.scenes.len();
-        id.into_iter().for_each(|id| self.lift(id));
-        if let (Requests::First, Some(node)) = (requests, nodes.last()) {
-            // The last request of a plan may become a read.
-            self.draft.add_request(self.now(), node.clone(), self.draft.setting.asks, 0);
-            answered(self);
-        }
-        self.send_each_kind();
-        (Vec::from_iter(id), scenes)
+    }
+
+    fn await_replies(&mut self, nodes: &[String]) {
+        self.wait_for(vec![Condition::Answered(nodes.to_vec())], 4 * self.settle_us());
     }
 }
 
 /// Makes sure that a plan has each request of `appends` or of a description's own workload, however rare it is.
 pub(super) fn add_each_request(plan: &mut Plan) {
-    if let Some(last) = plan.operations.last().filter(|_| plan.workload == "appends" && plan.requests.is_empty()) {
+    if plan.workload == "appends"
+        && plan.requests.is_empty()
+        && let Some(last) = plan.operations.last()
+    {
         plan.bodies.insert(last.number, serde_json::json!({ "type": "read" }));
     }
+
+    // Every second operation becomes the next type of request.
     for (template, operation) in
         plan.requests.iter().filter(|template| template.weight() > 0).zip(plan.operations.iter().skip(1).step_by(2))
     {

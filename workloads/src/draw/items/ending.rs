@@ -28,7 +28,7 @@ impl Script<'_> {
             self.read(&victim);
             // As in random plans, a restart is part of an I/O error, even if no crash was selected.
             let lacks_crash = matches!(mode, Some(Mode::Error)) && self.crash().is_none();
-            if lacks_crash && self.draft.recovers() && self.draft.enlists(&victim[0]) {
+            if lacks_crash && self.draft.recovers() && self.draft.reserve_crash(&victim[0]) {
                 self.add(self.now(), None, Kind::Restart { node: victim[0].clone() });
             } else {
                 self.restart(&victim[0]);

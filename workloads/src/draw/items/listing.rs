@@ -1,7 +1,15 @@
-//! From recordings to items.
+//! Builds a search's worklist. Each *item* is a short run that brings one node, the *victim*, into a *situation*: a
+//! *state* such as leading or recovering, after a *prelude* such as 250 writes. Items with a lower *rank* run first.
 //!
-//! A state has a series of preludes, from short to long. A longer one is recorded sooner while a declared event has not come, and
-//! gets items only if it brings an event or a call that no shorter one has brought.
+//! There are three kinds of item:
+//! - A *recording* has no fault, and shows the victim's *steps*: its disk calls, log lines and declared events.
+//! - An *injection* repeats a recording with one fault at one step.
+//! - The *sweep* tries each *target* (a fault that the user allows for a *role*, or kind of node) at no particular
+//! step.
+//!
+//! A state has a series of preludes, from short to long. A longer one is recorded sooner while an event that the
+//! system's description declares has not come, and gets items only if it brings an event or a call that no shorter one
+//! has brought. A *held action* is an operator's command that is stalled at a disk call during the situation.
 
 use std::collections::BTreeSet;
 
@@ -21,16 +29,16 @@ const CALL: &str = crate::faults::Call::NAME;
 const WRITING_MAX: u64 = 60;
 /// What a second of such writes adds to the rank of an item, since each of its runs repeats them.
 const PER_SECOND: u32 = 1;
-/// The user tests the main role. The others are mostly what it depends on.
+/// The penalty for a role other than the main one, which the user tests. The others are mostly its dependencies.
 const OTHER_ROLE: u32 = 8;
 /// The ranks in the sweep: of the basic faults and those that the description claims to survive, and of their variants.
 const BASIC_FAULT: u32 = 10;
 const VARIANT: u32 = 20;
-/// Few clusters claim to survive a crash while they form.
+/// The penalty for a fault during a cluster's first start, which few claim to survive.
 const FORMING_CLUSTER: u32 = 24;
 /// Breaks ties in favour of situations with calls of their own.
 const NO_OWN_WORK: u32 = 1;
-/// During a start or an action, even an ordinary step belongs to rare work.
+/// The reduced penalty for an ordinary step during a start or an action, where it belongs to rare work.
 const ORDINARY_IN_RARE_WORK: u32 = priority::ORDINARY / 4;
 /// A common step counts so many times for a held action, because the hold may catch other work instead.
 const HELD_STEP_WEIGHT: u32 = 3;
@@ -65,6 +73,7 @@ struct Candidate<'a> {
     rank: u32,
     /// `None` until it is recorded.
     steps: Option<&'a [Step]>,
+    /// The victim's files in the recording, and the writes that a power failure could have torn.
     disk: Option<&'a DiskSummary>,
 }
 
@@ -91,11 +100,13 @@ impl ItemPlanner {
         items
     }
 
+    /// The situations that a role can have. Those of one state are ordered from short to long.
     fn candidates<'a>(&'a self, role: usize, recordings: &'a Recordings) -> Vec<Candidate<'a>> {
         let are_clients = self.setting.has_roles() && self.setting.features.roles[role].processes.is_empty();
         if are_clients {
             return Vec::new();
         }
+
         let actions = self.roles[role].features.actions.iter().cloned().map(State::Acts);
         let writes_max = WRITING_MAX * u64::from(self.wishes.rate);
         let mut candidates = Vec::new();
@@ -121,6 +132,7 @@ impl Listing<'_> {
         if !script.is_possible() {
             return Vec::new();
         }
+
         let mut items: Vec<Item> = Vec::new();
         for (at, target) in self.planner.targets.iter().enumerate() {
             let fault = target.fault;
@@ -129,6 +141,7 @@ impl Listing<'_> {
             if target.role != self.role || has_own_items || is_same_for_follower {
                 continue;
             }
+
             let text = match &target.aim {
                 Some(aim) => format!("{}:{aim}", fault.name),
                 None => fault.name.to_owned(),
@@ -136,6 +149,7 @@ impl Listing<'_> {
             if items.iter().any(|item| item.text == text) {
                 continue;
             }
+
             let rank = if fault.name == fault.class || fault.is_of_machines() { BASIC_FAULT } else { VARIANT };
             let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { target: at });
             items.push(Item { position: script.plain_position(target), ..item });
@@ -149,20 +163,14 @@ impl Listing<'_> {
         let mut items = Vec::new();
         for (at, candidate) in self.candidates.iter().enumerate() {
             let situation = &candidate.situation;
-            let is_alike = |other: &Situation| {
-                other.state == situation.state && other.prelude.peer_lags == situation.prelude.peer_lags
-            };
-            let shorter: Vec<&Candidate<'_>> =
-                self.candidates[..at].iter().filter(|other| is_alike(&other.situation)).collect();
+            let shorter = self.with_shorter_prelude(at);
             let is_next_longer = !shorter.is_empty() && shorter.iter().all(|other| other.steps.is_some());
             let rank = if lacks_event && is_next_longer { candidate.rank * 2 / 3 } else { candidate.rank };
             items.push(self.item(situation, "no fault", "record its steps".to_owned(), rank, Task::Record));
 
             let Some(steps) = candidate.steps else { continue };
-            let is_new = |step: &Step| {
-                !step.is_line() && step.event != LEADER && !shorter.iter().any(|other| other.has(&step.event))
-            };
-            if shorter.is_empty() || steps.iter().any(is_new) {
+
+            if shorter.is_empty() || steps.iter().any(|step| is_new_step(step, &shorter)) {
                 items.extend(self.permitted(candidate, self.injections(situation, steps)));
             }
             items.extend(self.permitted(candidate, self.tears(candidate, &shorter)));
@@ -171,12 +179,19 @@ impl Listing<'_> {
         items
     }
 
+    /// The candidates that are like the one at `index`, but have a shorter prelude.
+    fn with_shorter_prelude(&self, index: usize) -> Vec<&Candidate<'_>> {
+        let Situation { state, prelude, .. } = &self.candidates[index].situation;
+        let same_state = self.candidates[..index].iter().filter(|other| other.situation.state == *state);
+        same_state.filter(|other| other.situation.prelude.peer_lags == prelude.peer_lags).collect()
+    }
+
     /// A torn write at each kind of call where one was possible, unless it was after a shorter prelude too.
     fn tears(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
-        let known = || shorter.iter().filter_map(|other| other.disk).flat_map(|disk| &disk.tearable);
+        let known = shorter.iter().filter_map(|other| other.disk).flat_map(|disk| &disk.tearable);
         let mut tears = Vec::new();
         for at in candidate.disk.iter().flat_map(|disk| &disk.tearable) {
-            if known().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
+            if known.clone().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
                 let injection = CrashState::torn(&IoPoint { nth: 1, ..at.clone() }, 0).injection();
                 let commonness = injection.step.as_ref().map_or(0, |step| self.commonness(&candidate.situation, step));
                 tears.push(RankedInjection { rank: priority::of(&injection, 0) + commonness, injection });
@@ -185,15 +200,19 @@ impl Listing<'_> {
         tears
     }
 
-    /// Each kind of damage to each kind of file: in ordinary service, and after the work that first creates it. The files that
-    /// requests change get it again after each prelude, since a log may only be able to repair recent data.
+    /// Each kind of damage to each kind of file: in ordinary service, and after the work that first creates it. The
+    /// files that requests change get it again after each prelude, since a log may only be able to repair recent data.
     fn damages(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>], variant: u32) -> Vec<RankedInjection> {
-        let service = || self.candidates.iter().filter(|other| is_service(&other.situation));
-        let ordinary = service().filter(|_| !is_service(&candidate.situation));
-        let known = Vec::from_iter(shorter.iter().copied().chain(ordinary).filter_map(|other| other.disk));
+        let in_service = Vec::from_iter(self.candidates.iter().filter(|other| is_service(&other.situation)));
+        let mut known = Vec::from_iter(shorter.iter().filter_map(|other| other.disk));
+        if !is_service(&candidate.situation) {
+            known.extend(in_service.iter().filter_map(|other| other.disk));
+        }
+
         let mut damages = Vec::new();
         for file in candidate.disk.iter().flat_map(|disk| &disk.files) {
-            let has_grown = candidate.situation.prelude.writes > 0 && service().any(|other| other.changes(file));
+            let has_grown =
+                candidate.situation.prelude.writes > 0 && in_service.iter().any(|other| other.changes(file));
             if !has_grown && known.iter().any(|disk| disk.files.contains(file)) {
                 continue;
             }
@@ -214,13 +233,20 @@ impl Listing<'_> {
         for step in steps {
             aimed.extend(self.faults_at(situation, step));
         }
+
+        // An injection without a step comes at the end of the situation.
         for mode in Mode::ALL {
             let injection = Injection { mode, step: None, nth: 1 };
             aimed.push(RankedInjection { rank: priority::of(&injection, 0), injection });
         }
+
         if !has_own_work {
-            held.iter_mut().for_each(|action| action.rank += priority::ORDINARY);
-            aimed.iter_mut().for_each(|fault| fault.rank += NO_OWN_WORK);
+            for action in &mut held {
+                action.rank += priority::ORDINARY;
+            }
+            for fault in &mut aimed {
+                fault.rank += NO_OWN_WORK;
+            }
         }
         held.into_iter().chain(aimed).collect()
     }
@@ -237,16 +263,22 @@ impl Listing<'_> {
             if script.permit(&injection).is_none() {
                 continue;
             }
+
             if situation.state == State::FirstStart && script.nodes().len() > 1 {
                 rank += FORMING_CLUSTER;
             }
+
+            // A leader that is slow or half cut off may go on acting as one.
             if situation.state == State::Leads && matches!(injection.mode, Mode::Stall | Mode::Cut(_)) {
                 rank = rank.saturating_sub(priority::STALE_LEADER_BONUS);
             }
+
+            // The basic test of durability: the power fails just after a write that no other follower has.
             if situation.state == State::BacksUp && injection.mode == Mode::PowerLoss && injection.is_at_end() {
                 rank = priority::OF_DECIDING_COPY;
             }
 
+            // A search uses the position to chain several items in one run, and the classes to measure coverage.
             items.push(Item {
                 position: script.chain_position(&injection),
                 proofs: self.proofs(candidate, &injection),
@@ -257,10 +289,15 @@ impl Listing<'_> {
         items
     }
 
-    /// The declared events that came before a fault's step in the recording.
+    /// The events that a run must show to prove that it reached the situation: those peculiar to it that came before
+    /// the fault's step in the recording.
     fn proofs(&self, candidate: &Candidate<'_>, injection: &Injection) -> Vec<String> {
         // The step of a held action is not one of the situation, and the hold may keep any event away.
-        let steps = candidate.steps.filter(|_| injection.ends_the_wait()).unwrap_or_default();
+        if !injection.ends_the_wait() {
+            return Vec::new();
+        }
+
+        let steps = candidate.steps.unwrap_or_default();
         let count = match &injection.step {
             Some(own) => steps.iter().position(|step| step.event == own.event).unwrap_or(0),
             None => steps.len(),
@@ -282,11 +319,15 @@ impl Listing<'_> {
             Some((Call::Sync, file)) => Some(file),
             _ => None,
         };
+
+        // A path that is synced but never written is taken for a directory.
         let syncs_directory = synced.is_some_and(|file| !self.is_called(Call::Write, file));
         let mut commonness = self.commonness(situation, step);
         if self.is_on_empty_file(step) {
             commonness += priority::ORDINARY;
         }
+
+        // The occurrences come most promising first, and `depth` penalizes the later ones.
         let mut faults = Vec::new();
         for (depth, nth) in (0..).zip(step.occurrences()) {
             for mode in Mode::ALL {
@@ -306,6 +347,7 @@ impl Listing<'_> {
         if situation.is_start() {
             return Vec::new();
         }
+
         let mut actions = Vec::new();
         let mut seen = BTreeSet::new();
         for Candidate { situation: acting, steps, .. } in &self.candidates {
@@ -315,7 +357,9 @@ impl Listing<'_> {
             if acting.state == situation.state || !runs_on_victim {
                 continue;
             }
-            // A call that changes names would hold the lock of its directory, and stop the rest of the node too.
+
+            // Only syncs and writes are held. A call that changes names would hold the lock of its directory, and stop
+            // the rest of the node too.
             let holdable = steps.iter().filter(|step| matches!(step.call(), Some((Call::Sync | Call::Write, _))));
             for step in holdable.map(Some).chain([None]) {
                 if !seen.insert((&action.name, step.map(|step| &step.event))) {
@@ -382,20 +426,26 @@ impl Listing<'_> {
     }
 
     fn situations_with(&self, event: &str) -> impl Iterator<Item = &Situation> {
-        self.candidates.iter().filter(move |candidate| candidate.has(event)).map(|candidate| &candidate.situation)
+        self.candidates.iter().filter(move |candidate| candidate.has_step(event)).map(|candidate| &candidate.situation)
     }
 }
 
 impl Candidate<'_> {
-    fn has(&self, event: &str) -> bool {
+    fn has_step(&self, event: &str) -> bool {
         self.steps.is_some_and(|steps| steps.iter().any(|step| step.event == event))
     }
 
     fn changes(&self, file: &str) -> bool {
-        [Call::Write, Call::Rename].iter().any(|call| self.has(&Behaviour::Calls(*call, file).to_string()))
+        [Call::Write, Call::Rename].iter().any(|call| self.has_step(&Behaviour::Calls(*call, file).to_string()))
     }
 }
 
+/// Whether a situation is ordinary service: leading or following, with no special prelude.
 fn is_service(situation: &Situation) -> bool {
     matches!(situation.state, State::Follows | State::Leads) && situation.prelude == PLAIN
+}
+
+/// Whether a step is one that no shorter prelude has led to. Log lines and elections don't count.
+fn is_new_step(step: &Step, shorter: &[&Candidate<'_>]) -> bool {
+    !step.is_line() && step.event != LEADER && !shorter.iter().any(|other| other.has_step(&step.event))
 }

@@ -1,6 +1,12 @@
-//! Writes the plan of an item from beginning to end: requests, faults, and the waits between them.
+//! The building blocks from which the plan of an *item* (an entry of a search's worklist) is written, in order of time.
+//!
+//! An item brings one node, the *victim*, into a *situation* such as recovering, and injects one fault. A plan may
+//! chain several items, each as an *episode*. Plans don't guess how long the system takes: they have *scenes*, which
+//! are points where the run waits for a condition, and may *lift* (end) faults. A *target* is a fault that the user
+//! allows for the victim's *role* (kind of node), perhaps with an *aim* such as one process. The *patience* is how long
+//! a node must be silent before the others react.
 
-use std::collections::BTreeSet;
+mod requests;
 
 use super::ItemPlanner;
 use super::situations::Situation;
@@ -11,23 +17,19 @@ use crate::draw::requested::targets::Target;
 use crate::draw::scenes::links::{cut, links};
 use crate::generator::Generator;
 use crate::plan::{Aim, Ask, Condition, Direction, Disk, Kind, PartitionMode, Plan, Scene, When};
-use crate::workloads::LEASE_MS;
 
 /// The least time between two scenes, us.
 const TICK_US: u64 = 1_000;
 /// The longest wait for an election or for a node to catch up, in percent of the patience.
 pub(super) const ELECTION: u64 = 800;
-/// The time after which the others have given a node up.
+/// The time after which the others have given a node up, in percent of the patience.
 pub(super) const ABSENCE: u64 = 300;
-/// The number of keys that a batch of requests uses.
-const KEYS: u64 = 2;
-const REGISTERS_MAX: u64 = 40;
-/// Locks are held for a while, so many requests need more of them.
-const LOCKS: u64 = 12;
-/// The locks that are held throughout, their most renewals, and how often each is asked for after a fault.
-const HELD: std::ops::Range<u64> = 1_000_000..1_000_008;
-const RENEWALS: u64 = 200;
-const CONTENDERS: u64 = 4;
+
+/// A fault that keeps some nodes away from the others.
+pub(super) struct Absence {
+    pub fault_id: u32,
+    pub nodes: Vec<String>,
+}
 
 /// A plan in the making. Its draft has the setting of the victim's role, whose first node stands for the leader.
 pub(super) struct Script<'a> {
@@ -37,9 +39,9 @@ pub(super) struct Script<'a> {
     pub victim: String,
     /// The time of the next entry, us.
     pub now_us: u64,
-    /// The faults that keep nodes away, each with these nodes.
-    pub absences: Vec<(u32, Vec<String>)>,
-    /// How often its item has been tried.
+    /// The faults in force that keep nodes away.
+    pub absences: Vec<Absence>,
+    /// How often the item has been tried before.
     pub round: u32,
     /// The positions of the scenes that wait for the system to serve in the ending.
     pub ending: Vec<usize>,
@@ -56,13 +58,18 @@ pub(super) struct Script<'a> {
 
 impl<'a> Script<'a> {
     pub fn new(planner: &'a ItemPlanner, situation: &'a Situation, round: u32, seed: u64) -> Self {
-        let ItemPlanner { setting, roles, wishes, workload, .. } = planner;
+        let ItemPlanner { setting, roles, wishes: options, workload, .. } = planner;
         let targets = planner.targets.iter().filter(|target| target.role == situation.role).cloned().collect();
-        let mut draft = Draft::new((setting, roles), wishes, workload, targets, seed);
-        draft.slow_links();
+        let mut draft = Draft::new((setting, roles), options, workload, targets, seed);
+        draft.add_base_latency();
         draft.allow_open_requests();
+
+        // Until `finish`, the draft sees only the victim's role.
         let role = &roles[situation.role];
-        (draft.setting, draft.plan.nodes, draft.actions) = (role, role.nodes.clone(), selection::actions(role, wishes));
+        draft.setting = role;
+        draft.plan.nodes = role.nodes.clone();
+        draft.actions = selection::actions(role, options);
+
         let victim = situation.victim(&role.nodes);
         Self {
             planner,
@@ -91,17 +98,17 @@ impl<'a> Script<'a> {
         self.draft.chance = Generator::new(mix(0, &[self.round.into()]));
     }
 
-    /// The first of these faults that the user allows for this role.
+    /// The first of these faults that the user allows for this role, without an aim if possible.
     pub fn allowed(&self, names: &[&str]) -> Option<Target> {
-        let named = |name: &&str| {
-            self.draft.targets.iter().filter(|of| of.fault.name == *name).min_by_key(|of| of.aim.is_some())
-        };
-        names.iter().find_map(named).cloned()
+        names.iter().find_map(|name| {
+            let targets = self.draft.targets.iter().filter(|target| target.fault.name == *name);
+            targets.min_by_key(|target| target.aim.is_some()).cloned()
+        })
     }
 
     /// The fault that permits a plain crash with a restart.
     pub fn crash(&self) -> Option<Target> {
-        self.allowed(&["kill", "restart"]).filter(|_| self.draft.recovers())
+        if self.draft.recovers() { self.allowed(&["kill", "restart"]) } else { None }
     }
 
     /// The fault that permits a crash at a call. A kill may come at any moment, so it may come then.
@@ -116,11 +123,15 @@ impl<'a> Script<'a> {
 
     /// The fault that takes a node away from its peers.
     pub fn isolation(&self) -> Option<Target> {
-        let is_among_peers = |target: &Target| {
-            target.aim.as_ref().is_none_or(|aim| aim.peer.as_ref().is_none_or(|peer| *peer == aim.role))
-        };
-        let kill = || self.allowed(&["kill"]).filter(|_| self.draft.recovers() && !self.draft.limits_crashes());
-        self.allowed(&["partition"]).filter(is_among_peers).or_else(|| self.allowed(&["pause"])).or_else(kill)
+        // A partition is of no use if it is limited to the links with another role.
+        if let Some(partition) = self.allowed(&["partition"])
+            && partition.aim.as_ref().is_none_or(|aim| aim.peer.as_ref().is_none_or(|peer| *peer == aim.role))
+        {
+            return Some(partition);
+        }
+
+        let may_kill_any = self.draft.recovers() && !self.draft.limits_crashes();
+        self.allowed(if may_kill_any { &["pause", "kill"] } else { &["pause"] })
     }
 
     pub fn nodes(&self) -> &'a [String] {
@@ -129,18 +140,20 @@ impl<'a> Script<'a> {
 
     /// The nodes that are not away.
     pub fn present(&self) -> Vec<String> {
-        let is_present = |node: &&String| self.absences.iter().all(|(_, away)| !away.contains(node));
+        let is_present = |node: &&String| self.absences.iter().all(|absence| !absence.nodes.contains(node));
         self.nodes().iter().filter(is_present).cloned().collect()
     }
 
-    /// The same without the victim.
+    /// The nodes that are not away, except the victim.
     pub fn others(&self) -> Vec<String> {
         self.present().into_iter().filter(|node| *node != self.victim).collect()
     }
 
-    /// The nodes at the other end of the links of these ones. Clients keep their links, so that they see what a node does alone.
+    /// The nodes from which `near` is cut off: those of the target's peer role, or else all servers. Clients (roles
+    /// without processes) keep their links if possible, so that they see what a node does alone.
     pub fn far_ends(&self, target: &Target, near: &[String]) -> Vec<String> {
-        let (whole, peer) = (&self.planner.setting, target.aim.as_ref().and_then(|aim| aim.peer.as_ref()));
+        let whole = &self.planner.setting;
+        let peer = target.aim.as_ref().and_then(|aim| aim.peer.as_ref());
         let roles = whole
             .features
             .roles
@@ -156,7 +169,8 @@ impl<'a> Script<'a> {
 
     /// A cut around these nodes.
     pub fn partition(&self, target: &Target, near: &[String], direction: Direction, mode: PartitionMode) -> Kind {
-        let (far, mode) = (self.far_ends(target, near), if self.draft.may_lose() { mode } else { PartitionMode::Hold });
+        let far = self.far_ends(target, near);
+        let mode = if self.draft.may_drop_frames() { mode } else { PartitionMode::Hold };
         cut("", mode, near.iter().flat_map(|node| links(node, &far, direction)).collect())
     }
 
@@ -167,7 +181,7 @@ impl<'a> Script<'a> {
     /// Adds a fault that lasts until it is lifted.
     pub fn add(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
         let id = self.draft.add(when, None, kind);
-        let role = self.draft.setting.features.roles.first().filter(|_| self.planner.setting.has_roles());
+        let role = if self.planner.setting.has_roles() { self.draft.setting.features.roles.first() } else { None };
         self.draft.plan.faults.last_mut().expect("it was just added").on = aim.or(role.map(|role| Aim::at(&role.name)));
         id
     }
@@ -175,6 +189,8 @@ impl<'a> Script<'a> {
     /// Takes these nodes away.
     pub fn isolate(&mut self, nodes: &[String], mode: PartitionMode) {
         let Some(target) = self.isolation() else { return };
+
+        // One partition takes all of them away, but each needs its own pause or kill.
         let is_cut = target.fault.is_of_links();
         for group in nodes.chunks(if is_cut { nodes.len().max(1) } else { 1 }) {
             let kind = match target.fault.name {
@@ -183,28 +199,35 @@ impl<'a> Script<'a> {
                 _ => Kind::Kill { node: group[0].clone() },
             };
             let id = self.add(self.now(), target.aim.clone(), kind);
-            self.absences.push((id, group.to_vec()));
+            self.absences.push(Absence { fault_id: id, nodes: group.to_vec() });
         }
     }
 
     /// Takes just these nodes away, and lets all others come back.
     pub fn isolate_only(&mut self, nodes: &[String]) {
-        let stays = |(_, away): &(u32, Vec<String>)| away.iter().all(|node| nodes.contains(node));
-        let (kept, lifted): (Vec<_>, Vec<_>) = std::mem::take(&mut self.absences).into_iter().partition(stays);
+        let (kept, lifted): (Vec<_>, Vec<_>) = std::mem::take(&mut self.absences)
+            .into_iter()
+            .partition(|absence| absence.nodes.iter().all(|node| nodes.contains(node)));
         self.absences = kept;
+
         // After a reset, no old packets arrive, and no connection waits for its next retransmission.
         self.isolate(
             &Vec::from_iter(self.present().into_iter().filter(|node| nodes.contains(node))),
             PartitionMode::Reset,
         );
-        lifted.into_iter().for_each(|(id, _)| self.lift(id));
+        for absence in lifted {
+            self.lift(absence.fault_id);
+        }
     }
 
     /// Crashes a node in the mildest way that is allowed, and starts it again at once.
     pub fn restart(&mut self, node: &str) {
-        let Some(target) = self.crash().or_else(|| self.power_failure().filter(|_| self.draft.recovers())) else {
+        if !self.draft.recovers() {
             return;
-        };
+        }
+        let Some(target) = self.crash().or_else(|| self.power_failure()) else { return };
+
+        // A power failure that keeps all unsynced data can stand in for a kill.
         let node = node.to_owned();
         let kind = match target.fault.name {
             "kill" => Kind::Kill { node },
@@ -224,23 +247,28 @@ impl<'a> Script<'a> {
 
     /// Ends a fault.
     pub fn lift(&mut self, id: u32) {
-        let is_new = |fault: &crate::plan::Fault| fault.id == id && fault.when.earliest_us() == Some(self.now_us);
-        if self.draft.plan.scenes.last().is_none_or(|scene| scene.at_us < self.now_us)
-            || self.draft.plan.faults.iter().any(is_new)
-        {
+        // Only a scene can lift a fault. A new one is needed if there is none at this time, or the fault is just due.
+        let plan = &self.draft.plan;
+        let has_just_begun =
+            plan.faults.iter().any(|fault| fault.id == id && fault.when.earliest_us() == Some(self.now_us));
+        if has_just_begun || plan.scenes.last().is_none_or(|scene| scene.at_us < self.now_us) {
             self.wait_for(Vec::new(), 0);
         }
         self.draft.plan.scenes.last_mut().expect("one has begun").lifts.push(id);
     }
 
+    /// The time that the model gives the system to recover.
     pub fn settle_us(&self) -> u64 {
         self.draft.setting.bound_ms.saturating_mul(1_000)
     }
 
-    /// Waits until the whole system works. From then on the first name may stand for the leader.
+    /// Waits until the whole system works. With `names_leader`, the first node's name then stands for whichever node
+    /// leads.
     pub fn wait_until_it_works(&mut self, names_leader: bool) {
-        self.now_us += if self.now_us == 0 { 0 } else { TICK_US };
-        let leader = self.nodes().first().filter(|_| names_leader && self.draft.setting.leader).cloned();
+        if self.now_us > 0 {
+            self.now_us += TICK_US;
+        }
+        let leader = if names_leader && self.draft.setting.leader { self.nodes().first().cloned() } else { None };
         self.draft.plan.scenes.push(Scene::new(self.now_us, self.settle_us(), leader));
     }
 
@@ -254,7 +282,7 @@ impl<'a> Script<'a> {
     pub fn wait(&mut self, condition: Condition, or_fault: Option<u32>) {
         let election_us = self.draft.percent(ELECTION).max(1_000_000).min(self.settle_us());
         let (condition, wait_us) = match condition {
-            // Tests make the load, and nothing shows which node serves them.
+            // If tests make the load, nothing shows which node serves them, so the wait has a fixed length.
             Condition::Served(_) if self.draft.has_no_requests() => (None, self.draft.percent(ABSENCE)),
             Condition::Answered(_) if self.draft.has_no_requests() => (None, self.draft.percent(30)),
             Condition::Served(nodes) => (Some(Condition::Served(self.addressees(&nodes))), election_us),
@@ -265,172 +293,41 @@ impl<'a> Script<'a> {
         self.wait_for(condition.into_iter().chain(or_fault.map(Condition::Fault)).collect(), wait_us);
     }
 
-    /// The nodes that take the requests for these.
+    /// Those of `nodes` that serve clients or, if none does, all nodes that do.
     pub fn addressees(&self, nodes: &[String]) -> Vec<String> {
         let serving = self.planner.setting.serving();
         let own = Vec::from_iter(nodes.iter().filter(|node| serving.contains(node)).cloned());
         if own.is_empty() { serving } else { own }
     }
 
-    /// Sends so many requests to these nodes in turn, within this time or at the workload's rate. They are writes, or else of all
-    /// kinds. Registers are new each time, so that no write covers the loss of an earlier one.
-    pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, are_writes: bool) {
-        let (write, rate) = (self.draft.setting.asks, u64::from(self.draft.wishes.rate));
-        let within_us = within_us.unwrap_or(count * 1_000_000 / rate);
-        let count = count.min(within_us.saturating_mul(rate).div_ceil(1_000_000));
-        let keys = match write {
-            Ask::Acquire => LOCKS,
-            Ask::Write => (count / 10).clamp(KEYS, REGISTERS_MAX),
-            _ => KEYS,
-        };
-        for (nth, node) in (0..count).zip(self.addressees(nodes).iter().cycle()) {
-            let ask = if are_writes || nth < keys { write } else { self.draft.draw_ask(nth + 1).0 };
-            let key = self.next_key
-                + match write {
-                    // One pair after the other, so that each part of a log has the last value of some register. The two take turns,
-                    // or the write that a fault interrupts would replace the last acknowledged one.
-                    Ask::Write if are_writes => (nth * keys / count / 2 * 2 + nth % 2) % keys,
-                    _ if nth < keys => nth,
-                    _ => self.draft.chance.random_range(0..keys),
-                };
-            self.draft.add_request(When::AtUs(self.now_us + within_us * nth / count), node.clone(), ask, key);
-        }
-        self.now_us += within_us;
-        self.next_key += if write == Ask::Write { keys } else { 0 };
-    }
-
-    /// Makes so many writes as fast as these nodes serve them. A system that batches them needs fewer syncs and packets.
-    pub fn write_in_burst(&mut self, nodes: &[String], count: u64) {
-        let begin_us = self.now_us;
-        let first = self.draft.plan.operations.len();
-        self.send(nodes, count, None, true);
-        let paced_us = self.now_us - begin_us;
-
-        self.now_us = begin_us;
-        for operation in &mut self.draft.plan.operations[first..] {
-            self.now_us += 1;
-            operation.when = When::AtUs(self.now_us);
-        }
-        self.wait_for(vec![Condition::Answered(self.addressees(nodes))], 2 * paced_us + self.settle_us());
-    }
-
-    /// Sends each kind of request to some nodes. A promise is only judged if the history has its requests.
-    pub fn send_each_kind(&mut self) {
-        let setting = self.draft.setting;
-        let is_offered = |ask: &&Ask| {
-            ask.belongs_to(setting.asks) && ask.parts() > 0 && ask.unsupported_by(&setting.features).is_none()
-        };
-        for ask in
-            Ask::ALL.iter().filter(is_offered).filter(|ask| **ask != setting.asks && setting.asks != Ask::Broadcast)
-        {
-            for node in self.addressees(self.nodes()).into_iter().take(2) {
-                // What follows an acquisition needs a lock that is free.
-                let key = if setting.asks == Ask::Acquire { LOCKS + self.draft.broadcasts } else { self.first_key };
-                self.draft.add_request(self.now(), node, *ask, key);
-            }
-        }
-    }
-
-    /// Sends so many writes for the keys that are in use.
-    pub fn overwrite(&mut self, nodes: &[String], count: u64) {
-        let next_key = std::mem::replace(&mut self.next_key, self.first_key);
-        self.send(nodes, count, None, true);
-        self.next_key = self.next_key.max(next_key);
-    }
-
-    /// Makes so many writes at these nodes, and waits for the replies.
-    pub fn write(&mut self, nodes: &[String], count: u64) {
-        self.send(nodes, count, None, true);
-        self.wait(Condition::Answered(nodes.to_vec()), None);
-    }
-
-    fn has_leases(&self) -> bool {
-        self.draft.setting.asks == Ask::Acquire && self.draft.setting.features.renewals
-    }
-
-    /// Clients of the other nodes take locks, and renew them until the heal.
-    pub fn hold_locks(&mut self) {
-        let nodes = self.addressees(&self.others());
-        let keys = if self.has_leases() { HELD } else { 0..0 };
-        for (key, node) in keys.zip(nodes.iter().cycle()) {
-            // Each holder takes a client, and no node has more than its share of them.
-            self.draft
-                .plan
-                .clients_max
-                .iter_mut()
-                .for_each(|most| *most += self.planner.setting.serving().len() as u32);
-            // So their renewals are spread over a lease.
-            self.now_us += self.lease_us() / 3 / (HELD.end - HELD.start);
-            self.draft.add_request(self.now(), node.clone(), Ask::Renew, key);
-            self.draft.plan.bodies.insert(self.draft.broadcasts, serde_json::json!({ "renewals": RENEWALS }));
-        }
-    }
-
-    /// Other clients ask for these locks, during half a lease.
-    pub fn contend(&mut self) {
-        let nodes = self.addressees(&self.others());
-        let keys = if self.has_leases() { HELD } else { 0..0 };
-        for (key, node) in (0..CONTENDERS).flat_map(|_| keys.clone()).zip(nodes.iter().cycle()) {
-            self.now_us += self.lease_us() / 2 / CONTENDERS / (HELD.end - HELD.start);
-            self.draft.add_request(self.now(), node.clone(), Ask::Acquire, key);
-        }
-    }
-
-    fn lease_us(&self) -> u64 {
-        1_000 * self.draft.setting.features.lease_ms.unwrap_or(LEASE_MS)
-    }
-
-    /// Deletes a key, if the workload can. Maintenance often goes wrong where the latest change has left nothing.
-    pub fn delete(&mut self) {
-        let ask = match self.draft.setting.asks {
-            Ask::Write if self.draft.setting.features.deletes => Ask::Delete,
-            Ask::Put => Ask::Remove,
-            _ => return,
-        };
-        let leader = self.addressees(&self.nodes()[..1]);
-        self.write(&leader, 1);
-        self.draft.add_request(self.now(), leader[0].clone(), ask, self.next_key.saturating_sub(KEYS));
-        self.wait(Condition::Answered(leader), None);
-    }
-
-    /// Reads the keys of the episode and the oldest ones of the run at these nodes, and waits for the replies.
-    pub fn read(&mut self, nodes: &[String]) {
-        self.read_from(self.first_operation, nodes);
-    }
-
-    /// Like [`Self::read`], for the keys of all operations from this position on.
-    pub fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
-        let read = self.draft.read();
-        let operations = &self.draft.plan.operations;
-        let meant = operations.iter().take(KEYS as usize).chain(&operations[first_operation..]);
-        let keys = meant.map(|operation| if read.is_keyed() { operation.key } else { 0 });
-        for key in BTreeSet::from_iter(keys) {
-            self.addressees(nodes).into_iter().for_each(|node| self.draft.add_request(self.now(), node, read, key));
-        }
-        self.wait(Condition::Answered(nodes.to_vec()), None);
-    }
-
     /// The whole plan.
     pub fn finish(self) -> Plan {
         let Self { mut draft, planner, now_us, .. } = self;
-        (draft.setting, draft.plan.nodes, draft.plan.length_us) =
-            (&planner.setting, planner.setting.serving(), now_us + TICK_US);
-        draft.steady = draft.broadcasts;
+        draft.setting = &planner.setting;
+        draft.plan.length_us = now_us + TICK_US;
+        draft.steady = draft.request_count;
         let begin_us = draft.plan.scenes.iter().find(|scene| scene.until.is_none()).map_or(0, |scene| scene.at_us);
+
+        // The watch workload gets its watchers, at the nodes that serve clients.
+        draft.plan.nodes = planner.setting.serving();
         if draft.setting.asks == Ask::Put {
             draft.draw_watches();
         }
 
-        // Watchers begin at 0, when the first start may be under way.
+        // Watchers begin at 0, when the first start may be under way. Postpone them until the system first works.
         for at_us in draft.plan.operations.iter_mut().filter_map(|operation| operation.when.earliest_us_mut()) {
             *at_us = begin_us.max(*at_us);
         }
+
+        // Add the large values, the bodies of the requests and the run's settings, as for a random plan.
         draft.plan.nodes.clone_from(&planner.setting.nodes);
         draft.sort();
-        draft.enlarge_scenes();
+        draft.enlarge_scene_values();
         draft.add_details();
         draft.plan.surroundings.short_drain = true;
-        draft.plan.surroundings.disk = planner.has_disks.then(Disk::default).or(draft.plan.surroundings.disk);
+        if planner.has_disks {
+            draft.plan.surroundings.disk = Some(Disk::default());
+        }
         draft.plan
     }
 }

@@ -1,4 +1,12 @@
-//! The situations of a node, and how a plan brings each about.
+//! The *situations* in which a search tests a node, the *victim*, and how a plan brings each about.
+//!
+//! A situation is a state, such as being elected, after a *prelude*, such as many writes. A *recording* plays it
+//! without a fault, to show the victim's *steps* (disk calls, log lines and events). An *injection* plays it again with
+//! one fault at one step. A plan may chain several of these as *episodes*.
+//!
+//! Within the victim's *role* (kind of node), the first node stands for the leader. A plan's *scenes* are the points at
+//! which it waits: until nodes have `Served` a write, have `Answered` all requests, or a `Fault` has struck. The
+//! *patience* is how long a node must be silent before the others react. An *action* is an operator's command.
 
 use std::ops::Range;
 
@@ -13,7 +21,8 @@ use crate::setting::{Action, Role};
 pub(super) const FEW: u64 = 4;
 /// So many requests come before everything else.
 const OPENING: u64 = 12;
-/// How long a node's work may go on after it has served again, and the same for a long prelude, in percent of the patience.
+/// How long a node's work may go on after it has served again, and the same for a long prelude, in percent of the
+/// patience.
 const LINGER: u64 = 100;
 const LONG: u64 = 1_000;
 /// The wait for an event ends when its fault is lifted, so this bound is never reached, us.
@@ -24,15 +33,15 @@ const FOR_EVER_US: u64 = 3_600_000_000;
 pub(super) enum State {
     Follows,
     Leads,
-    /// It follows while a minority lags, so the leader relies on its copy.
+    /// The victim follows while a minority lags, so the leader relies on its copy.
     BacksUp,
     IsElected,
     Votes,
     Recovers,
-    /// It lags, and there is no quorum without it.
+    /// The victim lags, and there is no quorum without it.
     IsNeeded,
     IsFarBehind,
-    /// It has led, and has writes that nobody else got.
+    /// The victim has led, and has writes that nobody else got.
     IsDeposed,
     Joins,
     Leaves,
@@ -83,7 +92,7 @@ impl Situation {
         nodes[if self.is_of_leader() { 0 } else { nodes.len() - 1 }].clone()
     }
 
-    /// Whether it begins with a start of the victim.
+    /// Whether the situation begins with a start of the victim.
     pub fn is_start(&self) -> bool {
         matches!(self.state, State::Recovers | State::Joins | State::FirstStart)
     }
@@ -94,11 +103,12 @@ impl Situation {
         !is_needed && !self.prelude.peer_lags && !matches!(self.state, State::Leaves | State::FirstStart)
     }
 
+    /// An event of the victim without which the situation has not come about.
     pub fn proof(&self) -> Option<&'static str> {
         (self.state == State::IsElected).then_some(LEADER)
     }
 
-    /// `db: is far behind (250 writes, restarts)`
+    /// The name of the situation, such as `db: is far behind (250 writes, restarts)`.
     pub fn name(&self, planner: &ItemPlanner) -> String {
         let role = &planner.roles[self.role];
         let state = match &self.state {
@@ -117,20 +127,30 @@ impl Situation {
             State::Acts(action) => &format!("runs {}", action.name),
             State::FirstStart => "starts for the first time",
         };
-        let Prelude { writes, restarts, actions, is_long, is_busy, peer_lags } = self.prelude;
-        let writes = (writes > 0).then(|| format!("{writes} writes"));
+
+        let prefix = match role.features.roles.first() {
+            Some(role) if planner.setting.has_roles() => format!("{}: ", role.name),
+            _ => String::new(),
+        };
+        let prelude = self.prelude.name_suffix();
+        format!("{prefix}{state}{prelude}")
+    }
+}
+
+impl Prelude {
+    /// The end of a situation's name, such as ` (250 writes, restarts)`. Empty for the default prelude.
+    fn name_suffix(self) -> String {
+        let writes = format!("{} writes", self.writes);
         let parts = [
-            writes.as_deref(),
-            is_long.then_some("long"),
-            actions.then_some("actions"),
-            restarts.then_some("restarts"),
-            is_busy.then_some("busy"),
-            peer_lags.then_some("a peer lags"),
+            (self.writes > 0, writes.as_str()),
+            (self.is_long, "long"),
+            (self.actions, "actions"),
+            (self.restarts, "restarts"),
+            (self.is_busy, "busy"),
+            (self.peer_lags, "a peer lags"),
         ];
-        let prelude = Vec::from_iter(parts.into_iter().flatten()).join(", ");
-        let prelude = if prelude.is_empty() { prelude } else { format!(" ({prelude})") };
-        let role = role.features.roles.first().filter(|_| planner.setting.has_roles());
-        format!("{}{state}{prelude}", role.map_or(String::new(), |role| format!("{}: ", role.name)))
+        let text = Vec::from_iter(parts.into_iter().filter(|(applies, _)| *applies).map(|(_, part)| part)).join(", ");
+        if text.is_empty() { text } else { format!(" ({text})") }
     }
 }
 
@@ -138,14 +158,17 @@ impl Script<'_> {
     /// Whether the system, with the faults that the user allows, can have the situation.
     pub fn is_possible(&self) -> bool {
         let Situation { state, prelude, .. } = self.situation;
-        let (nodes, has_leader, isolates) = (self.nodes().len(), self.draft.setting.leader, self.isolation().is_some());
+        let nodes = self.nodes().len();
+        let has_leader = self.draft.setting.leader;
+        let can_isolate = self.isolation().is_some();
+
         let has_state = match state {
             State::Follows => true,
             State::Leads => (has_leader || !self.has_failover()) && nodes > 1,
-            State::BacksUp => nodes > 2 && isolates,
-            State::IsElected | State::Votes => has_leader && nodes > 2 && isolates && self.has_failover(),
-            State::IsDeposed => has_leader && nodes > 1 && isolates && self.has_failover(),
-            State::IsFarBehind | State::IsNeeded => nodes > 1 && isolates,
+            State::BacksUp => nodes > 2 && can_isolate,
+            State::IsElected | State::Votes => has_leader && nodes > 2 && can_isolate && self.has_failover(),
+            State::IsDeposed => has_leader && nodes > 1 && can_isolate && self.has_failover(),
+            State::IsFarBehind | State::IsNeeded => nodes > 1 && can_isolate,
             State::Recovers => self.crash().is_some_and(|target| target.aim.is_none_or(|aim| aim.process.is_none())),
             State::Joins => self.allowed(&["join", "replace"]).is_some(),
             State::Leaves => self.allowed(&["leave"]).is_some(),
@@ -154,8 +177,9 @@ impl Script<'_> {
                 self.planner.has_first_start && self.draft.faults.iter().any(|fault| fault.ends_lives())
             }
         };
+
         has_state
-            && (!prelude.peer_lags || nodes > 2 && isolates)
+            && (!prelude.peer_lags || nodes > 2 && can_isolate)
             && (!prelude.restarts || self.crash().is_some() && !self.draft.limits_crashes())
             && (!prelude.actions || self.draft.actions.iter().any(|action| action.on == Role::Any))
     }
@@ -170,7 +194,7 @@ impl Script<'_> {
         self.nodes().iter().skip(1).take((self.nodes().len() - 1) / 2).cloned().collect()
     }
 
-    /// Another one, with the first node.
+    /// A minority with the first node. It is as large as [`Self::minority`], and disjoint from it.
     pub fn first_minority(&self) -> Vec<String> {
         let minority = self.minority();
         self.nodes().iter().filter(|node| !minority.contains(node)).take(minority.len()).cloned().collect()
@@ -186,31 +210,46 @@ impl Script<'_> {
         if self.counts_from_start { self.at(STARTS) } else { self.now() }
     }
 
-    /// Writes the plan of a recording, or of this fault. Returns the faults that need an effect, and the scenes of the situation.
+    /// Writes the plan of a recording, or of this fault. Returns the faults that need an effect, and the scenes of the
+    /// situation.
     pub fn play(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
         let down = self.prepare();
+
+        // A victim that a kill keeps away enters its situation with a start, too.
         let is_killed =
             self.isolation().is_some_and(|target| target.fault.ends_lives()) && !self.present().contains(&self.victim);
         self.counts_from_start = self.situation.is_start() || is_killed;
+
+        // Arm the fault before the situation begins. Most faults cut the following waits short when they strike.
         let first = self.draft.plan.scenes.len();
         let mut fault = injection.and_then(|injection| self.arm(injection));
-        let awaited = fault.filter(|_| injection.is_some_and(Injection::ends_the_wait));
+        let awaited = if injection.is_some_and(Injection::ends_the_wait) { fault } else { None };
         let cause = self.enter(down, awaited);
+
+        // Give the victim's background work some time, unless the fault is due right at the end of the situation.
         let is_long = self.situation.prelude.is_long && matches!(self.situation.state, State::Follows | State::Leads);
         let is_at_end = injection.is_some_and(Injection::is_at_end);
         let linger_us = self.draft.percent(if is_long { LONG } else { LINGER });
         self.wait_for(Vec::from_iter(awaited.map(Condition::Fault)), if is_at_end { 0 } else { linger_us });
         let scenes = first..self.draft.plan.scenes.len();
-        if let Some(injection) = injection.filter(|_| is_at_end) {
-            fault = Some(self.inject(injection));
-            self.wait(Condition::Fault(fault.expect("it was just set")), None);
+
+        if is_at_end && let Some(injection) = injection {
+            let id = self.inject(injection);
+            self.wait(Condition::Fault(id), None);
+            fault = Some(id);
         }
         self.end(injection.zip(fault));
 
-        // No step shows that an action or a change of members took place before a fault at its end.
+        // A fault that hits a step proves the situation. Without a fault, the situation's cause needs an effect
+        // instead. So does an action or a change of members before a fault at its end, since no step shows that it took
+        // place.
         let is_command = matches!(self.situation.state, State::Acts(_) | State::Joins | State::Leaves);
         let needs_cause = fault.is_none() || is_at_end && is_command;
-        (Vec::from_iter(fault.into_iter().chain(cause.filter(|_| needs_cause))), scenes)
+        let mut required = Vec::from_iter(fault);
+        if needs_cause {
+            required.extend(cause);
+        }
+        (required, scenes)
     }
 
     /// Waits for the system, and gives it some data.
@@ -221,12 +260,14 @@ impl Script<'_> {
         } else {
             self.draft.plan.scenes.last_mut().expect("one has begun").check = Some(SceneCheck::Recovered);
             if self.situation.needs_fresh_nodes() {
-                self.nodes().iter().for_each(|node| self.restart(node));
+                for node in self.nodes() {
+                    self.restart(node);
+                }
                 self.wait_until_it_works(true);
             }
         }
 
-        let count = OPENING.min(u64::from(self.draft.wishes.rate) / 2).max(FEW);
+        let count = OPENING.min(u64::from(self.draft.options.rate) / 2).max(FEW);
         self.send(self.nodes(), count, None, false);
         self.send_each_kind();
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
@@ -234,27 +275,36 @@ impl Script<'_> {
 
     /// Everything before the situation. Returns the fault that keeps the victim down, if there is one.
     fn prepare(&mut self) -> Option<u32> {
-        let (state, victim, leader) = (&self.situation.state, [self.victim.clone()], &self.nodes()[..1]);
+        let state = &self.situation.state;
+        let victim = [self.victim.clone()];
+        let leader = &self.nodes()[..1];
         if *state == State::FirstStart {
             self.draft.plan.surroundings.from_first_start = true;
             return None;
         }
         self.open();
+
+        // Take away the nodes that have to miss the prelude's writes.
         match state {
             State::Follows | State::Leads => return None,
             State::BacksUp | State::IsElected => self.isolate_only(&self.minority()),
             State::Votes | State::IsNeeded | State::IsFarBehind => self.isolate_only(&victim),
             State::IsDeposed => {
-                // It must not notice the cut before it has taken the writes.
+                // The cut is silent, because the victim must not notice it before it has accepted the writes.
                 self.isolate(&victim, PartitionMode::Drop);
                 self.now_us += 2_000;
                 self.send(&victim, 2 * FEW, None, true);
                 self.wait(Condition::Served(self.others()), None);
             }
-            _ if self.situation.prelude.peer_lags => self.isolate_only(&self.copies().1),
+            _ if self.situation.prelude.peer_lags => {
+                let (_up_to_date, lagging) = self.copies();
+                self.isolate_only(&lagging);
+            }
             _ => {}
         }
         self.play_prelude(&if *state == State::IsDeposed { self.others() } else { leader.to_vec() });
+
+        // Some states need one more step: the loss of the quorum, a delete for the action to meet, or the crash.
         match state {
             State::IsNeeded => {
                 self.isolate(&self.minority(), PartitionMode::Reset);
@@ -273,7 +323,8 @@ impl Script<'_> {
     }
 
     fn send_prelude(&mut self, nodes: &[String]) {
-        let (Prelude { writes, is_long, .. }, begin_us) = (self.situation.prelude, self.now_us);
+        let Prelude { writes, is_long, .. } = self.situation.prelude;
+        let begin_us = self.now_us;
         self.send(nodes, writes.max(FEW), None, true);
         if is_long && self.draft.setting.features.large_values {
             self.draft.scenery.large.push(begin_us..self.now_us);
@@ -293,12 +344,13 @@ impl Script<'_> {
         if is_long {
             self.wait_for(Vec::new(), self.draft.percent(LONG));
         }
-        for action in self.draft.actions.clone().iter().filter(|action| actions && action.on == Role::Any) {
-            let ids = Vec::from_iter(self.present().iter().map(|node| self.act(&action.name, node)));
-            ids.into_iter().for_each(|id| self.wait(Condition::Fault(id), None));
+        if actions {
+            self.run_all_actions();
         }
         if restarts {
-            self.others().iter().for_each(|node| self.restart(node));
+            for node in self.others() {
+                self.restart(&node);
+            }
             self.wait(Condition::Ready, None);
         }
         if restarts || actions {
@@ -306,10 +358,24 @@ impl Script<'_> {
         }
     }
 
-    /// Brings the situation about, and waits until it is over or this fault has struck. Returns the fault that is its cause.
+    /// Runs each action that suits any node on all present nodes at once, one action after another.
+    fn run_all_actions(&mut self) {
+        for action in self.draft.actions.clone().iter().filter(|action| action.on == Role::Any) {
+            let ids = Vec::from_iter(self.present().iter().map(|node| self.act(&action.name, node)));
+            for id in ids {
+                self.wait(Condition::Fault(id), None);
+            }
+        }
+    }
+
+    /// Brings the situation about, and waits until it is over or the fault `awaited` has struck. `down` is the fault
+    /// that keeps the victim down. Returns the fault that causes the situation.
     fn enter(&mut self, down: Option<u32>, awaited: Option<u32>) -> Option<u32> {
-        let (node, leader) = (self.victim.clone(), &self.nodes()[..1]);
-        let (served, absence) = (Condition::Served(vec![node.clone()]), self.absences.first().map(|(id, _)| *id));
+        let node = self.victim.clone();
+        let leader = &self.nodes()[..1];
+        let served = Condition::Served(vec![node.clone()]);
+        let absence = self.absences.first().map(|absence| absence.fault_id);
+
         let (end, cause) = match &self.situation.state {
             State::Follows | State::Leads | State::BacksUp => {
                 // Without a leader, a node may hear nothing of the writes of others.
@@ -318,6 +384,7 @@ impl Script<'_> {
                 (Condition::Answered(writers), absence)
             }
             State::IsElected | State::Votes => {
+                // The leader goes and the lagging nodes return. The victim wins if it has the writes, or else votes.
                 self.isolate_only(&self.first_minority());
                 (Condition::Served(self.present()), absence)
             }
@@ -348,10 +415,12 @@ impl Script<'_> {
                 (Condition::Fault(id), Some(id))
             }
         };
+
         if self.situation.prelude.is_busy {
             self.overwrite(leader, self.situation.prelude.writes);
         }
         self.wait(end, awaited);
+
         // A node may pass writes on before it has caught up, but can't answer a read.
         if matches!(self.situation.state, State::IsFarBehind | State::IsDeposed) {
             self.draft.add_request(self.now(), self.victim.clone(), self.draft.read(), 0);

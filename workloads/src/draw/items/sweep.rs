@@ -45,7 +45,7 @@ impl Script<'_> {
             self.draft.percent(if fault.has(ISOLATES) && self.situation.is_of_leader() { ABSENCE } else { 100 });
         let is_full_disk = fault.name == "disk-full";
         let requests = if is_full_disk { PAGE_OF_WRITES } else { 3 * FEW };
-        let filling_us = if is_full_disk { requests * 1_000_000 / u64::from(self.draft.wishes.rate) } else { 0 };
+        let filling_us = if is_full_disk { requests * 1_000_000 / u64::from(self.draft.options.rate) } else { 0 };
         let lasts_us = lasts_us.max(filling_us);
         let mut kind = match fault.name {
             "partition" => self.partition(target, &victim, Direction::Both, PartitionMode::Drop),
@@ -55,7 +55,7 @@ impl Script<'_> {
             }
             _ => self.draft.fault_of_node(fault, &victim[0], lasts_us, true),
         };
-        self.draft.make_sure(&mut kind, lasts_us);
+        self.draft.ensure_effect(&mut kind, lasts_us);
         if let Kind::StallAtIo { crash, .. } = &mut kind {
             *crash = None;
         }

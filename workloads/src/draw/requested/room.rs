@@ -49,7 +49,7 @@ impl Draft<'_> {
     pub(in crate::draw) fn indispensable(&self) -> BTreeSet<u32> {
         let of_name = |name: &String| {
             let meant = || self.plan.faults.iter().rev().filter(|fault| is(name, &fault.fault));
-            meant().find(|fault| self.is_sure_to_bite(fault)).or_else(|| meant().next())
+            meant().find(|fault| self.is_sure_to_hit(fault)).or_else(|| meant().next())
         };
         let waited_for = self.plan.faults.iter().filter(|fault| self.is_needed(fault));
         self.plan.requested.iter().filter_map(of_name).chain(waited_for).map(|fault| fault.id).collect()

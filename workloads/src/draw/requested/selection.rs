@@ -1,4 +1,9 @@
-//! The choice: which faults a person named, and whether the system's model allows them.
+//! Resolves the names in `--nemesis` and `--workload`, and explains why a system can't have one.
+//!
+//! A name stands for a fault, a *class* of faults such as `disk`, an *action* (an operator's command) or `all`. It may
+//! have an *aim*, as in `kill:db`. A *target* is a fault with the role (kind of node) that it may hit. The *setting*
+//! describes the system and its fault model; a *real* system is one that a description file defines. The fault `bites`,
+//! which lists single messages, can't be requested.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +14,7 @@ use crate::plan::{Aim, Ask};
 use crate::setting::{Action, Crashes, Setting};
 use crate::workloads::{self, WORKLOADS, Workload};
 
-/// The faults to draw from, each with what it may hit, and which of them (as they were named) have to bite.
+/// The targets to draw from, and the names that are *requested*: each of those must have an effect in the run.
 pub(in crate::draw) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<Target>, Vec<String>), DrawError> {
     let names: Vec<&str> = wishes.nemesis.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
     if names.contains(&"none") {
@@ -18,17 +23,25 @@ pub(in crate::draw) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec
             _ => Err(DrawError("--nemesis none can't be combined with faults".to_owned())),
         };
     }
-    let (mut chosen, mut requested) = (Vec::new(), Vec::new());
+
+    let mut chosen = Vec::new();
+    let mut requested = Vec::new();
     for name in names {
         let targets = targets::meant(name, setting, wishes)?;
-        // Of somebody else's nodes nobody knows whether they speak with each other where they need not.
+        // Nodes that only echo or generate ids need not communicate, so only process faults must have an effect.
         let may_be_idle = matches!(setting.asks, Ask::Echo | Ask::Generate)
             && !targets.iter().all(|target| is_of_processes(target.fault));
-        let name = targets.first().map(|target| &target.name).filter(|_| Aim::split(name).0 != "all" && !may_be_idle);
-        requested.extend(name.filter(|name| !requested.contains(*name)).cloned());
+        let must_hit = Aim::split(name).0 != "all" && !may_be_idle;
+        if must_hit
+            && let Some(target) = targets.first()
+            && !requested.contains(&target.name)
+        {
+            requested.push(target.name.clone());
+        }
         chosen.extend(targets);
     }
-    // A damaged node and a replaced one could be a majority.
+
+    // Membership changes rule out damage to files, because a damaged node and a replaced one could be a majority.
     if !wishes.beyond_model && chosen.iter().any(|target| target.fault.class == MEMBERSHIP) {
         chosen.retain(|target| !target.fault.damages());
         if let Some(name) = requested.iter().find(|name| chosen.iter().all(|target| target.name != **name)) {
@@ -48,21 +61,28 @@ pub(in crate::draw) fn faults_of<'a>(targets: impl Iterator<Item = &'a Target>) 
 
 /// The actions to draw from: those that were named, or all if their fault or class was.
 pub(in crate::draw) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
-    let is_named = |action: &&Action| {
-        let is_its = |aim: Aim| setting.role(&aim.role).is_ok_and(|role| role.actions.contains(&action.name));
-        let mut named = wishes.nemesis.iter().map(|name| Aim::split(name.trim()));
-        named.any(|(name, aim)| ["all", ADMIN, ACTION, &action.name].contains(&name) && aim.is_none_or(is_its))
-    };
-    setting.features.actions.iter().filter(is_named).cloned().collect()
+    let mut actions = setting.features.actions.clone();
+    actions.retain(|action| wishes.nemesis.iter().any(|name| selects_action(name.trim(), action, setting)));
+    actions
+}
+
+/// Whether a name includes an action. If the name has an aim, the action must belong to that role.
+fn selects_action(name: &str, action: &Action, setting: &Setting) -> bool {
+    let (name, aim) = Aim::split(name);
+    ["all", ADMIN, ACTION, &action.name].contains(&name)
+        && aim.is_none_or(|aim| setting.role(&aim.role).is_ok_and(|role| role.actions.contains(&action.name)))
 }
 
 /// The workload of this name, if it is one of this system's.
 pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
     if setting.asks == Ask::Own {
         // A description's own workload has requests, and hides a bundled one with its name.
-        let bundled = workloads::find(name).filter(|of| of.asks == Ask::Own && setting.features.requests.is_empty());
+        let bundled =
+            workloads::find(name).filter(|found| found.asks == Ask::Own && setting.features.requests.is_empty());
         return Ok(bundled.unwrap_or_else(|| workloads::own(name)));
     }
+
+    // A workload applies if its main kind of request (`asks`) is the system's.
     let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
     let found = workloads::find(name).ok_or_else(|| unknown("workload", name, &known))?;
     if found.asks == setting.asks {
@@ -79,12 +99,6 @@ pub(in crate::draw) fn meant(
     setting: &Setting,
     wishes: &Wishes,
 ) -> Result<Vec<&'static FaultEntry>, DrawError> {
-    let possible = |fault: &FaultEntry| {
-        let enough = setting.nodes.len() > 1 || works_alone(fault, setting);
-        let has_files = !matches!(fault.class, "disk" | "io") || setting.stores();
-        let restarts = fault.ends_lives() && fault.name != "kill" || matches!(fault.class, MEMBERSHIP | VERSION);
-        enough && has_files && (!restarts || setting.crashes == Crashes::Recover)
-    };
     let name = if setting.features.action(name).is_some() { ACTION } else { name };
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
     let meant = drawn.filter(|fault| fault.name == name || is_among(fault, name, setting));
@@ -95,41 +109,68 @@ pub(in crate::draw) fn meant(
     if name == crate::faults::Call::NAME && !setting.is_real() {
         return Err(DrawError(format!("{name} needs a real system, and {} is not one", setting.algorithm)));
     }
+
+    // Keep the faults that can disturb this system at all.
     let meant: Vec<&'static FaultEntry> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
     if meant.is_empty() {
-        let system = &setting.algorithm;
-        if [ADMIN, ACTION, "shutdown"].contains(&name) {
-            let why = if setting.is_real() { "its description has no [[action]]" } else { "it is not a real system" };
-            return Err(DrawError(format!("{name} is not available for {system}: {why}")));
-        }
-        if is_of_class(name, MEMBERSHIP) {
-            let why = if setting.is_real() { "its description has no [membership]" } else { "it is not a real system" };
-            return Err(DrawError(format!("{name} is not available for {system}: {why}")));
-        }
-        let what = format!("{name} would have no effect: {system} nodes send nothing to each other");
-        return Err(DrawError(format!("{what}; use kill or pause")));
+        return Err(irrelevant(name, setting));
     }
-    let allowed = |fault: &&FaultEntry| possible(fault) && (wishes.beyond_model || (fault.within)(setting));
-    let within: Vec<&'static FaultEntry> = meant.iter().copied().filter(allowed).collect();
-    if !within.is_empty() || name == "all" {
-        return Ok(within);
+
+    // Of those, keep the ones that it can have and that its model allows.
+    let mut allowed = meant.clone();
+    allowed.retain(|fault| is_possible(fault, setting) && (wishes.beyond_model || (fault.within)(setting)));
+    if allowed.is_empty() && name != "all" {
+        return Err(none_allowed(name, &meant, setting));
     }
-    let is_any_possible = meant.iter().copied().any(possible);
-    let alone = setting.nodes.len() < 2 && needs_peers(name, setting);
-    Err(match alone {
-        true if meant.iter().all(|fault| fault.ends_lives() && (fault.class != "disk" || setting.is_real())) => {
-            DrawError(format!("{name} needs at least two nodes, or a model in which all nodes may crash and recover"))
-        }
-        true => DrawError(format!("{name} needs at least two nodes")),
-        false if is_any_possible => outside(name, setting),
-        false => impossible(name, setting),
-    })
+    Ok(allowed)
 }
 
-/// Whether a class or `all` includes a fault. A real system gets what it claims to survive, and any other what every executor has.
+/// Whether the system has the peers, the files and the ability to restart that a fault needs.
+fn is_possible(fault: &FaultEntry, setting: &Setting) -> bool {
+    let has_peers = setting.nodes.len() > 1 || works_alone(fault, setting);
+    let has_files = !matches!(fault.class, "disk" | "io") || setting.stores();
+    let restarts = (fault.ends_lives() && fault.name != "kill") || matches!(fault.class, MEMBERSHIP | VERSION);
+    has_peers && has_files && (!restarts || setting.crashes == Crashes::Recover)
+}
+
+/// The error for a name whose faults have nothing to act on in this system.
+fn irrelevant(name: &str, setting: &Setting) -> DrawError {
+    let system = &setting.algorithm;
+    let missing = if [ADMIN, ACTION, "shutdown"].contains(&name) {
+        "its description has no [[action]]"
+    } else if is_of_class(name, MEMBERSHIP) {
+        "its description has no [membership]"
+    } else {
+        let what = format!("{name} would have no effect: {system} nodes send nothing to each other");
+        return DrawError(format!("{what}; use kill or pause"));
+    };
+    let why = if setting.is_real() { missing } else { "it is not a real system" };
+    DrawError(format!("{name} is not available for {system}: {why}"))
+}
+
+/// The error for a name whose faults are all impossible or outside the model.
+fn none_allowed(name: &str, faults: &[&FaultEntry], setting: &Setting) -> DrawError {
+    if setting.nodes.len() < 2 && needs_peers(name, setting) {
+        let are_crashes = faults.iter().all(|fault| fault.ends_lives() && (fault.class != "disk" || setting.is_real()));
+        return DrawError(if are_crashes {
+            format!("{name} needs at least two nodes, or a model in which all nodes may crash and recover")
+        } else {
+            format!("{name} needs at least two nodes")
+        });
+    }
+    if faults.iter().any(|fault| is_possible(fault, setting)) {
+        outside(name, setting)
+    } else {
+        impossible(name, setting)
+    }
+}
+
+/// Whether a class or `all` includes a fault. Of the disk and clock faults (`is_of_machines`), `all` gives a real
+/// system those that it claims to survive. Other opt-in faults have to be named.
 fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
     let is_basic = !fault.is_opt_in();
     match (name, setting.is_real()) {
+        // Faults that were added after a release are left out, so that old seeds keep their plans.
         _ if fault.is_added() => false,
         ("all", true) if fault.is_of_machines() => {
             setting.claims(fault.name) && !setting.features.unavailable.iter().any(|class| class == fault.class)
@@ -146,11 +187,12 @@ pub fn needs_peers(name: &str, setting: &Setting) -> bool {
     meant.peek().is_some() && !meant.any(|fault| works_alone(fault, setting))
 }
 
-/// A single node has no links, and nothing is left to judge unless it comes back.
+/// Whether a fault can hit a single node. That has no links, and after a crash nothing is left unless it restarts.
 fn works_alone(fault: &FaultEntry, setting: &Setting) -> bool {
-    match fault.ends_lives() {
-        true => setting.crashes == Crashes::Recover && setting.faulty_max > 0,
-        false => matches!(fault.class, "pause" | ADMIN | VERSION) || fault.is_of_machines(),
+    if fault.ends_lives() {
+        setting.crashes == Crashes::Recover && setting.faulty_max > 0
+    } else {
+        matches!(fault.class, "pause" | ADMIN | VERSION) || fault.is_of_machines()
     }
 }
 
@@ -174,22 +216,27 @@ fn nameable(setting: &Setting) -> Vec<&str> {
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+/// The error for a fault outside the system's model, with the ways to allow it.
 fn outside(name: &str, setting: &Setting) -> DrawError {
-    if let Some(least) = setting.min_members().filter(|_| is_of_class(name, MEMBERSHIP)) {
-        let least = if name == "replace" {
-            3
-        } else if name == MEMBERSHIP {
-            3.min(least + 1)
-        } else {
-            least + 1
+    if let Some(members_min) = setting.min_members()
+        && is_of_class(name, MEMBERSHIP)
+    {
+        let least = match name {
+            "replace" => 3,
+            MEMBERSHIP => 3.min(members_min + 1),
+            _ => members_min + 1,
         };
         return DrawError(format!("{name} needs at least {least} nodes, so that {} keeps a quorum", setting.algorithm));
     }
+
     let over = setting.over.as_ref().map_or(String::new(), |over| format!(" over {over}"));
-    let is_claim = setting.is_real() && find(name).is_some_and(FaultEntry::damages);
-    let claim = if is_claim { format!(", or \"{name}\" to `survives` in its description") } else { String::new() };
-    let claim =
-        if name == "downgrade" { ", or `upgrade.downgrade = true` to its description".to_owned() } else { claim };
+    let claim = if name == "downgrade" {
+        ", or `upgrade.downgrade = true` to its description".to_owned()
+    } else if setting.is_real() && find(name).is_some_and(FaultEntry::damages) {
+        format!(", or \"{name}\" to `survives` in its description")
+    } else {
+        String::new()
+    };
     DrawError(format!(
         "{name} is outside the system model of {}{over}, which does not claim to tolerate it; \
          add --beyond-model to inject it anyway{claim}",
@@ -197,12 +244,15 @@ fn outside(name: &str, setting: &Setting) -> DrawError {
     ))
 }
 
+/// The error for a fault that needs files or restarts, which the system lacks.
 fn impossible(name: &str, setting: &Setting) -> DrawError {
     let system = &setting.algorithm;
-    let lasts = find(name).is_some_and(|fault| !fault.ends_lives() && ![MEMBERSHIP, VERSION].contains(&fault.class));
-    DrawError(match setting.crashes == Crashes::Recover || lasts {
-        true => format!("{name} would have no effect: {system} nodes store nothing"),
-        false => format!("{name} is not available: {system} nodes don't restart after a crash"),
+    let needs_no_restart =
+        find(name).is_some_and(|fault| !fault.ends_lives() && ![MEMBERSHIP, VERSION].contains(&fault.class));
+    DrawError(if setting.crashes == Crashes::Recover || needs_no_restart {
+        format!("{name} would have no effect: {system} nodes store nothing")
+    } else {
+        format!("{name} is not available: {system} nodes don't restart after a crash")
     })
 }
 

@@ -49,18 +49,18 @@ impl Draft<'_> {
         let renames = self.may_rename() && !joins && !slot.is_first_start;
         // Little happens once a leader for good is dead.
         let is_spared = fault.ends_lives() && !self.recovers() && at_us < self.plan.length_us / 2;
-        let is_alive = |node: &&String| self.dies_us(node) == u64::MAX;
+        let is_alive = |node: &&String| self.survives(node);
         let followers: Vec<String> = self.plan.nodes[1..].iter().filter(is_alive).cloned().collect();
         let is_follower = point.is_any(&[Follower, LaggingCopy])
             || point.is(NoLeader) && !point.is(FormerLeader)
             || point.is(Majority) && slot.requested.is_none() && self.one_in(2)
             || point.is(CompleteCopy) && !self.one_in(3);
         let mut focus = match self.setting.leader && !followers.is_empty() && !slot.is_first_start {
-            true if is_follower || is_spared || self.dies_us(&first) < u64::MAX => self.any_of(&followers),
+            true if is_follower || is_spared || !self.survives(&first) => self.any_of(&followers),
             true => first.clone(),
             false => self.survivor(),
         };
-        if fault.ends_lives() && self.recovers() && !self.enlists(&focus) {
+        if fault.ends_lives() && self.recovers() && !self.reserve_crash(&focus) {
             focus = self.victims.first()?.0.clone();
         }
         if joins {
@@ -78,7 +78,7 @@ impl Draft<'_> {
             };
             self.plan.scenes.push(Scene::new(at_us, wait_us, renames.then_some(first)));
         }
-        let dead: Vec<String> = self.plan.nodes.iter().filter(|node| self.dies_us(node) < u64::MAX).cloned().collect();
+        let dead: Vec<String> = self.plan.nodes.iter().filter(|node| !self.survives(node)).cloned().collect();
         let is_peer = |node: &&String| **node != focus && !dead.contains(node);
         let mut peers: Vec<String> = self.plan.nodes.iter().filter(is_peer).cloned().collect();
         peers.shuffle(&mut self.chance);
@@ -91,23 +91,23 @@ impl Draft<'_> {
     }
 
     /// The faults that a requested name stands for.
-    pub(in crate::draw) fn meant_by(&self, name: &str) -> Vec<&'static FaultEntry> {
+    pub(in crate::draw) fn faults_named(&self, name: &str) -> Vec<&'static FaultEntry> {
         let name = if self.setting.features.action(name).is_some() { ACTION } else { name };
         self.faults.iter().copied().filter(|fault| fault.name == name || fault.class == name).collect()
     }
 
     /// Whether the model lets only some nodes crash.
     pub(in crate::draw) fn limits_crashes(&self) -> bool {
-        let is_lifted = self.wishes.beyond_model && self.setting.is_real();
+        let is_lifted = self.options.beyond_model && self.setting.is_real();
         (self.setting.faulty_max as usize) < self.plan.nodes.len() && !is_lifted
     }
 
     /// Counts a node among those that crash and come back, if the model allows it.
-    pub(in crate::draw) fn enlists(&mut self, node: &str) -> bool {
+    pub(in crate::draw) fn reserve_crash(&mut self, node: &str) -> bool {
         // The leader may be a different node each time, so it can't be counted.
         let may_crash = self.recovers() && (!self.limits_crashes() || node != LEADER && self.may_crash(node));
         if may_crash && self.limits_crashes() {
-            self.comes_back(node);
+            self.count_as_victim(node);
         }
         may_crash
     }

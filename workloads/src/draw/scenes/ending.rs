@@ -1,4 +1,9 @@
-//! The end of a plan with scenes: a last restart, a node that leaves for good, and what the scenes have left to be done.
+//! Completes a plan that consists of *scenes* (groups of overlapping faults around one node). It may add a last restart
+//! and a node that leaves for good, and it applies what the scenes have deferred in `scenery`.
+//!
+//! Times without `_us` are percentages of the *pace*, which is about the system's failure time-out. A *role* is a kind
+//! of node. A *target* is a fault that the user allows for a role, perhaps with an *aim* such as a single process. The
+//! *swarm* is the random subset of faults that this plan uses.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,17 +12,19 @@ use std::ops::Range;
 use super::swarm::Swarm;
 use super::{CLOSE, LONG, SCENE_MAX};
 use crate::draw::Draft;
+use crate::faults::FaultEntry;
 use crate::faults::traits::{AT_CALL, DAMAGES, LASTS, ON_ALL};
-use crate::plan::{Aim, Behaviour, Fault, Kind, Scene, When};
+use crate::plan::{Aim, Behaviour, Kind, Scene, When};
 
 /// The time for the last reads and the last restart.
 const LAST_RESTART: u64 = 100;
-/// The most keys that are read before it.
+/// The most keys that are read before the last restart.
 const KEYS_MAX: usize = 200;
 
 impl Draft<'_> {
-    /// In some plans of a real system all data is read, the nodes are restarted, and the final reads show what they kept. A damaged
-    /// log may do no harm until then. Returns the time for that, beside so many requested faults.
+    /// Decides whether the plan ends with a last restart, and returns the time to reserve for it in us, or 0. All data
+    /// is read, the nodes restart, and the final reads show what they kept: a damaged log may do no harm until then.
+    /// `requested` is the number of faults that the user named, each of which needs time for a scene.
     pub(super) fn time_for_last_restart(&mut self, requested: usize) -> u64 {
         let needed_us = self.percent(SCENE_MAX * (requested as u64 + 1) + LAST_RESTART);
         let crashes = self.faults.iter().any(|fault| fault.ends_lives());
@@ -25,47 +32,67 @@ impl Draft<'_> {
         if is_possible && self.one_in(3) { self.percent(LAST_RESTART) } else { 0 }
     }
 
+    /// Reserves the first half of `time` for reads, and restarts the nodes after three quarters of it.
     pub(super) fn add_last_restart(&mut self, swarm: &Swarm, time: Range<u64>) {
         if time.start + self.percent(LAST_RESTART / 2) > time.end {
             return;
         }
-        let (wait_us, due_us) = (self.setting.bound_ms.saturating_mul(1_000), time.end - (time.end - time.start) / 4);
+
+        // A `Scene` entry makes the run wait until the system works again.
+        let wait_us = self.setting.bound_ms.saturating_mul(1_000);
         self.plan.scenes.push(Scene::new(time.start, wait_us, None));
         self.scenery.last_reads = Some(time.start..time.start + (time.end - time.start) / 2);
+
+        let due_us = time.end - (time.end - time.start) / 4;
         for role in 0..self.roles.len() {
-            let targets = self
-                .targets
-                .iter()
-                .filter(|target| target.role == role && target.aim.as_ref().is_none_or(|aim| aim.process.is_none()));
-            let mut faults: Vec<_> = targets.map(|target| target.fault).filter(|fault| fault.ends_lives()).collect();
-            let is_plain =
-                |fault: &&crate::faults::FaultEntry| fault.has(LASTS) && !fault.has(DAMAGES.or(AT_CALL).or(ON_ALL));
-            faults.retain(|fault| {
-                is_plain(fault) && (!fault.is_of_machines() || swarm.faults.iter().any(|of| of.name == fault.name))
-            });
-            let is_asked = self
-                .targets
-                .iter()
-                .any(|target| target.role == role && target.aim.is_none() && target.fault.ends_lives());
-            self.as_role(role, |draft| {
-                let name = if faults.is_empty() { "restart" } else { draft.by_its_odds(&faults).name };
-                let mut nodes = draft.plan.nodes.clone();
-                nodes.retain(|node| (is_asked || !faults.is_empty()) && draft.enlists(node));
-                let kinds = match name {
-                    "power-failure" if !nodes.is_empty() => vec![draft.power_failure_of(nodes, 0)],
-                    name => nodes.into_iter().map(|node| draft.crash(name, node, 0, 0, 0)).collect(),
-                };
-                kinds.into_iter().for_each(|kind| _ = draft.add(When::AtUs(due_us), None, kind));
-            });
+            self.as_role(role, |draft| draft.restart_role(swarm, role, due_us));
         }
+    }
+
+    /// Crashes all nodes of a role at once, as far as the user and the system's model allow it.
+    fn restart_role(&mut self, swarm: &Swarm, role: usize, due_us: u64) {
+        let crashes = self.plain_crashes(swarm, role);
+        let allows_any_crash =
+            self.targets.iter().any(|target| target.role == role && target.aim.is_none() && target.fault.ends_lives());
+        if crashes.is_empty() && !allows_any_crash {
+            return;
+        }
+
+        let name = if crashes.is_empty() { "restart" } else { self.weighted_fault(&crashes).name };
+        let mut nodes = self.plan.nodes.clone();
+        nodes.retain(|node| self.reserve_crash(node));
+        let kinds = match name {
+            "power-failure" if !nodes.is_empty() => vec![self.power_failure_of(nodes, 0)],
+            name => nodes.into_iter().map(|node| self.crash(name, node, 0, 0, 0)).collect(),
+        };
+        for kind in kinds {
+            self.add(When::AtUs(due_us), None, kind);
+        }
+    }
+
+    /// The allowed crashes that stop a whole node immediately, keep it down until the heal, and damage no synced data.
+    /// Disk faults (`is_of_machines`) count only if they are in the swarm.
+    fn plain_crashes(&self, swarm: &Swarm, role: usize) -> Vec<&'static FaultEntry> {
+        let mut crashes = Vec::new();
+        for target in self.targets.iter().filter(|target| target.role == role) {
+            let fault = target.fault;
+            let hits_whole_node = target.aim.as_ref().is_none_or(|aim| aim.process.is_none());
+            let is_plain = fault.ends_lives() && fault.has(LASTS) && !fault.has(DAMAGES.or(AT_CALL).or(ON_ALL));
+            if hits_whole_node && is_plain && (!fault.is_of_machines() || swarm.includes(fault)) {
+                crashes.push(fault);
+            }
+        }
+        crashes
     }
 
     /// In some plans a node leaves for good near the end.
     pub(super) fn maybe_leave_for_good(&mut self) {
         let Some(target) = self.targets.iter().find(|target| target.fault.name == "leave").cloned() else { return };
+
+        // The plan must have an earlier membership change, which must be long over.
         let changes = self.plan.faults.iter().filter(|fault| fault.fault.changes_members());
         let last_us = changes.filter_map(|fault| Some(fault.when.earliest_us()? + fault.for_us.unwrap_or(0))).max();
-        let at_us = self.plan.length_us.saturating_sub(self.between(CLOSE));
+        let at_us = self.plan.length_us.saturating_sub(self.uniform_us(CLOSE));
         if last_us.is_some_and(|last_us| last_us + self.percent(*LONG.end()) < at_us) && self.one_in(2) {
             self.as_role(target.role, |draft| {
                 let node = draft.any_node();
@@ -74,42 +101,51 @@ impl Draft<'_> {
         }
     }
 
-    /// Two places of a scene may have stopped one node at the same time. The shorter fault gives way.
+    /// Makes the pauses of each node disjoint, since two parts of a scene may have paused it at the same time. The
+    /// shorter pause is trimmed or removed.
     pub(super) fn separate_pauses(&mut self) {
-        let is_pause = |fault: &&mut Fault| matches!(fault.fault, Kind::Pause { .. } | Kind::Stutter { .. });
-        let mut pauses = Vec::from_iter(self.plan.faults.iter_mut().filter(is_pause));
+        let mut pauses = Vec::from_iter(
+            self.plan
+                .faults
+                .iter_mut()
+                .filter(|fault| matches!(fault.fault, Kind::Pause { .. } | Kind::Stutter { .. })),
+        );
         pauses.sort_by_key(|fault| Reverse(fault.for_us));
-        let (mut taken, mut gone) = (BTreeMap::<String, Vec<Range<u64>>>::new(), BTreeSet::new());
+
+        let mut paused_times = BTreeMap::<String, Vec<Range<u64>>>::new();
+        let mut gone = BTreeSet::new();
         for fault in pauses {
             let (&When::AtUs(at_us), Some(for_us), Some(node)) = (&fault.when, fault.for_us, fault.fault.target())
             else {
                 continue;
             };
-            let (mut time, others) = (at_us..at_us + for_us, taken.entry(node.to_owned()).or_default());
-            for other in others.iter() {
-                if other.start < time.end && time.start < other.end {
-                    time = if time.start < other.start { time.start..other.start } else { other.end..time.end };
-                }
-            }
+            let others = paused_times.entry(node.to_owned()).or_default();
+            let time = trim_overlaps(at_us..at_us + for_us, others);
             if time.is_empty() {
                 gone.insert(fault.id);
             } else {
-                (fault.when, fault.for_us) = (When::AtUs(time.start), Some(time.end - time.start));
+                fault.when = When::AtUs(time.start);
+                fault.for_us = Some(time.end - time.start);
                 others.push(time);
             }
         }
         self.plan.faults.retain(|fault| !gone.contains(&fault.id));
     }
 
-    /// Takes the requests out of the quiet times. What begins something, such as a watcher, only waits for the first start.
+    /// Removes the requests in the periods that scenes want quiet. Those without a share (`parts`) in the workload's
+    /// mix stay, such as the start of a watcher.
     pub(in crate::draw) fn empty_quiet_times(&mut self) {
         let quiet = std::mem::take(&mut self.scenery.quiet);
         let is_quiet = |when: &When| matches!(when, When::AtUs(at_us) if quiet.iter().any(|time| time.contains(at_us)));
         self.plan.operations.retain(|operation| operation.ask.parts() == 0 || !is_quiet(&operation.when));
+
+        // If the first quiet period covers the nodes' first start, the remaining operations are postponed to its end.
         let Some(start) = quiet.first().filter(|_| self.plan.surroundings.from_first_start) else { return };
-        let early = self.plan.operations.iter_mut().filter_map(|operation| operation.when.earliest_us_mut());
-        early.for_each(|at_us| *at_us = start.end.max(*at_us));
-        // An operator waits too.
+        for at_us in self.plan.operations.iter_mut().filter_map(|operation| operation.when.earliest_us_mut()) {
+            *at_us = start.end.max(*at_us);
+        }
+
+        // An operator would not run commands that early either.
         let is_early = |when: &When| when.earliest_us().is_some_and(|at_us| at_us < start.end);
         self.plan.faults.retain(|fault| !matches!(fault.fault, Kind::Action { .. }) || !is_early(&fault.when));
     }
@@ -117,18 +153,27 @@ impl Draft<'_> {
     /// Adds the reads before the last restart, now that the keys are known, and gives damage its files.
     pub(in crate::draw) fn finish_scenes(&mut self) {
         if !self.plan.bodies.is_empty() {
-            // Some requests have been taken out.
+            // Drop the bodies of the requests that have been removed.
             let numbers: BTreeSet<u64> = self.plan.operations.iter().map(|operation| operation.number).collect();
             self.plan.bodies.retain(|number, _| numbers.contains(number));
         }
+
         for fault in &mut self.plan.faults {
             if let Some(file) = self.scenery.files.remove(&fault.id) {
                 fault.on.get_or_insert_with(|| Aim::at("")).file = Some(file);
             }
         }
+
+        self.add_last_reads();
+    }
+
+    /// Spreads reads over the time before the last restart, so that each key and each serving node gets one.
+    fn add_last_reads(&mut self) {
         let Some((time, read)) = self.scenery.last_reads.take().zip(self.workload.read) else { return };
         let keys: BTreeSet<u64> = self.plan.operations.iter().map(|operation| operation.key).collect();
-        let (nodes, keys) = (self.setting.serving(), Vec::from_iter(keys.into_iter().take(KEYS_MAX)));
+        let keys = Vec::from_iter(keys.into_iter().take(KEYS_MAX));
+        let nodes = self.setting.serving();
+
         let count = if keys.is_empty() { 0 } else { keys.len().max(nodes.len()) };
         for nth in 0..count {
             let at_us = time.start + (time.end - time.start) * nth as u64 / count as u64;
@@ -137,9 +182,19 @@ impl Draft<'_> {
         self.sort();
     }
 
-    /// Whether some fault waits for a call, which only a served disk shows.
+    /// Whether some fault waits for a file system call, which is visible only on a disk that temblor serves.
     pub(in crate::draw) fn watches_disks(&self) -> bool {
         let is_call = |event: &str| matches!(Behaviour::parse(event), Some(Behaviour::Calls(..)));
         self.plan.faults.iter().any(|fault| fault.when.event().is_some_and(is_call))
     }
+}
+
+/// Trims `time` at each of the `others` that it overlaps. It keeps the part before the other, or else the part after.
+fn trim_overlaps(mut time: Range<u64>, others: &[Range<u64>]) -> Range<u64> {
+    for other in others {
+        if other.start < time.end && time.start < other.end {
+            time = if time.start < other.start { time.start..other.start } else { other.end..time.end };
+        }
+    }
+    time
 }

@@ -1,10 +1,17 @@
-//! The faults of a scene. Any fault can be built for any node, so each place only names the traits that it needs.
+//! Builds the faults of a *scene*: a *main fault* at one node, the *focus*, and a few others around it.
+//!
+//! Any fault can be built for any node, so each part of a scene only names the *traits* that it needs: `CRASHES`,
+//! `AT_CALL` (waits for a disk call), `ON_ALL` (hits all nodes) and so on. The scene's *point* holds the choices that
+//! shape it, its *cast* the focus and its peers, and its *slot* its place in the plan. A fault that the user
+//! *requested* must be *sure* to have an effect. An *action* is an operator's command. Times without `_us` are
+//! percentages of the *pace*, which is about the system's failure time-out.
 
 use std::ops::{Range, RangeInclusive};
 
 use super::cast::Cast;
 use super::grammar::Value::{AllNodes, Majority, OneFile, OthersAct, OthersRestart, Short};
 use super::links::{cut, links};
+use super::moments::TimedFault;
 use super::{BRIEF, Sketch};
 use crate::draw::Draft;
 use crate::draw::faults::links::Sure;
@@ -20,13 +27,14 @@ const TRIES: usize = 3;
 impl Draft<'_> {
     /// A fault for this node that lasts so long; `None` if the model does not allow it there.
     pub(super) fn fault_for(&mut self, fault: &FaultEntry, cast: &Cast, node: &str, lasts_us: u64) -> Option<Kind> {
-        let is_dead = self.dies_us(node) < u64::MAX;
-        if is_dead || fault.ends_lives() && !fault.has(ON_ALL) && !self.enlists(node) {
+        let is_dead = !self.survives(node);
+        if is_dead || fault.ends_lives() && !fault.has(ON_ALL) && !self.reserve_crash(node) {
             return None;
         }
         if !fault.is_of_links() {
             return Some(self.fault_of_node(fault, node, lasts_us, false));
         }
+
         let direction = self.direction(Direction::Both);
         let links = Some(links(node, &cast.linked_with(node), direction)).filter(|links| !links.is_empty())?;
         Some(match fault.name {
@@ -35,6 +43,7 @@ impl Draft<'_> {
         })
     }
 
+    /// Builds a fault that acts on a node, not on links.
     pub(in crate::draw) fn fault_of_node(
         &mut self,
         fault: &FaultEntry,
@@ -55,7 +64,8 @@ impl Draft<'_> {
             "stutter" => self.stutter(node, lasts_us),
             name => {
                 assert!(fault.ends_lives(), "{name} can't be used in a scene");
-                let (down_us, up_us) = (self.between(STEP), self.between(STEP));
+                let down_us = self.uniform_us(STEP);
+                let up_us = self.uniform_us(STEP);
                 self.crash(name, node, down_us, up_us, lasts_us)
             }
         }
@@ -74,21 +84,28 @@ impl Draft<'_> {
         // A requested fault needs a cluster that is as the plan has left it.
         faults.retain(|fault| scene.slot.requested.is_none() || !fault.has(ON_MEMBERS.or(DAMAGES)));
         faults.retain(|fault| !scene.slot.is_first_start || !fault.has(ON_MEMBERS.or(IS_ACTION)));
+
         for _ in 0..TRIES {
-            let fault = (!faults.is_empty()).then(|| self.by_its_odds(&faults))?;
+            if faults.is_empty() {
+                return None;
+            }
+            let fault = self.weighted_fault(&faults);
             if let Some(kind) = self.fault_for(fault, &scene.cast, node, lasts_us) {
                 return Some(kind);
             }
+
+            // If a crash was not allowed, try something else, and vice versa.
             faults.retain(|other| other.ends_lives() != fault.ends_lives());
         }
         None
     }
 
-    /// Adds such a fault in this time. Returns whether there is one.
+    /// Adds a fault for `node` with one of `traits[0]` and none of `traits[1]`. Returns whether there is such a fault.
     pub(super) fn add_any(&mut self, scene: &Sketch<'_>, traits: [Traits; 2], node: &str, time: Range<u64>) -> bool {
         let lasts_us = (time.end - time.start).max(4);
         let Some(mut kind) = self.any_fault_for(scene, traits, node, lasts_us) else { return false };
-        // The scene counts on its time.
+
+        // The fault must not wait for a write, because the scene relies on its timing.
         if let Kind::PowerFailure { wait_us, .. } | Kind::LoseUnsynced { wait_us, .. } = &mut kind {
             *wait_us = 0;
         }
@@ -99,64 +116,81 @@ impl Draft<'_> {
     /// Adds the main fault, on all nodes that it is for. Returns its id.
     pub(super) fn add_main(&mut self, scene: &Sketch<'_>) -> u32 {
         let Sketch { cast, point, time, slot, .. } = scene;
-        let (fault, mut lasts_us, is_sure) = (point.fault, time.end - time.start, slot.requested.is_some());
-        let mut kind = match fault.name {
-            _ if fault.has(IS_ACTION) => self.action(slot.requested, Some(&cast.focus)),
-            "partition" => self.main_partition(scene),
-            name if fault.has(ON_LINKS) => {
-                let sure = is_sure.then(|| Sure { overtaken_us: self.percent(50) });
-                let links =
-                    self.partial_links(scene).unwrap_or_else(|| self.main_links(cast, is_sure, Direction::Both));
-                self.disturbance(name, links, lasts_us, sure)
-            }
-            _ => self.fault_of_node(fault, &cast.focus, lasts_us, is_sure),
-        };
+        let fault = point.fault;
+        let mut lasts_us = time.end - time.start;
+        let mut kind = self.build_main(scene);
         if fault.ends_lives() && !self.recovers() {
             self.victims.push((cast.focus.clone(), time.start));
         }
-        if is_sure {
-            self.make_sure(&mut kind, lasts_us);
+        if slot.requested.is_some() {
+            self.ensure_effect(&mut kind, lasts_us);
         }
         if matches!(kind, Kind::StallAtIo { .. }) && !point.is(Short) && !self.one_in(4) {
             lasts_us += self.prolong_stall(&mut kind, lasts_us);
         }
+
+        // A power failure hits all its nodes as one fault. Other faults are repeated for each node, further down.
         let companions = self.companions(scene);
         if let Kind::PowerFailure { nodes, .. } = &mut kind {
-            nodes.extend(companions.iter().filter(|node| self.enlists(node)).cloned());
+            nodes.extend(companions.iter().filter(|node| self.reserve_crash(node)).cloned());
         }
-        let (when, kind, lasts_us) = self.at_moment(scene, kind, lasts_us);
+
+        let TimedFault { when, kind, lasts_us } = self.at_moment(scene, kind, lasts_us);
         let id = self.add_for(when, lasts_us, kind);
         if point.is(OneFile) {
             self.aim_at_file(id);
         }
+
+        // Some disk faults show only after a restart, and those that wait for a call need something to cause it.
         self.add_restart_for(id);
-        if fault.has(AT_CALL) && !slot.is_first_start && self.wishes.interval_us.is_none() {
+        if fault.has(AT_CALL) && !slot.is_first_start && self.options.interval_us.is_none() {
             self.provoke_io(scene);
         }
+
         if !fault.has(ON_POWER.or(ON_ALL)) {
             self.add_companions(scene, &companions);
         }
         id
     }
 
-    /// Makes a stall hold its node up for this time, like a pause. Returns the time in which its call has to come.
-    fn prolong_stall(&mut self, kind: &mut Kind, lasts_us: u64) -> u64 {
-        let Kind::StallAtIo { at, stall_us, crash, .. } = kind else { return 0 };
-        (*stall_us, *crash) = (lasts_us, None);
-        if at.nth_file.is_some() && self.one_in(2) {
-            (at.call, at.nth_file) = (self.any_of(&[Call::Write, Call::Sync]), Some(1));
+    /// Draws the parameters of the main fault.
+    fn build_main(&mut self, scene: &Sketch<'_>) -> Kind {
+        let Sketch { cast, point, time, slot, .. } = scene;
+        let lasts_us = time.end - time.start;
+        let is_sure = slot.requested.is_some();
+        match point.fault.name {
+            _ if point.fault.has(IS_ACTION) => self.action(slot.requested, Some(&cast.focus)),
+            "partition" => self.main_partition(scene),
+            name if point.fault.has(ON_LINKS) => {
+                let sure = is_sure.then(|| Sure { overtaken_us: self.percent(50) });
+                let links =
+                    self.partial_links(scene).unwrap_or_else(|| self.main_links(cast, is_sure, Direction::Both));
+                self.disturbance(name, links, lasts_us, sure)
+            }
+            _ => self.fault_of_node(point.fault, &cast.focus, lasts_us, is_sure),
         }
-        if self.wishes.interval_us.is_some() { 0 } else { self.percent(super::AFTER - 10) }
     }
 
-    /// Snapshots, renames and removals come with many writes, or with maintenance.
+    /// Makes a stall block its node for `lasts_us`, like a pause. Returns the extra time to wait for its call.
+    fn prolong_stall(&mut self, kind: &mut Kind, lasts_us: u64) -> u64 {
+        let Kind::StallAtIo { at, stall_us, crash, .. } = kind else { return 0 };
+        *stall_us = lasts_us;
+        *crash = None;
+        if at.nth_file.is_some() && self.one_in(2) {
+            at.call = self.any_of(&[Call::Write, Call::Sync]);
+            at.nth_file = Some(1);
+        }
+        if self.options.interval_us.is_some() { 0 } else { self.percent(super::AFTER - 10) }
+    }
+
+    /// May add a burst of writes and an action, since those cause snapshots, renames and removals.
     fn provoke_io(&mut self, scene: &Sketch<'_>) {
         let Sketch { cast, time, .. } = scene;
         if self.one_in(2) {
             self.add_burst(scene, time.clone());
         }
         if !self.actions.is_empty() && !self.one_in(4) {
-            let at_us = time.start + self.between(BRIEF);
+            let at_us = time.start + self.uniform_us(BRIEF);
             self.add_action_at(&cast.focus, at_us);
         }
     }
@@ -164,33 +198,39 @@ impl Draft<'_> {
     /// The rest of a majority, or all others, if the main fault is for so many.
     fn companions(&self, Sketch { cast, point, .. }: &Sketch<'_>) -> Vec<String> {
         let majority = if point.is(Majority) { self.plan.nodes.len() / 2 } else { 0 };
-        // A majority around a follower leaves the leader out.
+        // The first node stands for the leader. It sorts last, so a majority around a follower leaves it out.
         let mut peers = cast.peers.clone();
         peers.sort_by_key(|peer| *peer == self.plan.nodes[0]);
         peers.truncate(if point.is(AllNodes) { usize::MAX } else { majority });
         peers
     }
 
-    /// They follow the focus at once or one by one, and are back no later than it is.
+    /// Repeats the main fault on `nodes`, all at once or one by one. They are back no later than the focus.
     fn add_companions(&mut self, scene: &Sketch<'_>, nodes: &[String]) {
-        let (Sketch { cast, point, time, .. }, is_at_once) = (scene, self.one_in(2));
+        let Sketch { cast, point, time, .. } = scene;
+        let is_at_once = self.one_in(2);
         for node in nodes {
             let at_us = if is_at_once { time.start } else { self.chance.random_range(time.clone()) };
             let lasts_us = self.chance.random_range((time.end - at_us).div_ceil(4)..=time.end - at_us);
             let lasts_us = lasts_us.max(self.percent(*BRIEF.start()));
             let Some(kind) = self.fault_for(point.fault, cast, node, lasts_us) else { continue };
-            // All that wait for the same event come together.
-            let when = if is_at_once { self.plan.faults.last().map(|main| main.when.clone()) } else { None };
-            let when = when.filter(|when| when.earliest_us().is_some() && matches!(when, When::After(_)));
-            self.add_for(when.unwrap_or(When::AtUs(at_us)), lasts_us, kind);
+
+            // If the previous fault waits for an event, simultaneous ones wait for the same event.
+            let when = match self.plan.faults.last() {
+                Some(previous) if is_at_once && previous.when.event().is_some() => previous.when.clone(),
+                _ => When::AtUs(at_us),
+            };
+            self.add_for(when, lasts_us, kind);
         }
     }
 
-    /// What makes it harder for the focus to catch up: the others forget what they kept for it in memory, or compact it away.
+    /// Late in the main fault, restarts the peers or runs an action on one. That makes it harder for the focus to catch
+    /// up: they forget what they kept for it in memory, or compact it away.
     pub(super) fn add_meanwhile(&mut self, scene: &Sketch<'_>) {
         let Sketch { cast, time, point, .. } = scene;
         let Some(peer) = cast.peers.first() else { return };
         let late = time.start + (time.end - time.start) * 2 / 3..=time.end - (time.end - time.start) / 10;
+
         if point.is(OthersAct) {
             let at_us = self.chance.random_range(late.clone());
             self.add_action_at(peer, at_us);
@@ -198,7 +238,8 @@ impl Draft<'_> {
         if point.is(OthersRestart) {
             let count = if self.one_in(4) { 1 } else { cast.peers.len() };
             for node in cast.peers.iter().take(count) {
-                let (at_us, lasts_us) = (self.chance.random_range(late.clone()), self.between(BRIEF));
+                let at_us = self.chance.random_range(late.clone());
+                let lasts_us = self.uniform_us(BRIEF);
                 self.add_any(scene, [CRASHES, ON_ALL.or(AT_CALL).or(DAMAGES)], node, at_us..at_us + lasts_us);
             }
         }

@@ -211,7 +211,7 @@ impl Point {
     }
 
     /// Its value on the axis of this one.
-    pub fn beside(&self, value: Value) -> Value {
+    pub fn value_on_axis_of(&self, value: Value) -> Value {
         self.values[value.axis()]
     }
 }

@@ -31,10 +31,10 @@ impl Draft<'_> {
     fn slow_down(&mut self, scene: &Sketch<'_>, time: Range<u64>) {
         // The end of a delay would release the packets that are on their way when the main fault begins.
         let lasts_us = time.end - time.start + self.percent(AFTER);
-        if self.has("delay") && !self.one_in(5) {
+        if self.allows_fault("delay") && !self.one_in(5) {
             let direction = self.direction(Direction::Out);
             let links = links(&scene.cast.focus, &scene.cast.linked[..1], direction);
-            let delay_us = self.between(SLOW);
+            let delay_us = self.uniform_us(SLOW);
             self.add(When::AtUs(time.start), Some(lasts_us), Kind::Delay { delay_us, links });
         } else {
             self.add_any(scene, [SLOWS, CRASHES], &scene.cast.focus, time);
@@ -44,13 +44,13 @@ impl Draft<'_> {
     /// Cuts the links of the focus around the main fault. One peer gets through before the others: all at once, or packet by packet
     /// as it was sent. Returns when the cut begins.
     fn cut_around(&mut self, Sketch { cast, time, .. }: &Sketch<'_>, at_us: u64) -> u64 {
-        let (begin_us, mut end_us) = (time.start.saturating_sub(self.between(SHORT)).max(at_us), time.end);
+        let (begin_us, mut end_us) = (time.start.saturating_sub(self.uniform_us(SHORT)).max(at_us), time.end);
         let mode = if self.one_in(6) { self.mode() } else { PartitionMode::Hold };
-        let keeps_pace = mode == PartitionMode::Hold && self.has("delay") && !self.one_in(3);
+        let keeps_pace = mode == PartitionMode::Hold && self.allows_fault("delay") && !self.one_in(3);
         let direction = self.direction(Direction::In);
         let (first, others) = cast.linked.split_at(1);
         for peers in [first, others].into_iter().filter(|peers| !peers.is_empty()) {
-            end_us += self.between(BRIEF);
+            end_us += self.uniform_us(BRIEF);
             let (links, lasts_us) = (links(&cast.focus, peers, direction), end_us - begin_us);
             let kind = if keeps_pace { Kind::Delay { delay_us: lasts_us, links } } else { cut("", mode, links) };
             self.add(When::AtUs(begin_us), Some(lasts_us), kind);

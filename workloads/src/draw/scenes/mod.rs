@@ -1,4 +1,4 @@
-//! Scenes: a few overlapping faults around one node, at the pace of the system. Each is a point of the grammar (`grammar.rs`).
+//! Fills a random plan with *scenes*: a few overlapping faults around one node, the *focus*, with calm periods between.
 //!
 //! ```text
 //! situation ─────▶ moment ─▶ main fault ──────▶ sequel ─▶ calm
@@ -6,7 +6,13 @@
 //!                            the others meanwhile
 //! ```
 //!
-//! All times are percentages of the run's pace: the patience of the system's model.
+//! A scene is defined by a *point*: its main fault, and a value on each axis of the grammar (situation, target, length
+//! and so on). Its *cast* is the focus and its peers. The *swarm* is the random subset of faults and values that one
+//! plan favours. A *requested* fault is one that the user named, and must have an effect. A search over many runs may
+//! pass a *guide*, which asks to *revisit* earlier scenes. A *real* system is one that a description file defines.
+//!
+//! Times without `_us` are percentages of the *pace*. That is normally the system's *patience*: how long a node must be
+//! silent before the others react.
 
 mod cast;
 mod ending;
@@ -44,13 +50,13 @@ const AFTER: u64 = 60;
 const PRELUDE: u64 = 120;
 /// The time that a node has to catch up.
 const CATCH_UP: RangeInclusive<u64> = 40..=200;
-/// A moment, for the pace.
+/// A time that is negligible at this pace.
 const BRIEF: RangeInclusive<u64> = 5..=20;
 /// A fault that the others don't react to, one that ends while they do, and one that outlasts their reaction.
 const SHORT: RangeInclusive<u64> = 30..=95;
 const CLOSE: RangeInclusive<u64> = 100..=220;
 const LONG: RangeInclusive<u64> = 300..=400;
-/// One that also outlasts the time-outs of connections and sessions.
+/// A fault that also outlasts the time-outs of connections and sessions.
 const VERY_LONG: RangeInclusive<u64> = 500..=800;
 /// The longest scene with a long fault and no sequel, and the longest one with a short fault and no prelude.
 pub(super) const SCENE_MAX: u64 = BEFORE + PRELUDE + *LONG.end() + AFTER;
@@ -74,11 +80,12 @@ pub(super) struct Scenery {
 /// The place of a scene in its plan.
 #[derive(Clone)]
 struct Slot<'a> {
-    /// Its beginning, and its latest end.
+    /// The scene's beginning and its latest end, us.
     time: Range<u64>,
-    /// The name that its main fault has to have an effect for.
+    /// The requested fault or class that the main fault must be.
     requested: Option<&'a str>,
     revisit: Option<&'a Revisit>,
+    /// Whether the scene happens while the nodes start for the first time.
     is_first_start: bool,
 }
 
@@ -90,6 +97,20 @@ struct Sketch<'a> {
     cast: Cast,
     /// When the main fault is in force, if its moment comes at once.
     time: Range<u64>,
+}
+
+/// The times of a scene that has been added, us.
+struct SceneTimes {
+    end_us: u64,
+    /// The time of the main fault, if a second role (kind of node) is to have a fault then too.
+    second_role: Option<Range<u64>>,
+}
+
+/// The simplest point for a fault at this target: every other axis has its first value.
+fn plain_point(fault: &'static FaultEntry, target: Value) -> Point {
+    let mut values = grammar::AXES.map(|axis| axis[0].0);
+    values[target.axis()] = target;
+    Point { fault, values }
 }
 
 impl<'a> Draft<'a> {
@@ -104,55 +125,69 @@ impl<'a> Draft<'a> {
 
     /// Fills the run of a real system with scenes, one for each requested fault among them.
     pub(super) fn draw_scenes(&mut self) {
+        // The list is used from its end. A join goes first, because its node is absent until then.
         let mut requested = self.plan.requested.clone();
         requested.shuffle(&mut self.chance);
         if self.limits_crashes() {
-            // After a crash, names keep their meaning, and no scene can aim at the leader.
-            requested.sort_by_key(|name| !self.meant_by(Aim::split(name).0).into_iter().any(FaultEntry::ends_lives));
+            // Crashes go last. They are counted by node name, so after one, no name can stand for "the leader".
+            requested
+                .sort_by_key(|name| !self.faults_named(Aim::split(name).0).into_iter().any(FaultEntry::ends_lives));
         }
         requested.sort_by_key(|name| Aim::split(name).0 == "join");
-        // Without another way to draw them, the faults of a short run are short too.
+
+        // In a short run, shorten the scenes until each requested fault has one.
         self.pace_us = self.pace_us.min(self.plan.length_us / (SCENE_MAX * requested.len().max(1) as u64) * 100 + 99);
-        match self.wishes.interval_us {
+        match self.options.interval_us {
             Some(interval_us) => self.fill_intervals_with_scenes(interval_us.max(1), requested),
             None => self.fill_scenes(self.plan.length_us, requested),
         }
-        // A backlog would delay the requests of a scene until it is over. Where there are few, each one counts.
+
+        // Limit how long requests may queue, because a backlog would delay those of a scene until it is over. Where
+        // there are few requests, each one counts, so there is no limit.
         self.plan.surroundings.queued_max_us = self.has_load().then_some(2 * OVERDUE_US);
-        let can_spare_one = self.setting.consensus && self.plan.nodes.len() > 2 && !self.has_targets();
-        if !self.limits_crashes() && self.has("kill") && can_spare_one && self.one_in(4) {
+
+        // Sometimes one node stays faulty after the heal, so that the majority has to work without it.
+        let can_spare_one = self.setting.consensus && self.plan.nodes.len() > 2 && !self.needs_roles();
+        if !self.limits_crashes() && self.allows_fault("kill") && can_spare_one && self.one_in(4) {
             self.plan.faulty = vec![self.any_node()];
         }
     }
 
-    /// Fills the run of any other system with scenes, if it has time for one. Its time-outs are only known roughly, so the pace
-    /// varies from run to run.
+    /// Fills the run of a system that is not real with scenes, and returns whether there was time for any. Its
+    /// time-outs are only known roughly, so the pace varies from run to run.
     pub(super) fn add_scenes(&mut self) -> bool {
-        let end_us = self.plan.length_us / if self.leaves_room() { 2 } else { 1 };
-        let (patience_us, slowest_us) = (self.patience_us(), end_us / SCENE_MAX * 100);
+        let end_us = self.plan.length_us / if self.adds_requested_later() { 2 } else { 1 };
+        let patience_us = self.patience_us();
+        let slowest_us = end_us / SCENE_MAX * 100;
+        // The time-outs of the user's own (foreign) nodes may be much longer than we assume.
         let most_us = if self.setting.foreign { slowest_us } else { slowest_us.min(patience_us) };
         if self.faults.is_empty() || self.plan.nodes.len() < 2 || most_us < patience_us / 8 {
             return false;
         }
+
         self.pace_us = self.log_uniform((patience_us / if self.elects() { 2 } else { 8 }).min(most_us), most_us);
         self.fill_scenes(end_us, Vec::new());
         true
     }
 
-    /// Whether requested faults are added afterwards. They need free time, and have to know when the others are in force.
-    fn leaves_room(&self) -> bool {
+    /// Whether requested faults are added after the scenes. They need free time, and fixed times for all other faults.
+    fn adds_requested_later(&self) -> bool {
         !self.setting.is_real() && !self.plan.requested.is_empty()
     }
 
-    /// The last of the requested faults comes first.
+    /// Adds scenes one after another until `end_us`. The first scenes get the `requested` faults, from last to first.
     fn fill_scenes(&mut self, end_us: u64, mut requested: Vec<String>) {
         self.sort();
-        let (swarm, mut at_us) = (self.draw_swarm(), 0);
+        let swarm = self.draw_swarm();
         let until_us = end_us - self.time_for_last_restart(requested.len());
         let mut revisits = self.guide.iter().flat_map(|guide| &guide.revisits).collect::<Vec<_>>().into_iter();
         let first_start = self.guide.and_then(|guide| guide.first_start.as_ref());
+
+        let mut at_us = 0;
         while at_us + self.percent(SCENE_MIN) <= until_us {
-            let (wanted, is_first_start) = (requested.pop(), at_us == 0 && first_start.is_some());
+            let wanted = requested.pop();
+            let is_first_start = at_us == 0 && first_start.is_some();
+            // Leave time for the remaining requested faults.
             let deadline_us = until_us.saturating_sub(self.percent(SCENE_MAX) * requested.len() as u64);
             let revisit = if is_first_start { first_start } else { revisits.next().and_then(Option::as_ref) };
             let slot = Slot { time: at_us..deadline_us, requested: wanted.as_deref(), revisit, is_first_start };
@@ -161,10 +196,12 @@ impl<'a> Draft<'a> {
         if until_us < end_us {
             self.add_last_restart(&swarm, at_us.max(until_us)..end_us);
         }
+
+        // Each role (kind of node) repeats its maintenance commands throughout the run.
         for role in 0..self.roles.len() {
             self.as_role(role, |draft| {
                 let actions: Vec<_> =
-                    swarm.maintenance.iter().filter(|of| draft.actions.contains(of)).cloned().collect();
+                    swarm.maintenance.iter().filter(|action| draft.actions.contains(action)).cloned().collect();
                 draft.add_maintenance(&actions);
             });
         }
@@ -175,64 +212,80 @@ impl<'a> Draft<'a> {
     /// Scenes of one fault each, which lasts as long as the calm time before it.
     fn fill_intervals_with_scenes(&mut self, interval_us: u64, mut requested: Vec<String>) {
         self.sort();
-        let (swarm, length_us) = (Swarm { faults: self.faults.clone(), ..self.draw_swarm() }, self.plan.length_us);
+        let swarm = Swarm { faults: self.faults.clone(), ..self.draw_swarm() };
+        let length_us = self.plan.length_us;
+
         let begins = (0..SCENES_MAX).map(|nth| interval_us.saturating_mul(2 * nth + 1));
         for begin_us in begins.take_while(|begin_us| *begin_us < length_us) {
-            let (wanted, time) = (requested.pop(), begin_us..begin_us.saturating_add(interval_us).min(length_us));
+            let wanted = requested.pop();
+            let time = begin_us..begin_us.saturating_add(interval_us).min(length_us);
             let slot = Slot {
                 time: begin_us - interval_us..time.end,
                 requested: wanted.as_deref(),
                 revisit: None,
                 is_first_start: false,
             };
-            self.for_target(&swarm, &slot, None, |draft, slot| {
-                let faults = draft.main_faults(&swarm, slot);
-                let Some(fault) = (!faults.is_empty()).then(|| draft.main_fault(&faults)) else { return };
-                let is_named = slot.requested.is_some() || !draft.one_in(4);
-                let (mut values, slot) = (
-                    grammar::AXES.map(|axis| axis[0].0),
-                    &Slot { requested: Some(slot.requested.unwrap_or("")), ..slot.clone() },
-                );
-                values[Value::Leader.axis()] = if is_named { Value::Leader } else { Value::Follower };
-                let point = Point { fault, values };
-                if let Some(cast) = draft.draw_cast(slot, &point) {
-                    draft.add_main(&Sketch { swarm: &swarm, slot, point, cast, time });
-                }
-            });
+            self.for_target(&swarm, &slot, None, |draft, slot| draft.add_single_fault_scene(&swarm, slot, time));
         }
     }
 
-    /// Draws a scene for the present role. Returns its end, and the time of its main fault if another role has to have one too.
-    fn draw_scene(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> (u64, Option<Range<u64>>) {
-        let skipped = (slot.time.start + self.percent(SCENE_MIN), None);
+    /// Adds a scene that has only a main fault, mostly at the leader.
+    fn add_single_fault_scene(&mut self, swarm: &Swarm, slot: &Slot<'_>, time: Range<u64>) {
+        let faults = self.main_faults(swarm, slot);
+        if faults.is_empty() {
+            return;
+        }
+        let fault = self.main_fault(&faults);
+        let target = if slot.requested.is_some() || !self.one_in(4) { Value::Leader } else { Value::Follower };
+        let point = plain_point(fault, target);
+
+        // Marking the fault as requested gives it parameters that are sure to have an effect.
+        let slot = &Slot { requested: Some(slot.requested.unwrap_or("")), ..slot.clone() };
+        if let Some(cast) = self.draw_cast(slot, &point) {
+            self.add_main(&Sketch { swarm, slot, point, cast, time });
+        }
+    }
+
+    /// Draws a scene for the current role. If none is possible, some time passes without faults.
+    fn draw_scene(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> SceneTimes {
+        let skipped = SceneTimes { end_us: slot.time.start + self.percent(SCENE_MIN), second_role: None };
         let Some(point) = self.choose_point(swarm, slot) else { return skipped };
-        // With a seed of its own, a later plan can have the same scene and aim a fault at what it led to.
+
+        // Each scene has its own seed. So a later plan can repeat it exactly, and aim a fault at a *spot*: something
+        // that a node did in the earlier run.
         let earlier = slot.revisit.filter(|revisit| revisit.spot.is_some()).and_then(|revisit| revisit.scene.as_ref());
         let seed = earlier.map_or_else(|| self.chance.random_range(0..1 << 53), |scene| scene.seed);
         let outer = std::mem::replace(&mut self.chance, Generator::new(seed));
         self.scenery.drawn.push(DrawnScene::new(&point, seed, self.role_name(), slot.time.start));
-        let drawn = self.draw_cast(slot, &point).map(|cast| {
-            let mut scene = Sketch { swarm, slot, point, cast, time: 0..0 };
-            let end_us = self.play(&mut scene);
-            (scene, end_us)
-        });
+        let Some(cast) = self.draw_cast(slot, &point) else {
+            self.chance = outer;
+            return skipped;
+        };
+        let mut scene = Sketch { swarm, slot, point, cast, time: 0..0 };
+        let end_us = self.play(&mut scene);
         self.chance = outer;
-        let Some((scene, end_us)) = drawn else { return skipped };
+
         let end_us = end_us.max(self.aim_at_spot(&scene, end_us)) + self.percent(AFTER);
         if slot.is_first_start {
             self.scenery.quiet.push(0..end_us);
         }
-        (end_us, point.is(Value::TwoRoles).then_some(scene.time))
+        SceneTimes { end_us, second_role: point.is(Value::TwoRoles).then_some(scene.time) }
     }
 
     /// Adds the faults and requests of a scene. Returns the end of its faults.
     fn play(&mut self, scene: &mut Sketch<'_>) -> u64 {
+        // A scene about a former leader begins by isolating the leader until it is replaced.
         let at_us = scene.slot.time.start + if scene.slot.is_first_start { 0 } else { self.percent(BEFORE) };
         let at_us = self.depose_first(scene, at_us);
-        let (lead_us, lasts_us) = (self.lead_us(&scene.point), self.lasts_us(&scene.point));
+
+        // Schedule the main fault. Its lead time and its length are cut to fit the slot.
+        let lead_us = self.lead_us(&scene.point);
+        let lasts_us = self.lasts_us(&scene.point);
         let left_us = scene.slot.time.end.saturating_sub(at_us + self.percent(AFTER)).max(self.percent(*SHORT.end()));
         let begin_us = at_us + lead_us.min(left_us / 2);
         scene.time = begin_us..begin_us + lasts_us.min(at_us + left_us - begin_us).max(4);
+
+        // Add the parts in the diagram at the top of this file.
         let situation_us = self.add_situation(scene, at_us);
         let away_us = self.disturb_links(scene, at_us);
         let main = self.add_main(scene);
@@ -241,34 +294,37 @@ impl<'a> Draft<'a> {
         self.add_sequel(scene).max(situation_us)
     }
 
+    /// Draws the length of the main fault.
     fn lasts_us(&mut self, point: &Point) -> u64 {
         let lease_us = self.setting.features.lease_ms.unwrap_or(crate::workloads::LEASE_MS) * 1_000;
-        match point.beside(Value::Short) {
+        match point.value_on_axis_of(Value::Short) {
             Value::NearLease => self.chance.random_range(lease_us / 2..=lease_us * 3 / 2),
             Value::BeyondLease => self.chance.random_range(lease_us * 2..=lease_us * 4),
-            Value::Short if point.fault.has(CRASHES) => self.within(*BRIEF.start()..=*SHORT.end()),
-            _ => self.between(lengths(point)),
+            Value::Short if point.fault.has(CRASHES) => self.log_uniform_us(*BRIEF.start()..=*SHORT.end()),
+            _ => self.uniform_us(lengths(point)),
         }
     }
 
+    /// Converts a percentage of the pace to microseconds.
     pub(super) fn percent(&self, percent: u64) -> u64 {
         (self.pace_us / 100).max(10).saturating_mul(percent)
     }
 
-    fn between(&mut self, percent: RangeInclusive<u64>) -> u64 {
+    /// Draws a time uniformly from a range of percentages of the pace.
+    fn uniform_us(&mut self, percent: RangeInclusive<u64>) -> u64 {
         let range = self.percent(*percent.start())..=self.percent(*percent.end());
         self.chance.random_range(range)
     }
 
-    /// The same, with as many short times as long ones.
-    fn within(&mut self, percent: RangeInclusive<u64>) -> u64 {
+    /// Draws a time from a range of percentages of the pace, with as many short times as long ones.
+    fn log_uniform_us(&mut self, percent: RangeInclusive<u64>) -> u64 {
         self.log_uniform(self.percent(*percent.start()), self.percent(*percent.end()))
     }
 }
 
 /// How long the main fault of a scene may last. A lease counts as long.
 fn lengths(point: &Point) -> RangeInclusive<u64> {
-    match point.beside(Value::Short) {
+    match point.value_on_axis_of(Value::Short) {
         _ if point.fault.has(ON_MEMBERS) && !point.is(Value::VeryLong) => LONG,
         Value::Short => SHORT,
         Value::NearPatience => CLOSE,

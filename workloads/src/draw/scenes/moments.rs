@@ -1,4 +1,10 @@
-//! The moments of a scene's faults: by the clock, at an event, or at something that the system did in an earlier run.
+//! Decides when the faults of a *scene* (a group of overlapping faults around one node, the *focus*) begin: by the
+//! clock, at an event, or at a *spot*, which is a log line or a disk call that a node showed in an earlier run.
+//!
+//! The scene's *point* has already chosen the kind of moment, such as `AtWrite`, and the situation, such as
+//! `Recovering`. A search passes what earlier runs showed in the *guide*, and reads from `scenery.drawn` what was aimed
+//! at. Faults with the trait `AT_CALL` wait for a disk call themselves. Times without `_us` are percentages of the
+//! *pace*, which is about the system's failure time-out.
 
 use std::ops::Range;
 
@@ -14,18 +20,28 @@ const START_US: u64 = 1_000_000;
 /// The least time for a fault to meet its call during a start, us: the machine may be busy.
 const CALL_WAIT_US: u64 = 1_000_000;
 
+/// A fault with its trigger and its length.
+pub(super) struct TimedFault {
+    pub when: When,
+    pub kind: Kind,
+    pub lasts_us: u64,
+}
+
 impl Draft<'_> {
-    /// When the main fault is due, what it is then, and how long it lasts.
-    pub(super) fn at_moment(&mut self, scene: &Sketch<'_>, mut kind: Kind, lasts_us: u64) -> (When, Kind, u64) {
+    /// Chooses the trigger of the scene's main fault, and adapts the fault to it.
+    pub(super) fn at_moment(&mut self, scene: &Sketch<'_>, mut kind: Kind, lasts_us: u64) -> TimedFault {
         let Sketch { cast, point, time, slot, .. } = scene;
-        let (focus, start_us) =
-            (Some(cast.focus.as_str()), self.guide.and_then(|guide| guide.start_us).unwrap_or(START_US));
+        let focus = Some(cast.focus.as_str());
+        let start_us = self.guide.and_then(|guide| guide.start_us).unwrap_or(START_US);
         let wait_us = if point.is(FirstStart) { 2 * start_us } else { self.percent(*SHORT.end()) };
         let wait = time.start..time.start + wait_us;
-        if let Some(spot) = slot.revisit.and_then(|revisit| revisit.spot.as_ref()).filter(|_| slot.is_first_start) {
+        if let Some(spot) = slot.revisit.and_then(|revisit| revisit.spot.as_ref())
+            && slot.is_first_start
+        {
             return self.at_spot(spot, kind, lasts_us, wait);
         }
-        let when = match point.beside(ByClock) {
+
+        let when = match point.value_on_axis_of(ByClock) {
             ByClock if point.is(FirstStart) => {
                 let delay_us = if self.one_in(3) {
                     self.log_uniform(1_000, start_us)
@@ -35,31 +51,18 @@ impl Draft<'_> {
                 delayed(next(STARTS, focus, wait), delay_us)
             }
             ByClock => When::AtUs(time.start),
-            AtWrite => {
-                // A follower takes part in the writes of all.
-                let node = focus.filter(|_| self.one_in(2) && self.setting.serving().contains(&cast.focus));
-                self.add_writes(
-                    scene,
-                    std::slice::from_ref(&cast.focus),
-                    time.start..time.start + self.percent(*BRIEF.start()),
-                );
-                next(WRITE, node, time.start..time.start + self.percent(*BRIEF.end()))
-            }
-            AtEvent if point.is(Recovering) && self.one_in(2) => next(READY, focus, wait),
-            AtEvent if self.setting.features.events.is_empty() || point.is(NoLeader) => next(LEADER, None, wait),
-            AtEvent => {
-                // An action often leads to an event.
-                if !self.actions.is_empty() && !slot.is_first_start && self.one_in(2) {
-                    self.add_action_at(&cast.focus, time.start + 1);
-                }
-                next(&self.any_of(&self.setting.features.events), focus, wait)
-            }
+            AtWrite => self.at_next_write(scene),
+            AtEvent => self.at_next_event(scene, wait),
             AtLogLine => next(&Behaviour::Logs("*").to_string(), focus, wait),
+            // The remaining moment is a disk call. To hit one during a start, the fault is armed as the node starts.
             _ if point.fault.has(AT_CALL) && point.is_any(&[FirstStart, Recovering]) => {
-                if let Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } = &mut kind {
-                    at.call = if self.one_in(3) { Call::Create } else { at.call };
+                if let Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } = &mut kind
+                    && self.one_in(3)
+                {
+                    at.call = Call::Create;
                 }
-                return (next(STARTS, focus, wait), kind, lasts_us.max(CALL_WAIT_US.min(start_us * 2)));
+                let lasts_us = lasts_us.max(CALL_WAIT_US.min(start_us * 2));
+                return TimedFault { when: next(STARTS, focus, wait), kind, lasts_us };
             }
             _ if point.fault.has(AT_CALL) => When::AtUs(time.start),
             _ => {
@@ -67,70 +70,119 @@ impl Draft<'_> {
                 next(&Behaviour::Calls(call, "*").to_string(), focus, wait)
             }
         };
-        (when, kind, lasts_us)
+        TimedFault { when, kind, lasts_us }
+    }
+
+    /// Adds a few writes, and returns a trigger for the next acknowledged one.
+    fn at_next_write(&mut self, scene: &Sketch<'_>) -> When {
+        let Sketch { cast, time, .. } = scene;
+        // Often a write at any node counts, because a follower takes part in the writes of all.
+        let only_at_focus = self.one_in(2) && self.setting.serving().contains(&cast.focus);
+        let node = if only_at_focus { Some(cast.focus.as_str()) } else { None };
+
+        let writing = time.start..time.start + self.percent(*BRIEF.start());
+        self.add_writes(scene, std::slice::from_ref(&cast.focus), writing);
+        next(WRITE, node, time.start..time.start + self.percent(*BRIEF.end()))
+    }
+
+    /// A trigger for the end of a recovery, for an election, or for an event that the system's logs show.
+    fn at_next_event(&mut self, scene: &Sketch<'_>, wait: Range<u64>) -> When {
+        let Sketch { cast, point, time, slot, .. } = scene;
+        if point.is(Recovering) && self.one_in(2) {
+            return next(READY, Some(&cast.focus), wait);
+        }
+        if self.setting.features.events.is_empty() || point.is(NoLeader) {
+            return next(LEADER, None, wait);
+        }
+
+        // An operator's command often leads to an event.
+        if !self.actions.is_empty() && !slot.is_first_start && self.one_in(2) {
+            self.add_action_at(&cast.focus, time.start + 1);
+        }
+        next(&self.any_of(&self.setting.features.events), Some(&cast.focus), wait)
     }
 
     /// Limits the fault with this id to a kind of file that earlier runs had.
     pub(super) fn aim_at_file(&mut self, id: u32) {
         let files = self.guide.map_or(&[][..], |guide| &guide.files);
-        // The first ones were tried least.
+        // The draw favours the first files, which were tried least.
         let Some(file) = files.get(self.log_uniform(1, files.len() as u64) as usize - 1) else { return };
+
         let fault = self.plan.faults.iter_mut().find(|fault| fault.id == id).expect("it was just added");
         match &mut fault.fault {
-            Kind::FsyncError { file: its, .. } | Kind::ReadError { file: its, .. } => *its = Some(file.clone()),
+            Kind::FsyncError { file: aimed, .. } | Kind::ReadError { file: aimed, .. } => *aimed = Some(file.clone()),
             Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } => {
-                (at.file, at.nth_file) = (Some(file.clone()), None)
+                at.file = Some(file.clone());
+                at.nth_file = None;
             }
+            // The other faults get their file when the plan is finished.
             _ => drop(self.scenery.files.insert(id, file.clone())),
         }
-        self.scenery.drawn.last_mut().into_iter().for_each(|scene| scene.files.push((id, file.clone())));
+        if let Some(scene) = self.scenery.drawn.last_mut() {
+            scene.files.push((id, file.clone()));
+        }
     }
 
-    /// Adds a fault at what this scene led to in an earlier run, if a search wants that. Returns the end of that fault.
+    /// Adds a fault at a spot that this scene led to earlier, if a search asks for that. Returns the fault's end, or 0.
     pub(super) fn aim_at_spot(&mut self, scene: &Sketch<'_>, end_us: u64) -> u64 {
         let spot = scene.slot.revisit.and_then(|revisit| revisit.spot.as_ref());
         let Some(spot) = spot.filter(|spot| !scene.slot.is_first_start && self.plan.nodes.contains(&spot.node)) else {
             return 0;
         };
+
+        // Watch for the spot in a window around its earlier time.
         let due_us = (scene.slot.time.start + spot.after_us).min(end_us + self.percent(*SHORT.start()));
         let early_us = self.percent(if spot.stage == Stage::Recovery { PRELUDE } else { *SHORT.start() });
         let wait = due_us.saturating_sub(early_us).max(scene.slot.time.start)..due_us + self.percent(*SHORT.end());
-        let lasts_us =
-            if self.one_in(3) { self.between(super::LONG) } else { self.within(*BRIEF.start()..=*SHORT.end()) };
-        let is_call = matches!(Behaviour::parse(&spot.behaviour), Some(Behaviour::Calls(..)));
-        let wanted = if is_call {
-            CRASHES.or(AT_FILE)
-        } else if self.one_in(2) {
-            CRASHES
+
+        let lasts_us = if self.one_in(3) {
+            self.uniform_us(super::LONG)
         } else {
-            CRASHES.or(ISOLATES)
+            self.log_uniform_us(*BRIEF.start()..=*SHORT.end())
         };
-        let unwanted = if is_call { ON_ALL.or(DAMAGES) } else { ON_ALL.or(DAMAGES).or(AT_CALL) };
-        let kind = self.any_fault_for(scene, [wanted, unwanted], &spot.node, lasts_us);
-        let Some(kind) = kind.or_else(|| self.any_fault_for(scene, [ISOLATES, CRASHES], &spot.node, lasts_us)) else {
-            return 0;
-        };
-        let (when, kind, lasts_us) = self.at_spot(spot, kind, lasts_us, wait.clone());
-        // A line may also mark a state that lasts for a while.
-        let delay_us = if is_call || !self.one_in(3) { 0 } else { self.within(*BRIEF.start()..=*SHORT.end()) };
+
+        let Some(kind) = self.fault_for_spot(scene, spot, lasts_us) else { return 0 };
+        let TimedFault { when, kind, lasts_us } = self.at_spot(spot, kind, lasts_us, wait.clone());
+
+        // Sometimes the fault comes later, because a log line may mark a state that lasts for a while.
+        let delay_us =
+            if is_disk_call(spot) || !self.one_in(3) { 0 } else { self.log_uniform_us(*BRIEF.start()..=*SHORT.end()) };
         self.add_for(delayed(when, delay_us), lasts_us, kind);
         (due_us + delay_us + lasts_us.min(wait.end - wait.start)).min(scene.slot.time.end)
     }
 
-    /// The same fault at this spot. A crash at a call can be exact, since the disk holds the call.
-    fn at_spot(&mut self, spot: &Spot, mut kind: Kind, lasts_us: u64, wait: Range<u64>) -> (When, Kind, u64) {
+    /// Draws a fault that suits a spot, usually a crash. If there is none, the spot's node is isolated instead.
+    fn fault_for_spot(&mut self, scene: &Sketch<'_>, spot: &Spot, lasts_us: u64) -> Option<Kind> {
+        let wanted_and_unwanted = if is_disk_call(spot) {
+            [CRASHES.or(AT_FILE), ON_ALL.or(DAMAGES)]
+        } else {
+            let wanted = if self.one_in(2) { CRASHES } else { CRASHES.or(ISOLATES) };
+            [wanted, ON_ALL.or(DAMAGES).or(AT_CALL)]
+        };
+        self.any_fault_for(scene, wanted_and_unwanted, &spot.node, lasts_us)
+            .or_else(|| self.any_fault_for(scene, [ISOLATES, CRASHES], &spot.node, lasts_us))
+    }
+
+    /// Makes a fault wait for a spot. A crash at a call becomes `CrashAtIo`, which is exact since the disk holds the
+    /// call.
+    fn at_spot(&mut self, spot: &Spot, mut kind: Kind, lasts_us: u64, wait: Range<u64>) -> TimedFault {
         let node = kind.target().map_or_else(|| spot.node.clone(), str::to_owned);
         let id = self.next_id();
-        self.scenery.drawn.last_mut().into_iter().for_each(|scene| scene.aimed = Some((id, spot.clone())));
+        if let Some(scene) = self.scenery.drawn.last_mut() {
+            scene.aimed = Some((id, spot.clone()));
+        }
+
         let watched = next(&spot.behaviour, Some(&node), wait.clone());
         let Some(Behaviour::Calls(call, file)) = Behaviour::parse(&spot.behaviour) else {
-            return (watched, kind, lasts_us);
+            return TimedFault { when: watched, kind, lasts_us };
         };
+
+        // Successive tries of a spot alternate between just before the call and just after it.
         let nth = self.log_uniform(1, spot.times.min(8)) as u32;
         let at = IoPoint { file: Some(file.to_owned()), nth, after: spot.tries % 2 == 1, ..IoPoint::after(call) };
         match &mut kind {
-            Kind::CrashAtIo { at: its, .. } | Kind::StallAtIo { at: its, .. } => *its = at,
-            Kind::FsyncError { file: its, .. } | Kind::ReadError { file: its, .. } => *its = at.file,
+            Kind::CrashAtIo { at: aimed, .. } | Kind::StallAtIo { at: aimed, .. } => *aimed = at,
+            Kind::FsyncError { file: aimed, .. } | Kind::ReadError { file: aimed, .. } => *aimed = at.file,
             other if other.has(FORGETS) && other.victim().is_some() => {
                 kind = Kind::CrashAtIo {
                     node: node.clone(),
@@ -141,18 +193,23 @@ impl Draft<'_> {
             other if other.has(CRASHES) && other.victim().is_some() && !other.damages() => {
                 kind = Kind::CrashAtIo { node: node.clone(), at, crash: Crash::Kill };
             }
-            _ => return (watched, kind, lasts_us),
+            _ => return TimedFault { when: watched, kind, lasts_us },
         }
-        match spot.stage {
-            Stage::Service => (When::AtUs(wait.start), kind, lasts_us.max(wait.end - wait.start)),
-            _ => (next(STARTS, Some(&node), wait), kind, lasts_us.max(CALL_WAIT_US).max(2 * spot.after_start_us)),
+
+        // Arm the fault for the whole window or, for a call during a start, from that start on.
+        if spot.stage == Stage::Service {
+            TimedFault { when: When::AtUs(wait.start), kind, lasts_us: lasts_us.max(wait.end - wait.start) }
+        } else {
+            let lasts_us = lasts_us.max(CALL_WAIT_US).max(2 * spot.after_start_us);
+            TimedFault { when: next(STARTS, Some(&node), wait), kind, lasts_us }
         }
     }
 }
 
-/// The next such event within this time, or else its end.
+/// A trigger for the next `event` within `time`, at `node` or else at any. Without one, it fires at the end of `time`.
 pub(in crate::draw) fn next(event: &str, node: Option<&str>, time: Range<u64>) -> When {
-    let (event, node) = (event.to_owned(), node.map(str::to_owned));
+    let event = event.to_owned();
+    let node = node.map(str::to_owned);
     let seen = Seen::Next { event, node, from_us: time.start, within_us: time.end - time.start };
     When::After(Anchor { seen, delay_us: 0 })
 }
@@ -162,4 +219,8 @@ pub(super) fn delayed(when: When, delay_us: u64) -> When {
         When::AtUs(at_us) => When::AtUs(at_us + delay_us),
         When::After(anchor) => When::After(Anchor { delay_us, ..anchor }),
     }
+}
+
+fn is_disk_call(spot: &Spot) -> bool {
+    matches!(Behaviour::parse(&spot.behaviour), Some(Behaviour::Calls(..)))
 }

@@ -1,4 +1,12 @@
-//! Chooses the point of a scene: by the odds, among the values that the system and the time allow.
+//! Chooses the shape of the next *scene*, a group of overlapping faults around one node.
+//!
+//! The shape is a *point*: a main fault, and one *value* on each *axis* of a grammar (situation, moment, target, length
+//! and so on). Values are drawn by weight among those that `fit` each other, that the system supports, and for which
+//! the scene's *slot* in the plan has time. The *swarm* skews the weights for a whole plan. A search passes a *guide*,
+//! which counts the pairs of values that it has tried, and may ask to *revisit* an earlier scene. Times are percentages
+//! of the *pace*, which is about the system's failure time-out.
+
+use std::collections::BTreeMap;
 
 use super::grammar::Value::{self, *};
 use super::grammar::{AXES, Point, pairs};
@@ -23,27 +31,32 @@ impl Draft<'_> {
         if let Some(point) = self.revisited_point(swarm, slot) {
             return Some(point);
         }
+
         let prefers_rare = self.guide.is_some_and(|guide| !guide.tried.is_empty()) && self.one_in(2);
         if !prefers_rare {
             return self.any_point(swarm, slot);
         }
         let points: Vec<Point> = (0..CANDIDATES).filter_map(|_| self.any_point(swarm, slot)).collect();
         let tried = &self.guide?.tried;
-        let novelty =
-            |pair: &String| (1 << 20) / u64::from(tried.get(pair).copied().unwrap_or(0)).saturating_add(1).pow(2);
-        points.into_iter().max_by_key(|point| pairs(point.fault.name, &point.values).iter().map(novelty).sum::<u64>())
+        points.into_iter().max_by_key(|point| novelty(point, tried))
     }
 
     fn any_point(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> Option<Point> {
         let faults = self.main_faults(swarm, slot);
-        let fault = (!faults.is_empty()).then(|| self.main_fault(&faults))?;
-        let fixed = Vec::from_iter(slot.is_first_start.then_some(FirstStart));
+        if faults.is_empty() {
+            return None;
+        }
+        let fault = self.main_fault(&faults);
+
+        let fixed = if slot.is_first_start { vec![FirstStart] } else { Vec::new() };
         for _ in 0..TRIES {
             let point = self.complete(swarm, slot, fault, fixed.clone());
-            if self.percent(span(&point)) <= slot.time.end.saturating_sub(slot.time.start) {
+            if self.fits_slot(&point, slot) {
                 return Some(point);
             }
         }
+
+        // Nothing fitted, so fall back to a main fault with nothing before or after it.
         let situation = fixed.first().copied().unwrap_or(InService);
         let length = if slot.requested.is_some() { Long } else { Short };
         let plain = [situation, length, WholeLinks, NoSequel].into_iter().filter(|value| value.fits(Some(fault), &[]));
@@ -55,25 +68,39 @@ impl Draft<'_> {
         Some(point)
     }
 
-    /// The point of an earlier scene, with some values drawn again if it is to be varied.
+    fn fits_slot(&self, point: &Point, slot: &Slot<'_>) -> bool {
+        self.percent(span(point)) <= slot.time.end.saturating_sub(slot.time.start)
+    }
+
+    /// The point of an earlier scene. It is repeated if a fault is to be aimed at a *spot* (something that a node did
+    /// in that scene), and varied otherwise.
     fn revisited_point(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> Option<Point> {
         let revisit = slot.revisit?;
-        let earlier = revisit.scene.as_ref().filter(|_| !slot.is_first_start)?;
-        // Without a fault to aim, it would only be repeated.
+        let earlier = revisit.scene.as_ref()?;
+        if slot.is_first_start {
+            return None;
+        }
+        // Without a fault to aim at the spot, the scene would only be repeated.
         let is_aimable = |fault: &&FaultEntry| fault.has(CRASHES.or(ISOLATES)) && !fault.has(ON_ALL.or(DAMAGES));
         if revisit.spot.is_some() && !self.auxiliaries(swarm, slot.time.start).iter().any(is_aimable) {
             return None;
         }
+
         let all = Swarm { faults: self.faults.clone(), ..swarm.clone() };
         let faults = self.main_faults(&all, slot);
-        let mut fault = find(&earlier.fault).filter(|fault| faults.iter().any(|of| of.name == fault.name))?;
+        let mut fault = find(&earlier.fault).filter(|fault| faults.iter().any(|other| other.name == fault.name))?;
         let mut kept = earlier.values.clone();
-        for _ in 0..if revisit.spot.is_some() { 0 } else { self.chance.random_range(1..=2) } {
+
+        // Each variation redraws the main fault, or frees one value to be drawn again.
+        let variations = if revisit.spot.is_some() { 0 } else { self.chance.random_range(1..=2) };
+        for _ in 0..variations {
             match self.chance.random_range(0..=kept.len()) {
                 at if at == kept.len() => fault = self.main_fault(&faults),
                 at => drop(kept.remove(at)),
             }
         }
+
+        // Keep the earlier values that are still possible.
         let mut fixed: Vec<Value> = Vec::new();
         for value in kept.into_iter().filter(|value| *value != FirstStart) {
             let is_new = fixed.iter().all(|other| other.axis() != value.axis());
@@ -82,7 +109,7 @@ impl Draft<'_> {
             }
         }
         let point = self.complete(swarm, slot, fault, fixed);
-        (self.percent(span(&point)) <= slot.time.end.saturating_sub(slot.time.start)).then_some(point)
+        self.fits_slot(&point, slot).then_some(point)
     }
 
     /// A point with these values, and any that fit them on the other axes.
@@ -97,31 +124,49 @@ impl Draft<'_> {
             if let Some((value, _)) = axis.iter().find(|(value, _)| values.contains(value)) {
                 return *value;
             }
-            let mut fitting: Vec<(Value, u32)> = axis.to_vec();
-            fitting.retain(|(value, _)| value.fits(Some(fault), &values));
-            let plain = fitting.first().map_or(axis[0].0, |(value, _)| *value);
-            fitting.retain(|(value, _)| self.offers(*value, swarm, slot, fault));
-            for (value, odds) in &mut fitting {
-                // Nobody reacts to the absence of a single node.
-                let factor = if *value == Short && self.plan.nodes.len() == 1 { 4 } else { 1 };
-                *odds = value.odds(*odds, fault) * factor * swarm.factor(*value);
-            }
-            let value = self.by_odds(&fitting).unwrap_or(plain);
+            let value = self.draw_value(axis, swarm, slot, fault, &values);
             values.push(value);
             value
         });
         Point { fault, values }
     }
 
-    /// Whether this system, with the faults that the user allows, can have a value here.
+    /// Draws a value of `axis` that fits the `chosen` ones. If none has any weight, the first that fits is used.
+    fn draw_value(
+        &mut self,
+        axis: &[(Value, u32)],
+        swarm: &Swarm,
+        slot: &Slot<'_>,
+        fault: &FaultEntry,
+        chosen: &[Value],
+    ) -> Value {
+        let mut fitting = axis.to_vec();
+        fitting.retain(|(value, _)| value.fits(Some(fault), chosen));
+        let fallback = fitting.first().map_or(axis[0].0, |(value, _)| *value);
+
+        fitting.retain(|(value, _)| self.offers(*value, swarm, slot, fault));
+        for (value, odds) in &mut fitting {
+            // A single node gets more short faults, because no peer would react to a long absence.
+            let factor = if *value == Short && self.plan.nodes.len() == 1 { 4 } else { 1 };
+            *odds = value.odds(*odds, fault) * factor * swarm.factor(*value);
+        }
+        self.by_odds(&fitting).unwrap_or(fallback)
+    }
+
+    /// Whether the system, with the faults that the user allows, supports a value in this slot.
     fn offers(&self, value: Value, swarm: &Swarm, slot: &Slot<'_>, fault: &FaultEntry) -> bool {
-        let (features, is_real, nodes) = (&self.setting.features, self.setting.is_real(), self.plan.nodes.len());
+        let features = &self.setting.features;
+        let is_real = self.setting.is_real();
+        let nodes = self.plan.nodes.len();
+        // Whether a fault with any of these traits is available to accompany the main one.
         let has = |traits: Traits| self.auxiliaries(swarm, slot.time.start).iter().any(|fault| fault.has(traits));
         let has_links = self.linked.as_ref().map_or(nodes > 1, |linked| !linked.is_empty());
-        // A requested fault has to have an effect. Where such faults are added afterwards, all times have to be certain.
-        let (is_free, is_timed) = (slot.requested.is_none(), self.leaves_room());
+        let is_requested = slot.requested.is_some();
+        // Where the user's requested faults are added afterwards, the times of all others have to be certain.
+        let needs_fixed_times = self.adds_requested_later();
         let knows_leader = self.setting.leader && nodes > 1;
         let rate = self.guide.map_or(Rate::Usual, |guide| guide.rate);
+
         match value {
             InService | ByClock | WholeNode | Long | WholeLinks | OthersGoOn | NoSequel | SteadyClients => true,
             UsualRate => rate == Rate::Usual,
@@ -129,34 +174,40 @@ impl Draft<'_> {
             SaturatingRate => rate == Rate::Saturating,
             FirstStart => slot.is_first_start,
             Leader => self.setting.leader,
-            Follower => is_free || !self.setting.leader,
-            CopyLags | CompleteCopy => nodes > 2 && has(ISOLATES) && (is_free || fault.has(FORGETS.or(ON_MEMBERS))),
+            Follower => !is_requested || !self.setting.leader,
+            CopyLags | CompleteCopy => {
+                nodes > 2 && has(ISOLATES) && (!is_requested || fault.has(FORGETS.or(ON_MEMBERS)))
+            }
             SlowBefore => has_links && has(SLOWS),
-            CutAround => has_links && self.has("partition"),
-            SlowThenCut => has_links && self.has("partition") && has(SLOWS),
+            CutAround => has_links && self.allows_fault("partition"),
+            SlowThenCut => has_links && self.allows_fault("partition") && has(SLOWS),
             AtCall if fault.has(AT_CALL) => true,
-            AllAreAsked => nodes > 1 && !is_timed,
-            SameNodeAgain | DuringRecovery => !is_timed && (self.recovers() || !fault.ends_lives()),
-            AnotherNode => nodes > 1 && !is_timed,
-            GetsToLead => knows_leader && !is_timed && (has(ISOLATES.or(ON_LINKS)) || !self.actions.is_empty()),
-            _ if !is_free => false,
+            AllAreAsked => nodes > 1 && !needs_fixed_times,
+            SameNodeAgain | DuringRecovery => !needs_fixed_times && (self.recovers() || !fault.ends_lives()),
+            AnotherNode => nodes > 1 && !needs_fixed_times,
+            GetsToLead => {
+                knows_leader && !needs_fixed_times && (has(ISOLATES.or(ON_LINKS)) || !self.actions.is_empty())
+            }
+
+            // A fault that the user requested has to have an effect, so it gets only the values above.
+            _ if is_requested => false,
             Short | NearPatience | VeryLong | Burst => true,
             NearLease | BeyondLease => is_real && self.setting.asks == Ask::Acquire,
-            Quiet => !is_timed && self.plan.rules.is_empty() && self.wishes.rate > 0,
+            Quiet => !needs_fixed_times && self.plan.rules.is_empty() && self.options.rate > 0,
             CatchingUp | LaggingCopy => nodes > 1 && has(ISOLATES),
             Recovering => has(CRASHES),
             Joining => has(ON_MEMBERS),
             ActionRuns => !self.actions.is_empty(),
             OthersAct => nodes > 1 && !self.actions.is_empty(),
             NoLeader | FormerLeader => knows_leader && nodes > 2 && self.setting.consensus && has(ISOLATES),
-            AtWrite => !is_timed,
-            AtEvent => !is_timed && (!features.events.is_empty() || knows_leader),
+            AtWrite => !needs_fixed_times,
+            AtEvent => !needs_fixed_times && (!features.events.is_empty() || knows_leader),
             AtLogLine => is_real,
             AtCall => is_real && self.serves_disks(swarm),
             Majority | AllNodes => nodes > 1,
             OneFile => self.guide.is_some_and(|guide| !guide.files.is_empty()),
             TwoRoles => self.targets.iter().any(|target| target.role != self.targets[0].role),
-            OneLink | OneWay => is_free && has_links,
+            OneLink | OneWay => has_links,
             OthersRestart => nodes > 1 && has(CRASHES),
             ManyClients => is_real,
             LargeValues => features.large_values && self.setting.asks.has_value(),
@@ -167,16 +218,22 @@ impl Draft<'_> {
 
 /// The time that a scene needs, in percent of the pace.
 fn span(point: &Point) -> u64 {
-    let lead = match point.beside(InService) {
+    let lead = match point.value_on_axis_of(InService) {
         Quiet => *LONG.end(),
         InService | ActionRuns if point.is(WholeLinks) => 0,
         _ => PRELUDE,
     };
     let deposal = if point.is(FormerLeader) && !point.is(NoLeader) { *LONG.end() } else { 0 };
-    let sequel = match point.beside(NoSequel) {
+    let sequel = match point.value_on_axis_of(NoSequel) {
         NoSequel => 0,
         GetsToLead => CATCH_UP.start() + LONG.end(),
         _ => *CATCH_UP.end(),
     };
     BEFORE + deposal + lead + lengths(point).end() + sequel + AFTER
+}
+
+/// Scores how new a point is. A pair of its values that was tried n times adds 1 / (n + 1)², in fixed point.
+fn novelty(point: &Point, tried: &BTreeMap<String, u32>) -> u64 {
+    let counts = pairs(point.fault.name, &point.values).into_iter().map(|pair| tried.get(&pair).copied().unwrap_or(0));
+    counts.map(|count| (1 << 20) / u64::from(count).saturating_add(1).pow(2)).sum()
 }

@@ -1,23 +1,29 @@
-//! Scenes in a cluster with roles. Each scene is drawn for one role as if that were the whole system; only links reach further.
+//! Draws *scenes* (groups of overlapping faults around one node) in a cluster with *roles*, which are kinds of node
+//! such as `db` and `dcs`. Each scene is drawn for one role as if that were the whole system; only links reach further.
+//!
+//! Role 0 is the main one, and a role without processes consists of clients. A *target* is a fault that the user allows
+//! for a role. An *aim* narrows a fault to a role, one of its processes, or its links with a peer role. The *swarm* is
+//! the random subset of faults that this plan uses, and a *slot* is a scene's place in the plan.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use super::grammar::{AXES, Point, Value};
+use super::grammar::Value;
 use super::swarm::Swarm;
-use super::{Sketch, Slot};
+use super::{Sketch, Slot, plain_point};
 use crate::draw::Draft;
 use crate::draw::requested::selection;
 use crate::draw::requested::targets::Target;
-use crate::faults::{FaultEntry, MEMBERSHIP, name_of};
+use crate::faults::{MEMBERSHIP, name_of};
 use crate::plan::Aim;
 use crate::setting::RoleSetting;
 
 /// The odds of a role with replicas, against 1 for any other. The main role has one more.
 const REPLICATED: u32 = 4;
 
-/// What the scenes so far have used of a role's budget.
+/// The nodes of a role that the scenes so far have crashed or damaged. The model limits both for each role.
 #[derive(Clone, Debug, Default)]
 pub(in crate::draw) struct Spent {
     victims: Vec<(String, u64)>,
@@ -25,32 +31,40 @@ pub(in crate::draw) struct Spent {
 }
 
 impl<'a> Draft<'a> {
-    /// Whether its faults need to know roles, which only scenes do.
-    pub(in crate::draw) fn has_targets(&self) -> bool {
+    /// Whether the plan's faults depend on roles, which only scenes support.
+    pub(in crate::draw) fn needs_roles(&self) -> bool {
         let is_special = |target: &Target| target.aim.is_some() || target.fault.class == MEMBERSHIP;
         !self.targets.is_empty() && (self.setting.has_roles() || self.targets.iter().any(is_special))
     }
 
     /// Draws a scene for one role, and perhaps a fault of another role at the same time. Returns its end.
     pub(super) fn draw_scene_in_roles(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> u64 {
-        let (name, (end_us, time)) =
+        let (first_role, times) =
             self.for_target(swarm, slot, None, |draft, slot| (draft.role_name(), draft.draw_scene(swarm, slot)));
-        let Some(time) = time else { return end_us };
-        // A scene names the leader of one role.
-        let slot = Slot { time: slot.time.start + 1..slot.time.end, requested: None, revisit: None, ..slot.clone() };
-        self.for_target(swarm, &slot, Some(&name), |draft, slot| {
-            let mut faults =
-                draft.main_faults(&Swarm { faults: draft.auxiliaries(swarm, time.start), ..swarm.clone() }, slot);
-            faults.retain(|fault| fault.class != MEMBERSHIP);
-            let Some(fault) = (!faults.is_empty()).then(|| draft.by_its_odds(&faults)) else { return };
-            let mut values = AXES.map(|axis| axis[0].0);
-            values[Value::Leader.axis()] = if draft.one_in(4) { Value::Follower } else { Value::Leader };
-            let point = Point { fault, values };
-            if let Some(cast) = draft.draw_cast(slot, &point) {
-                draft.add_main(&Sketch { swarm, slot, point, cast, time });
-            }
-        });
-        end_us
+
+        if let Some(time) = times.second_role {
+            // A scene can name the leader of only one role, so the second role gets its own, 1 us later.
+            let slot =
+                Slot { time: slot.time.start + 1..slot.time.end, requested: None, revisit: None, ..slot.clone() };
+            self.for_target(swarm, &slot, Some(&first_role), |draft, slot| draft.add_second_fault(swarm, slot, time));
+        }
+        times.end_us
+    }
+
+    /// Adds one fault for the current role during `time`, mostly at its leader.
+    fn add_second_fault(&mut self, swarm: &Swarm, slot: &Slot<'_>, time: Range<u64>) {
+        let widened = Swarm { faults: self.auxiliaries(swarm, time.start), ..swarm.clone() };
+        let mut faults = self.main_faults(&widened, slot);
+        faults.retain(|fault| fault.class != MEMBERSHIP);
+        if faults.is_empty() {
+            return;
+        }
+
+        let fault = self.weighted_fault(&faults);
+        let point = plain_point(fault, if self.one_in(4) { Value::Follower } else { Value::Leader });
+        if let Some(cast) = self.draw_cast(slot, &point) {
+            self.add_main(&Sketch { swarm, slot, point, cast, time });
+        }
     }
 
     /// The name of the role for which a scene is being drawn.
@@ -58,8 +72,8 @@ impl<'a> Draft<'a> {
         self.setting.features.roles.first().map(|role| role.name.clone()).unwrap_or_default()
     }
 
-    /// Draws for a role that has the requested fault, or any of the swarm, but not for the spared one. `draw` gets the requested name
-    /// without its aim.
+    /// Chooses a role other than `spared`, and runs `draw` with only that role's nodes and faults. The slot that `draw`
+    /// gets has the requested fault without its aim: `kill` for `kill:db`.
     pub(super) fn for_target<T>(
         &mut self,
         swarm: &Swarm,
@@ -67,46 +81,65 @@ impl<'a> Draft<'a> {
         spared: Option<&str>,
         draw: impl FnOnce(&mut Self, &Slot<'_>) -> T,
     ) -> T {
-        if !self.has_targets() {
+        if !self.needs_roles() {
             return draw(self, slot);
         }
+
         let main = self.main_target(swarm, slot, spared);
         let (aims, linked) = self.draw_aims(&main, slot.requested.is_some());
         let slot = Slot { requested: slot.requested.map(|name| Aim::split(name).0), ..slot.clone() };
+
         let faults = self.faults.iter().copied().filter(|fault| aims.contains_key(fault.name)).collect();
-        let (faults, first) = (std::mem::replace(&mut self.faults, faults), self.plan.faults.len());
+        let all_faults = std::mem::replace(&mut self.faults, faults);
+        let first = self.plan.faults.len();
         self.linked = Some(linked);
         let drawn = self.as_role(main.role, |draft| draw(draft, &slot));
+
+        // Give the new faults their aims, and restore the draft.
         for fault in &mut self.plan.faults[first..] {
             fault.on = aims.get(name_of(&fault.fault)).cloned().flatten().or(fault.on.take());
         }
-        (self.faults, self.linked) = (faults, None);
+        self.faults = all_faults;
+        self.linked = None;
         drawn
     }
 
     /// Draws something as if the role at this position were the whole system.
     pub(super) fn as_role<T>(&mut self, at: usize, draw: impl FnOnce(&mut Self) -> T) -> T {
-        if !self.has_targets() {
+        if !self.needs_roles() {
             return draw(self);
         }
-        let (whole, role, first) = (self.setting, &self.roles[at], self.plan.faults.len());
-        let mut of_role = crate::draw::requested::selection::actions(role, self.wishes);
-        of_role.retain(|action| self.actions.contains(action));
-        let actions = std::mem::replace(&mut self.actions, of_role);
-        (self.setting, self.plan.nodes) = (role, role.nodes.clone());
+
+        // Narrow the draft to the role.
+        let whole = self.setting;
+        let role = &self.roles[at];
+        let mut role_actions = selection::actions(role, self.options);
+        role_actions.retain(|action| self.actions.contains(action));
+        let all_actions = std::mem::replace(&mut self.actions, role_actions);
+        self.setting = role;
+        self.plan.nodes = role.nodes.clone();
         Spent { victims: self.victims, damaged: self.damaged } = std::mem::take(&mut self.spent[at]);
+
+        let first_new = self.plan.faults.len();
         let drawn = draw(self);
+
+        // Widen it to the whole system again.
         self.spent[at] =
             Spent { victims: std::mem::take(&mut self.victims), damaged: std::mem::take(&mut self.damaged) };
         self.victims = self.spent.iter().flat_map(|spent| spent.victims.clone()).collect();
         self.damaged = self.spent.iter().flat_map(|spent| spent.damaged.clone()).collect();
-        (self.setting, self.plan.nodes, self.actions) = (whole, whole.nodes.clone(), actions);
-        let aim = role.features.roles.first().filter(|_| whole.has_roles()).map(|role| Aim::at(&role.name));
-        self.plan.faults[first..].iter_mut().for_each(|fault| fault.on.clone_from(&aim));
+        self.setting = whole;
+        self.plan.nodes = whole.nodes.clone();
+        self.actions = all_actions;
+
+        let aim = if whole.has_roles() { role.features.roles.first().map(|role| Aim::at(&role.name)) } else { None };
+        for fault in &mut self.plan.faults[first_new..] {
+            fault.on.clone_from(&aim);
+        }
         drawn
     }
 
-    /// Sends the requests for nodes without an adapter to nodes that have one.
+    /// Redirects the requests for nodes that have no adapter (client program) to nodes that have one.
     pub(in crate::draw) fn send_to_adapters(&mut self) {
         let serving = self.setting.serving();
         for operation in self.plan.operations.iter_mut().filter(|operation| !serving.contains(&operation.node)) {
@@ -119,55 +152,61 @@ impl<'a> Draft<'a> {
         let roles = &self.setting.features.roles;
         let is_replicated =
             |target: &Target| roles[target.role].nodes.len() > 1 && !roles[target.role].processes.is_empty();
+
+        // A fault that the user requested goes to a role with replicas, if it can.
         let mut requested = self.targets.iter().filter(|target| Some(&*target.name) == slot.requested);
         if let Some(target) = requested.clone().find(|target| is_replicated(target)).or_else(|| requested.next()) {
             return target.clone();
         }
+
         let mut targets = self.targets.clone();
         targets.retain(|target| Some(&*roles[target.role].name) != spared);
-        let earlier = slot.revisit.and_then(|revisit| revisit.scene.as_ref());
-        let spot = slot.revisit.and_then(|revisit| revisit.spot.as_ref());
-        let is_wanted = |target: &Target| match (spot, earlier) {
-            (Some(spot), _) => roles[target.role].nodes.contains(&spot.node),
-            (None, earlier) => earlier.is_some_and(|scene| scene.role == roles[target.role].name),
-        };
-        if targets.iter().any(is_wanted) {
-            targets.retain(is_wanted);
+        if targets.iter().any(|target| slot.revisits(&roles[target.role])) {
+            targets.retain(|target| slot.revisits(&roles[target.role]));
         }
+
+        // Draw the fault, preferably from the swarm, and then one of the roles that can have it.
         let offered = selection::faults_of(targets.iter());
-        let dense: Vec<_> =
-            offered.iter().copied().filter(|fault| swarm.faults.iter().any(|of| of.name == fault.name)).collect();
-        let fault = self.main_fault(if dense.is_empty() { &offered } else { &dense });
-        let odds = |(at, target): (usize, &Target)| {
-            let odds = if is_replicated(target) || target.aim.is_some() { REPLICATED } else { 1 };
-            (at, if target.fault.name == fault.name { odds + u32::from(target.role == 0) } else { 0 })
-        };
-        let odds: Vec<_> = targets.iter().enumerate().map(odds).collect();
+        let in_swarm: Vec<_> = offered.iter().copied().filter(|fault| swarm.includes(fault)).collect();
+        let fault = self.main_fault(if in_swarm.is_empty() { &offered } else { &in_swarm });
+        let mut odds = Vec::new();
+        for (index, target) in targets.iter().enumerate().filter(|(_, target)| target.fault.name == fault.name) {
+            let weight = if is_replicated(target) || target.aim.is_some() { REPLICATED } else { 1 };
+            odds.push((index, if target.role == 0 { weight + 1 } else { weight }));
+        }
         targets.swap_remove(self.by_odds(&odds).expect("the fault has a target"))
     }
 
     /// The aim of each fault that the scene may have, and the nodes at the other end of its links.
     fn draw_aims(&mut self, main: &Target, is_requested: bool) -> (BTreeMap<&'static str, Option<Aim>>, Vec<String>) {
+        // Where a fault has several targets, the first counts: the main one, or else a random one.
         let mut targets: Vec<Target> = self.targets.iter().filter(|target| target.role == main.role).cloned().collect();
         targets.shuffle(&mut self.chance);
         targets.sort_by_key(|target| target.name != main.name);
+
         // All link faults of a scene are on the same links.
         let of_links = targets.iter().find(|target| target.fault.is_of_links()).and_then(|target| target.aim.clone());
         targets.retain(|target| !target.fault.is_of_links() || target.aim.is_none() || target.aim == of_links);
         let (link_aim, linked) = self.draw_linked(main.role, of_links, is_requested);
+
+        // Some scenes hit only one process of their nodes.
         let role = &self.roles[main.role].features.roles[0];
         let hits_process = self.setting.has_roles() && !role.processes.is_empty() && self.recovers() && self.one_in(3);
         let process = hits_process.then(|| Aim { process: Some(self.any_of(&role.processes)), ..Aim::at(&role.name) });
-        let aim_of = |fault: &'static FaultEntry| {
-            let named = targets.iter().find(|target| target.fault.name == fault.name)?.aim.clone();
-            let chosen = || process.clone().filter(|_| fault.can_hit_process());
-            if fault.is_of_links() { link_aim.clone() } else { named.or_else(chosen) }
-        };
-        (selection::faults_of(targets.iter()).into_iter().map(|fault| (fault.name, aim_of(fault))).collect(), linked)
+
+        let mut aims = BTreeMap::new();
+        for Target { fault, aim, .. } in targets {
+            aims.entry(fault.name).or_insert_with(|| match aim {
+                _ if fault.is_of_links() => link_aim.clone(),
+                None if fault.can_hit_process() => process.clone(),
+                aim => aim,
+            });
+        }
+        (aims, linked)
     }
 
-    /// The nodes at the other end of a role's links: those that the aim names, or else mostly all servers. Clients that still reach
-    /// a node which is cut off see what it does alone.
+    /// The aim of a role's link faults, and the nodes at the other end of those links. Unless `aim` names a peer role,
+    /// these are mostly all servers, because clients that still reach an isolated node see what it does alone.
     fn draw_linked(&mut self, at: usize, aim: Option<Aim>, is_requested: bool) -> (Option<Aim>, Vec<String>) {
         let roles = &self.setting.features.roles;
         // Clients don't talk to each other.
@@ -178,6 +217,7 @@ impl<'a> Draft<'a> {
         {
             return (aim, peer.nodes.clone());
         }
+
         let servers: Vec<String> =
             others.iter().filter(|role| !role.processes.is_empty()).flat_map(|role| role.nodes.clone()).collect();
         match self.chance.random_range(0..6) {
@@ -189,6 +229,18 @@ impl<'a> Draft<'a> {
             }
             chance if chance == 2 || servers.is_empty() => (aim, self.setting.nodes.clone()),
             _ => (aim, servers),
+        }
+    }
+}
+
+impl Slot<'_> {
+    /// Whether a search wants this scene to return to `role`: to something that one of its nodes did in an earlier run
+    /// (a spot), or else to one of its earlier scenes.
+    fn revisits(&self, role: &RoleSetting) -> bool {
+        let Some(revisit) = self.revisit else { return false };
+        match &revisit.spot {
+            Some(spot) => role.nodes.contains(&spot.node),
+            None => revisit.scene.as_ref().is_some_and(|scene| scene.role == role.name),
         }
     }
 }

@@ -17,8 +17,8 @@ impl Draft<'_> {
     /// Draws what follows. Returns the end of the scene's faults.
     pub(super) fn add_sequel(&mut self, scene: &Sketch<'_>) -> u64 {
         let Sketch { cast, point, .. } = scene;
-        let time = scene.time.end..scene.time.end + self.between(CATCH_UP);
-        if point.is(NoSequel) || self.dies_us(&cast.focus) < u64::MAX || time.end >= self.plan.length_us {
+        let time = scene.time.end..scene.time.end + self.uniform_us(CATCH_UP);
+        if point.is(NoSequel) || !self.survives(&cast.focus) || time.end >= self.plan.length_us {
             return time.start;
         }
         let is_disturbed = !point.is(AllAreAsked) && !cast.linked.is_empty() && self.one_in(2);
@@ -29,7 +29,7 @@ impl Draft<'_> {
             self.add_burst(scene, time.clone());
         }
         let least_us = if is_disturbed { time.end } else { time.start };
-        let end_us = match point.beside(NoSequel) {
+        let end_us = match point.value_on_axis_of(NoSequel) {
             SameNodeAgain => self.hit_again(scene, &cast.focus, time),
             AnotherNode => {
                 // The leader is the one that serves the focus.
@@ -39,7 +39,7 @@ impl Draft<'_> {
             DuringRecovery => self.hit_recovery(scene, time),
             // The leader would repair what the focus has lost.
             GetsToLead if point.fault.has(FORGETS) && self.one_in(2) => {
-                let early_us = self.between(BRIEF).min(scene.time.end - scene.time.start);
+                let early_us = self.uniform_us(BRIEF).min(scene.time.end - scene.time.start);
                 self.let_lead(scene, time.start - early_us).max(time.start)
             }
             GetsToLead => self.let_lead(scene, time.end),
@@ -54,12 +54,12 @@ impl Draft<'_> {
     /// Packets arrive late, twice or not at all.
     fn disturb_catching_up(&mut self, Sketch { cast, .. }: &Sketch<'_>, time: Range<u64>) {
         let name = self.any_of(&["reorder", "reorder", "reorder", "duplicate", "loss", "rate", "flap"]);
-        if self.has(name) {
+        if self.allows_fault(name) {
             let (links, lasts_us) = (links(&cast.focus, &cast.linked, Direction::In), time.end - time.start);
             let mut kind = self.disturbance(name, links, lasts_us, None);
             if let Kind::Reorder { delay_us, .. } = &mut kind {
                 // They arrive when the focus is further than they are.
-                *delay_us = self.within(6..=300);
+                *delay_us = self.log_uniform_us(6..=300);
             }
             self.add_for(When::AtUs(time.start), lasts_us, kind);
         }
@@ -67,7 +67,7 @@ impl Draft<'_> {
 
     /// A second fault at the first sign of life within this time.
     fn hit_again(&mut self, scene: &Sketch<'_>, node: &str, time: Range<u64>) -> u64 {
-        let lasts_us = if self.one_in(2) { self.between(SHORT) } else { self.between(CLOSE) };
+        let lasts_us = if self.one_in(2) { self.uniform_us(SHORT) } else { self.uniform_us(CLOSE) };
         let wanted = if self.one_in(3) { CRASHES } else { ANY };
         let Some(kind) = self.any_fault_for(scene, [wanted, ON_ALL], node, lasts_us) else { return time.end };
         let mut events: Vec<&str> = self.setting.features.events.iter().map(String::as_str).collect();
@@ -81,7 +81,7 @@ impl Draft<'_> {
 
     /// A second fault before the focus can have recovered.
     fn hit_recovery(&mut self, scene: &Sketch<'_>, time: Range<u64>) -> u64 {
-        let (focus, lasts_us) = (&scene.cast.focus, self.between(SHORT));
+        let (focus, lasts_us) = (&scene.cast.focus, self.uniform_us(SHORT));
         let wanted = if self.one_in(3) { ANY } else { CRASHES };
         let Some(kind) = self.any_fault_for(scene, [wanted, ON_ALL.or(ON_MEMBERS)], focus, lasts_us) else {
             return time.start;
@@ -101,11 +101,11 @@ impl Draft<'_> {
         let transfers: Vec<String> =
             self.actions.iter().filter(|of| of.on == Role::Leader).map(|of| of.name.clone()).collect();
         let is_transfer = !transfers.is_empty() && self.one_in(2);
-        let lasts_us = if is_transfer { self.between(CLOSE) } else { self.between(LONG) };
+        let lasts_us = if is_transfer { self.uniform_us(CLOSE) } else { self.uniform_us(LONG) };
         let kind = if is_transfer {
             let (name, peer) = (self.any_of(&transfers), Some(cast.focus.clone()));
             Some(Kind::Action { name, node: LEADER.to_owned(), peer })
-        } else if self.has("partition") && !cast.linked.is_empty() {
+        } else if self.allows_fault("partition") && !cast.linked.is_empty() {
             let (mode, star) = (self.mode(), self.all_but_star(&cast.focus, &cast.peers));
             let isolates = !cast.is_within_role() || self.setting.reports_leader() && self.elects() && self.one_in(2);
             Some(if isolates { self.around_leader(Direction::Both, mode) } else { cut("", mode, star) })

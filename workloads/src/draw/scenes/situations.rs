@@ -24,21 +24,25 @@ impl Draft<'_> {
         if !scene.point.is(FormerLeader) || scene.point.is(NoLeader) {
             return at_us;
         }
-        let back_us = at_us + self.between(LONG);
-        if self.add_any(scene, AWAY, &scene.cast.focus, at_us..back_us) { back_us + self.within(BRIEF) } else { at_us }
+        let back_us = at_us + self.uniform_us(LONG);
+        if self.add_any(scene, AWAY, &scene.cast.focus, at_us..back_us) {
+            back_us + self.log_uniform_us(BRIEF)
+        } else {
+            at_us
+        }
     }
 
     /// The time from the first fault of a scene to its main one.
     pub(super) fn lead_us(&mut self, point: &Point) -> u64 {
-        match point.beside(InService) {
+        match point.value_on_axis_of(InService) {
             FirstStart => 0,
             InService if point.is(WholeLinks) => 0,
             ActionRuns if point.is(WholeLinks) => self.percent(*BRIEF.end()),
             Quiet if self.setting.is_real() && self.one_in(3) => self.log_uniform(IDLE_US.0, IDLE_US.1),
-            Quiet => self.between(*LONG.start()..=*VERY_LONG.start()),
+            Quiet => self.uniform_us(*LONG.start()..=*VERY_LONG.start()),
             // Long enough for the others to compact their logs.
-            CopyLags | CatchingUp if self.one_in(3) && self.plan.requested.is_empty() => self.between(LONG),
-            NoLeader => self.between(PRELUDE..=*CLOSE.end()),
+            CopyLags | CatchingUp if self.one_in(3) && self.plan.requested.is_empty() => self.uniform_us(LONG),
+            NoLeader => self.uniform_us(PRELUDE..=*CLOSE.end()),
             _ => self.percent(PRELUDE),
         }
     }
@@ -47,9 +51,10 @@ impl Draft<'_> {
     pub(super) fn add_situation(&mut self, scene: &Sketch<'_>, at_us: u64) -> u64 {
         let Sketch { cast, point, time, .. } = scene;
         // The event that the main fault waits for comes at once.
-        let gap_us = if point.is(ByClock) { self.within(1..=*SHORT.end()).min((time.start - at_us) / 2) } else { 0 };
+        let gap_us =
+            if point.is(ByClock) { self.log_uniform_us(1..=*SHORT.end()).min((time.start - at_us) / 2) } else { 0 };
         let node = if cast.peers.is_empty() || !self.one_in(3) { cast.focus.clone() } else { self.any_of(&cast.peers) };
-        match point.beside(InService) {
+        match point.value_on_axis_of(InService) {
             Quiet => {
                 let end_us = if self.one_in(2) { time.end } else { time.start + self.percent(*BRIEF.end()) };
                 self.scenery.quiet.push(at_us..end_us.min(time.end));
@@ -62,7 +67,7 @@ impl Draft<'_> {
             CatchingUp => return self.add_lag(scene, at_us..time.start - gap_us),
             Recovering => {
                 let back_us = time.start - gap_us + u64::from(!point.is(ByClock)) * self.percent(1);
-                let down_us = self.within(*BRIEF.start()..=*SHORT.end()).min(back_us - at_us);
+                let down_us = self.log_uniform_us(*BRIEF.start()..=*SHORT.end()).min(back_us - at_us);
                 self.add_any(scene, [CRASHES, ON_ALL.or(AT_CALL).or(DAMAGES)], &node, back_us - down_us..back_us);
             }
             Joining => {
@@ -72,7 +77,7 @@ impl Draft<'_> {
             }
             ActionRuns => self.add_action_at(&node, time.start - gap_us.min(self.percent(*BRIEF.end()))),
             NoLeader => {
-                let (leader, end_us) = (self.plan.nodes[0].clone(), time.start + self.between(CLOSE));
+                let (leader, end_us) = (self.plan.nodes[0].clone(), time.start + self.uniform_us(CLOSE));
                 let end_us =
                     if cast.focus == leader { time.start - 1 } else { end_us.min(scene.slot.time.end).max(time.start) };
                 self.add_any(scene, AWAY, &leader, at_us..end_us.max(at_us));
@@ -102,7 +107,7 @@ impl Draft<'_> {
             return end_us;
         }
         // All others that have those writes are away. If the focus has lost them and may vote, it forms a majority with the minority.
-        let extra_us = if point.fault.has(ON_MEMBERS) { 0 } else { self.between(LONG) };
+        let extra_us = if point.fault.has(ON_MEMBERS) { 0 } else { self.uniform_us(LONG) };
         let end_us = (time.end + extra_us).min(scene.slot.time.end).max(time.end);
         self.take_away(scene, copies, time.start..end_us);
         self.add_checks(scene, end_us - (end_us - time.start) / 4..end_us);
@@ -112,11 +117,11 @@ impl Draft<'_> {
     /// Takes these nodes away for this time, mostly by one cut.
     fn take_away(&mut self, scene: &Sketch<'_>, nodes: &[String], time: Range<u64>) {
         let cast = &scene.cast;
-        if self.has("partition") && cast.is_within_role() && self.one_in(2) {
+        if self.allows_fault("partition") && cast.is_within_role() && self.one_in(2) {
             let rest: Vec<String> =
                 cast.peers.iter().chain([&cast.focus]).filter(|node| !nodes.contains(node)).cloned().collect();
             let links = nodes.iter().flat_map(|node| links(node, &rest, Direction::Both)).collect();
-            let mode = if self.may_lose() { PartitionMode::Drop } else { PartitionMode::Hold };
+            let mode = if self.may_drop_frames() { PartitionMode::Drop } else { PartitionMode::Hold };
             self.add_for(When::AtUs(time.start), (time.end - time.start).max(1), cut("", mode, links));
             return;
         }

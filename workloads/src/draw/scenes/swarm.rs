@@ -1,4 +1,11 @@
-//! The features of one run (swarm testing): which faults its scenes have, and which values are dense or absent in it.
+//! Swarm testing: each plan uses only a random subset of the faults, and favours some shapes of scene over others. That
+//! reaches combinations which a uniform mix would rarely produce.
+//!
+//! A *scene* is a *main fault* with a few *auxiliary* faults around it. Its shape is one *value* on each *axis* of a
+//! grammar (target, length and so on), and its *slot* is its place in the plan. A *class* is a group of faults, such as
+//! `disk`. A search over many runs passes a *guide*, which counts what earlier scenes have tried.
+
+use std::collections::BTreeMap;
 
 use super::Slot;
 use super::grammar::{AXES, Value};
@@ -12,18 +19,24 @@ use crate::setting::{Action, Role};
 /// The factors for the odds of a value in one run.
 const FACTORS: [u32; 6] = [0, 2, 2, 2, 2, 6];
 
+/// The random choices that hold for all scenes of a plan.
 #[derive(Clone)]
 pub(super) struct Swarm {
     /// The main faults.
     pub faults: Vec<&'static FaultEntry>,
     /// The actions that run all the time, whatever the scenes do.
     pub maintenance: Vec<Action>,
-    /// The operations of the steady rate, which come first in the plan, in the order of their times.
+    /// The number of operations of the steady load. They come first in the plan, sorted by time.
     pub steady: usize,
     pub seed: u64,
 }
 
 impl Swarm {
+    /// Whether a fault is among the main faults.
+    pub fn includes(&self, fault: &FaultEntry) -> bool {
+        self.faults.iter().any(|other| other.name == fault.name)
+    }
+
     /// The factor for the odds of a value. The likeliest one of each axis is never absent.
     pub fn factor(&self, value: Value) -> u32 {
         let axis = AXES[value.axis()];
@@ -34,99 +47,124 @@ impl Swarm {
 
 impl Draft<'_> {
     pub(super) fn draw_swarm(&mut self) -> Swarm {
-        let mut faults = self.faults.clone();
-        if self.named().is_empty() {
-            let (kept, is_alone) = (self.main_class(&faults), self.plan.nodes.len() == 1);
-            for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
-                if class != kept && self.one_in(2) {
-                    faults.retain(|fault| fault.class != class);
-                }
-            }
-            // Among replicas, disks and clocks have runs of their own, so that they don't thin out the faults of the network.
-            let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != kept;
-            let has_both = self.setting.is_real() && !is_alone && faults.iter().any(|fault| is_optional(fault));
-            if has_both && !matches!(kept, "disk" | "io" | "clock") && !self.one_in(8) {
-                faults.retain(|fault| !is_optional(fault));
-            }
-        }
-        // What an operator does to a leader may replace it, and then a scene would miss it.
+        let faults = if self.named().is_empty() { self.draw_fault_subset() } else { self.faults.clone() };
+
+        // Actions for the leader are left out: they may replace it, and then a scene would miss it.
         let mut maintenance = self.actions.clone();
         maintenance.retain(|action| action.on != Role::Leader && self.one_in(2));
         Swarm { faults, maintenance, steady: self.plan.operations.len(), seed: self.chance.random_range(0..u64::MAX) }
     }
 
-    /// The class that a run is sure to have. Of a few, a search takes the one that has had the fewest scenes.
+    /// The allowed faults of one class, and of each other common class with a chance of one half.
+    fn draw_fault_subset(&mut self) -> Vec<&'static FaultEntry> {
+        let mut faults = self.faults.clone();
+        let kept = self.main_class(&faults);
+        for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
+            if class != kept && self.one_in(2) {
+                faults.retain(|fault| fault.class != class);
+            }
+        }
+
+        // Among replicas, disk and clock faults (`is_of_machines`) mostly have runs of their own, so that they don't
+        // thin out network faults.
+        let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != kept;
+        let is_real_cluster = self.setting.is_real() && self.plan.nodes.len() != 1;
+        let has_optional = faults.iter().any(|fault| is_optional(fault));
+        if is_real_cluster && has_optional && !matches!(kept, "disk" | "io" | "clock") && !self.one_in(8) {
+            faults.retain(|fault| !is_optional(fault));
+        }
+        faults
+    }
+
+    /// The class that a plan is sure to have. A search draws three, and picks the one that it has tried least.
     fn main_class(&mut self, faults: &[&'static FaultEntry]) -> &'static str {
         let first = self.main_fault(faults).class;
         let Some(tried) = self.guide.map(|guide| &guide.tried).filter(|tried| !tried.is_empty()) else { return first };
-        let scenes = |class: &&str| {
-            let is_of = |pair: &str| pair.split('+').next().and_then(find).is_some_and(|fault| fault.class == *class);
-            tried.iter().filter(|(pair, _)| is_of(pair)).map(|(_, count)| u64::from(*count)).sum::<u64>()
-        };
-        let others = [(); 2].map(|()| self.main_fault(faults).class);
-        others.into_iter().chain([first]).min_by_key(scenes).unwrap_or(first)
+
+        let second = self.main_fault(faults).class;
+        let third = self.main_fault(faults).class;
+        [second, third, first].into_iter().min_by_key(|class| times_tried(class, tried)).unwrap_or(first)
     }
 
     /// The faults and classes that the user has named, unless that is `all` or a single one.
     fn named(&self) -> Vec<String> {
-        let names: Vec<String> = self.wishes.nemesis.iter().map(|name| Aim::split(name.trim()).0.to_owned()).collect();
+        let names: Vec<String> = self.options.nemesis.iter().map(|name| Aim::split(name.trim()).0.to_owned()).collect();
         if names.len() < 2 || names.iter().any(|name| name == "all") { Vec::new() } else { names }
     }
 
-    /// One of these by its odds. Of several names, mostly the one that has the fewest faults so far.
+    /// Draws one of `faults`. If the user gave several names, it mostly belongs to the name that the plan has used
+    /// least.
     pub(super) fn main_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
-        let is_here = |fault: &&FaultEntry| faults.iter().any(|of| of.name == fault.name);
-        let mut groups: Vec<Vec<&'static FaultEntry>> = self.named().iter().map(|name| self.meant_by(name)).collect();
-        groups.iter_mut().for_each(|group| group.retain(is_here));
-        groups.retain(|group| !group.is_empty());
-        if groups.is_empty() {
-            return self.by_its_odds(faults);
+        let mut groups = Vec::new();
+        for name in self.named() {
+            let mut group = self.faults_named(&name);
+            group.retain(|fault| faults.iter().any(|other| other.name == fault.name));
+            if !group.is_empty() {
+                groups.push(group);
+            }
         }
+        if groups.is_empty() {
+            return self.weighted_fault(faults);
+        }
+
+        // The rotation breaks ties at random, since the sort is stable.
         let first = self.chance.random_range(0..groups.len());
         groups.rotate_left(first);
         if !self.one_in(4) {
-            let is_of = |group: &[&FaultEntry], name: &str| group.iter().any(|fault| fault.name == name);
-            let names = || self.plan.faults.iter().map(|fault| crate::faults::name_of(&fault.fault));
-            groups.sort_by_cached_key(|group| names().filter(|name| is_of(group, name)).count());
+            groups.sort_by_cached_key(|group| self.count_planned(group));
         }
-        self.by_its_odds(&groups[0])
+        self.weighted_fault(&groups[0])
     }
 
-    pub(super) fn by_its_odds(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
+    /// How many of the plan's faults so far are in `group`.
+    fn count_planned(&self, group: &[&FaultEntry]) -> usize {
+        let names = self.plan.faults.iter().map(|fault| crate::faults::name_of(&fault.fault));
+        names.filter(|name| group.iter().any(|fault| fault.name == *name)).count()
+    }
+
+    pub(super) fn weighted_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
         let odds: Vec<_> = faults.iter().map(|fault| (*fault, fault.odds(self.plan.nodes.len()))).collect();
         self.by_odds(&odds).unwrap_or(faults[0])
     }
 
     /// The faults that can be the main one of the next scene.
     pub(super) fn main_faults(&self, swarm: &Swarm, slot: &Slot<'_>) -> Vec<&'static FaultEntry> {
-        let mut faults = slot.requested.map_or_else(|| swarm.faults.clone(), |name| self.meant_by(name));
-        // A spare is out until it joins, so that has to come first.
-        faults.retain(|fault| self.has(fault.name) && (fault.name != "join" || slot.time.start == 0));
+        let mut faults = slot.requested.map_or_else(|| swarm.faults.clone(), |name| self.faults_named(name));
+        // Only the first scene can be a join, because its node is absent until then.
+        faults.retain(|fault| self.allows_fault(fault.name) && (fault.name != "join" || slot.time.start == 0));
+
+        // The nodes' first start gets no operator commands or membership changes, and mostly gets a crash.
         faults.retain(|fault| !slot.is_first_start || !fault.has(IS_ACTION.or(ON_MEMBERS)));
         if slot.is_first_start && !swarm.seed.is_multiple_of(4) && self.faults.iter().any(|fault| fault.ends_lives()) {
             // Little else can harm a node that nobody uses yet.
             return self.faults.iter().copied().filter(|fault| fault.ends_lives() && !fault.damages()).collect();
         }
-        let spares = self.saves_crashes(slot.time.start) && !faults.iter().all(|fault| fault.ends_lives());
-        if spares || !self.recovers() && self.kills_left() == 0 {
+
+        // Leave out crashes if they are being saved for later, or if no more nodes may be killed for good.
+        let postpones_crashes = self.saves_crashes(slot.time.start) && !faults.iter().all(|fault| fault.ends_lives());
+        if postpones_crashes || !self.recovers() && self.kills_left() == 0 {
             faults.retain(|fault| !fault.ends_lives());
         }
-        let alive = self.plan.nodes.iter().filter(|node| self.dies_us(node) == u64::MAX).count();
+
+        // A cluster with a single survivor gets no more scenes.
+        let alive = self.plan.nodes.iter().filter(|node| self.survives(node)).count();
         if self.plan.nodes.len() > 1 && alive < 2 { Vec::new() } else { faults }
     }
 
-    /// The faults for all other places of a scene. Those of machines need a run that has them anyway.
+    /// The faults that can accompany a main fault at this time. Disk and clock faults must be in the swarm.
     pub(super) fn auxiliaries(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
         let has_peers = self.linked.as_ref().map_or(self.plan.nodes.len() > 1, |linked| !linked.is_empty());
         let may_crash = self.recovers() && !self.saves_crashes(at_us);
-        let is_possible = |fault: &&FaultEntry| {
-            let is_dense = !fault.is_of_machines() || swarm.faults.iter().any(|of| of.name == fault.name);
-            is_dense
-                && fault.name != "join"
-                && (may_crash || !fault.ends_lives())
-                && (has_peers || !fault.is_of_links())
-        };
-        self.faults.iter().copied().filter(is_possible).collect()
+
+        let mut faults = self.faults.clone();
+        faults.retain(|fault| fault.name != "join" && (!fault.is_of_machines() || swarm.includes(fault)));
+        if !may_crash {
+            faults.retain(|fault| !fault.ends_lives());
+        }
+        if !has_peers {
+            faults.retain(|fault| !fault.is_of_links());
+        }
+        faults
     }
 
     /// Whether it is too early for the few crashes that the model allows: after one, no scene can aim at the leader.
@@ -134,9 +172,20 @@ impl Draft<'_> {
         self.limits_crashes() && self.victims.is_empty() && at_us < self.plan.length_us / 3
     }
 
-    /// Whether the nodes may be on served disks without a fault that needs one.
+    /// Whether the nodes may run on temblor's simulated disks even if this scene's faults don't need them.
     pub(super) fn serves_disks(&self, swarm: &Swarm) -> bool {
         let is_of_disk = |fault: &&FaultEntry| matches!(fault.class, "disk" | "io");
         self.guide.is_some_and(|guide| guide.serves_disks) || swarm.faults.iter().any(is_of_disk)
     }
+}
+
+/// Sums the counts in `tried` for the faults of a class. Its keys are pairs such as `pause+leader`.
+fn times_tried(class: &str, tried: &BTreeMap<String, u32>) -> u64 {
+    let mut total = 0;
+    for (pair, count) in tried {
+        if pair.split('+').next().and_then(find).is_some_and(|fault| fault.class == class) {
+            total += u64::from(*count);
+        }
+    }
+    total
 }

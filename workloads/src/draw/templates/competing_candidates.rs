@@ -44,7 +44,7 @@ impl Draft<'_> {
                 self.hold_over(template, late, at, at + lasts / 2, at + lasts);
                 at += lasts + self.log_uniform(pace_us / 16, pace_us);
             }
-            if self.wishes.rate > 0 {
+            if self.options.rate > 0 {
                 let at_us = begin + self.chance.random_range(0..whole);
                 self.broadcast(&rival, When::AtUs(at_us));
             }

@@ -18,7 +18,7 @@ const MOOD: &str = "partial";
 
 impl Draft<'_> {
     /// The first requests go to different nodes, at once or one after the other while nothing can be decided yet.
-    pub(in crate::draw) fn draw_duel(&mut self) {
+    pub(in crate::draw) fn draw_competing_proposals(&mut self) {
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);
         nodes.truncate(self.chance.random_range(2..=DUELLISTS));
@@ -36,18 +36,18 @@ impl Draft<'_> {
     }
 
     /// Faults from the first frame on: cuts that let a ballot go half-way, and crashes.
-    pub(in crate::draw) fn disturb_duel(&mut self) {
+    pub(in crate::draw) fn disturb_competing_proposals(&mut self) {
         let horizon = BALLOTS_US.min(self.plan.length_us).max(8);
-        if self.has("delay") && self.one_in(2) {
+        if self.allows_fault("delay") && self.one_in(2) {
             // In slow motion cuts and crashes fall between the phases of a ballot.
             let delay_us = self.log_uniform(1_000, self.patience_us() / 8);
             let links = self.every_link();
             self.add(When::AtUs(0), None, Kind::Delay { delay_us, links });
         }
-        if self.has("partition") && self.one_in(3) {
+        if self.allows_fault("partition") && self.one_in(3) {
             self.silence_winners(horizon);
         }
-        if self.has("partition") && self.one_in(6) {
+        if self.allows_fault("partition") && self.one_in(6) {
             // Everybody else has long said all there is to say when it is back.
             let absent = self.any_node();
             let others: Vec<String> = self.plan.nodes.iter().filter(|node| **node != absent).cloned().collect();
@@ -59,7 +59,7 @@ impl Draft<'_> {
             self.draw_moods(horizon);
         } else if self.one_in(3) && self.add_rivals() {
             // The cuts are all there.
-        } else if self.has("partition") {
+        } else if self.allows_fault("partition") {
             for _ in 0..self.chance.random_range(0..6) {
                 let (begin, lasts) = (self.log_uniform(1, horizon) - 1, self.log_uniform(horizon / 256, horizon));
                 let kind = match self.partition() {
@@ -71,7 +71,8 @@ impl Draft<'_> {
                 self.add(When::AtUs(begin), Some(lasts), kind);
             }
         }
-        let of_links = ["reorder", "reorder", "loss", "duplicate", "jitter"].into_iter().filter(|name| self.has(name));
+        let of_links =
+            ["reorder", "reorder", "loss", "duplicate", "jitter"].into_iter().filter(|name| self.allows_fault(name));
         let of_links: Vec<&str> = of_links.collect();
         for _ in 0..if of_links.is_empty() { 0 } else { self.chance.random_range(0..=3) } {
             let name = of_links[self.chance.random_range(0..of_links.len())];
@@ -121,11 +122,11 @@ impl Draft<'_> {
             let (begin, lasts) = (self.log_uniform(1, horizon / 2) - 1, self.log_uniform(horizon / 16, horizon));
             let chance_ppm = self.chance.random_range(200_000..=800_000);
             let kind = match self.chance.random_range(0..8) {
-                0..=1 if self.has("loss") => Kind::Loss { chance_ppm, links },
-                2 if self.has("reorder") => {
+                0..=1 if self.allows_fault("loss") => Kind::Loss { chance_ppm, links },
+                2 if self.allows_fault("reorder") => {
                     Kind::Reorder { chance_ppm, delay_us: self.log_uniform(1_000, horizon), links }
                 }
-                3..=4 if self.has("partition") => {
+                3..=4 if self.allows_fault("partition") => {
                     let mode = if self.one_in(2) { PartitionMode::Hold } else { self.mode() };
                     Kind::Partition { shape: MOOD.to_owned(), mode, cut: links, around_leader: None }
                 }

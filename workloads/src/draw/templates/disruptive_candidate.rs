@@ -24,7 +24,8 @@ impl Draft<'_> {
         let appears = begin + self.chance.random_range(patience..=4 * patience);
         let dies = appears + self.log_uniform(HEARD_MIN_US, patience / 4);
         let end = dies + patience;
-        let is_possible = self.setting.consensus && self.recovers() && self.has("kill") && self.plan.faulty.is_empty();
+        let is_possible =
+            self.setting.consensus && self.recovers() && self.allows_fault("kill") && self.plan.faulty.is_empty();
         if !is_possible || end > self.plan.length_us || self.plan.nodes.len() < 3 {
             return None;
         }
@@ -39,7 +40,7 @@ impl Draft<'_> {
         let star = self.all_but_star(&comet, &others);
         self.cut_off(template, PartitionMode::Drop, star, appears, dies - appears);
         self.ask_some(&others[0].clone(), begin, appears - begin);
-        self.comes_back(&comet);
+        self.count_as_victim(&comet);
         self.plan.faulty.push(comet.clone());
         self.add(When::AtUs(dies), None, Kind::Kill { node: comet });
         self.ask_some(&others[1].clone(), dies, end - dies);

@@ -22,7 +22,7 @@ impl Draft<'_> {
         let second = begin + first_down + up;
         let back = second + second_down;
         let leads = self.chance.random_range(patience..=2 * patience);
-        if back + leads > self.plan.length_us || self.plan.nodes.len() < 3 || !self.has("kill") {
+        if back + leads > self.plan.length_us || self.plan.nodes.len() < 3 || !self.allows_fault("kill") {
             return None;
         }
         let mut others = self.plan.nodes.clone();
@@ -31,7 +31,7 @@ impl Draft<'_> {
         if !self.may_crash(&node) {
             return None;
         }
-        self.comes_back(&node);
+        self.count_as_victim(&node);
         for (at_us, down_us) in [(begin, first_down), (second, second_down)] {
             self.add(When::AtUs(at_us), Some(down_us), Kind::Kill { node: node.clone() });
         }

@@ -1,9 +1,12 @@
-//! The other half: stories of a few steps that bring out a class of bugs, with anchors, since on loopback a timed kill never
-//! falls between two sends of one broadcast.
+//! *Stories*: short scripted sequences of faults and requests, each known to expose a class of bugs. Random plans find
+//! what nobody thought of, but rarely get such a sequence right.
 //!
-//! **Why a random half and a half of templates?** On loopback a timed kill never falls between two sends of one broadcast. The
-//! stories in `templates.rs` put it there by anchors; the random half finds what nobody thought of.
+//! This file has the table of all stories, chooses among them, and has the helpers that they share. Stories about one
+//! broadcast are short, so a plan gets several. Those about elections take the whole plan. A *frame* is a message
+//! between nodes, and the *patience* is how long a node waits before it retries or starts an election. A *real* system
+//! is one that a description file defines. All times are in us.
 
+mod broadcasts;
 mod competing_candidates;
 mod competing_proposers;
 mod disruptive_candidate;
@@ -17,12 +20,12 @@ mod unsynced_majority;
 use rand::seq::SliceRandom;
 
 use crate::draw::Draft;
-use crate::plan::{Anchor, Ask, Kind, Link, PartitionMode, Rule, Seen, When};
+use crate::plan::{Kind, Link, PartitionMode, When};
 
-/// One line of the table.
+/// A story, as a row of [`TEMPLATES`].
 #[derive(Debug)]
 pub struct Template {
-    /// Its name: the shape that its partition has in the plan.
+    /// The story's name, which labels its partitions in the plan.
     pub name: &'static str,
     /// What happens.
     pub what: &'static str,
@@ -104,21 +107,14 @@ enum Story {
     InTurn,
 }
 
-/// The roles in an orphan's story.
-struct Cast {
-    sender: String,
-    /// The sender's receivers; its death waits for the first.
-    receivers: Vec<String>,
-    /// The first receiver's targets in a relay race.
-    next: Option<String>,
-}
-
 impl Draft<'_> {
     /// Adds some stories one after the other; `false` if the faults to choose from allow none.
     pub(in crate::draw) fn add_stories(&mut self) -> bool {
-        if !self.has("partition") || self.wishes.rate == 0 || self.plan.length_us < RUN_MIN_US {
+        if !self.allows_fault("partition") || self.options.rate == 0 || self.plan.length_us < RUN_MIN_US {
             return false;
         }
+
+        // One story for each half second, at most six, spread over the run.
         let before = self.plan.faults.len();
         let count = (self.plan.length_us / 500_000).clamp(1, 6);
         for at in 0..count {
@@ -153,13 +149,18 @@ impl Draft<'_> {
 
     /// Whether a story that begins then fits.
     fn is_possible(&self, story: Story, begin: u64) -> bool {
+        // What is known of a bundled algorithm's frames: whether receivers relay and acknowledge them.
         let steps = steps::of(self.setting);
         let living = self.living().len();
-        // Where only the leader's death leaves anybody behind, it dies late: little happens once it is dead.
-        let too_early = self.setting.leader && (begin < self.plan.length_us / 2 || self.dies_us(self.leader()) < begin);
+
+        // With a leader, only its death leaves anybody behind. It must die late, since little happens afterwards.
+        let too_early =
+            self.setting.leader && (begin < self.plan.length_us / 2 || self.death_us(self.leader()) < begin);
         // These kills wait for a delivery, and a real system reports none.
-        let kills = if self.has("kill") && !too_early && !self.setting.is_real() { self.kills_left() } else { 0 };
-        let may_lose = self.may_lose();
+        let kills =
+            if self.allows_fault("kill") && !too_early && !self.setting.is_real() { self.kills_left() } else { 0 };
+        let may_lose = self.may_drop_frames();
+
         match story {
             Story::Orphan | Story::Unheard => may_lose && kills > 0 && living > 2,
             // The relayed frame is waited for, so its key has to be known.
@@ -168,159 +169,29 @@ impl Draft<'_> {
             Story::LateFirst => may_lose && living > 1,
             Story::SlowPath => living > 2,
             Story::Crossed => living > 1,
-            // They take the whole plan.
+            // These take the whole plan.
             Story::Regimes | Story::Rivals | Story::InTurn => false,
-        }
-    }
-
-    fn orphan(&mut self, template: &Template, begin: u64) {
-        let Cast { sender, receivers, next } = self.cast(template.story);
-        let deaf = self.plan.nodes.iter().filter(|node| **node != sender && !receivers.contains(*node));
-        let mut links: Vec<Link> = deaf.map(|node| (sender.clone(), node.clone())).collect();
-        let relay = receivers[0].clone();
-        if let Some(next) = &next {
-            let missed = self.plan.nodes.iter().filter(|node| ![&sender, &relay, next].contains(node));
-            links.extend(missed.map(|node| (relay.clone(), node.clone())));
-        }
-        let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        self.cut_off(template, PartitionMode::Drop, links, begin, lasts);
-        let message = self.broadcast(&sender, When::AtUs(begin + LEAD_US));
-        let seen = self.reception(&sender, &relay, message);
-        self.kill_after(sender, begin, Anchor { seen, delay_us: 0 });
-        if let Some((to, steps)) = next.zip(steps::of(self.setting)) {
-            let key = format!("{}/{message}", steps.data);
-            let seen = Seen::Frame { from: relay.clone(), to, key, nth: 1 };
-            self.kill_after(relay, begin, Anchor { seen, delay_us: 0 });
-        }
-    }
-
-    /// A node that waits for others before it delivers has delivered nothing when it dies; so the death waits for a frame, where its
-    /// key is known, and for a moment in which a hasty delivery can be reported.
-    fn unheard(&mut self, template: &Template, begin: u64) {
-        let Cast { sender, receivers, .. } = self.cast(Story::Orphan);
-        let others = self.plan.nodes.iter().filter(|node| **node != sender);
-        let links = others.map(|node| (sender.clone(), node.clone())).collect();
-        let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        self.cut_off(template, PartitionMode::Drop, links, begin, lasts);
-        let message = self.broadcast(&sender, When::AtUs(begin + LEAD_US));
-        let anchor = match steps::of(self.setting) {
-            Some(steps) => {
-                let (from, to, key) = (sender.clone(), receivers[0].clone(), format!("{}/{message}", steps.data));
-                Anchor { seen: Seen::Frame { from, to, key, nth: 1 }, delay_us: self.chance.random_range(500..3_000) }
-            }
-            None => Anchor { seen: Seen::Deliver { node: sender.clone(), message }, delay_us: 0 },
-        };
-        self.kill_after(sender, begin, anchor);
-    }
-
-    /// A sender, one receiver or more (in a relay race one), and at least one node that does not hear the sender.
-    fn cast(&mut self, story: Story) -> Cast {
-        let mut living = self.living();
-        living.shuffle(&mut self.chance);
-        if let (true, Some(at)) = (self.setting.leader, living.iter().position(|node| node == self.leader())) {
-            // Others only hand their messages to the leader.
-            living.swap(0, at);
-        }
-        let mut living = living.into_iter();
-        let sender = living.next().expect("a story is told where enough nodes live");
-        let mut others: Vec<String> = living.collect();
-        if story == Story::RelayRace {
-            let next = others.get(1).cloned();
-            others.truncate(1);
-            return Cast { sender, receivers: others, next };
-        }
-        let hearing = if self.one_in(2) { 1 } else { self.chance.random_range(1..others.len()) };
-        others.truncate(hearing);
-        Cast { sender, receivers: others, next: None }
-    }
-
-    /// The sender's death waits until the message has reached the relay: mostly until it is delivered there, sometimes only
-    /// until its frame is on the way.
-    fn reception(&mut self, sender: &str, relay: &str, message: u64) -> Seen {
-        match steps::of(self.setting) {
-            Some(steps) if self.one_in(3) => {
-                let key = format!("{}/{message}", steps.data);
-                Seen::Frame { from: sender.to_owned(), to: relay.to_owned(), key, nth: 1 }
-            }
-            _ => Seen::Deliver { node: relay.to_owned(), message },
-        }
-    }
-
-    fn lost_acknowledgement(&mut self, template: &Template, begin: u64) {
-        let (sender, receiver) = self.pair();
-        let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        self.cut_off(template, PartitionMode::Drop, vec![(receiver, sender.clone())], begin, lasts);
-        self.broadcast(&sender, When::AtUs(begin + LEAD_US));
-    }
-
-    fn late_first(&mut self, template: &Template, begin: u64) {
-        let (sender, receiver) = self.pair();
-        let lasts = LEAD_US + self.log_uniform(1_000, 60_000);
-        // Where others pass the message on, the receiver misses it only if it hears nobody.
-        let relayed = steps::of(self.setting).is_none_or(|steps| steps.relays) && !self.one_in(4);
-        let silent = self.plan.nodes.iter().filter(|node| **node == sender || relayed && **node != receiver);
-        let links: Vec<Link> = silent.map(|node| (node.clone(), receiver.clone())).collect();
-        let id = self.cut_off(template, PartitionMode::Drop, links, begin, lasts);
-        self.broadcast(&sender, When::AtUs(begin + LEAD_US));
-        for _ in 0..self.chance.random_range(1..=2) {
-            let delay_us = self.chance.random_range(0..2_000);
-            self.broadcast(&sender, When::After(Anchor { seen: Seen::Fault { id }, delay_us }));
-        }
-    }
-
-    /// A cause goes to a receiver by slow ways only, and its effect by the quick one: from the node that answers. Where that
-    /// node passes the cause on as well, this is lost at first, and the answer overtakes it.
-    fn slow_path(&mut self, template: &Template, begin: u64) {
-        let mut living = self.living();
-        living.shuffle(&mut self.chance);
-        let [first, second, receiver] = [living.swap_remove(0), living.swap_remove(0), living.swap_remove(0)];
-        let lasts = 4 * LEAD_US + self.log_uniform(1_000, 100_000);
-        let slow = self.plan.nodes.iter().filter(|node| ![&second, &receiver].contains(node));
-        let slow: Vec<Link> = slow.map(|node| (node.clone(), receiver.clone())).collect();
-        self.cut_off(template, PartitionMode::Hold, slow, begin, lasts);
-        let cause = self.broadcast(&first, When::AtUs(begin + LEAD_US));
-        let passes_on = steps::of(self.setting).is_none_or(|steps| steps.relays);
-        if !passes_on || !self.may_lose() {
-            return self.react(&second, cause);
-        }
-        let id = self.cut_off(template, PartitionMode::Drop, vec![(second.clone(), receiver)], begin, 2 * LEAD_US);
-        let delay_us = self.chance.random_range(0..2_000);
-        self.broadcast(&second, When::After(Anchor { seen: Seen::Fault { id }, delay_us }));
-    }
-
-    /// Two senders at once. Half of the others, and each sender itself, get one of the two messages late.
-    fn crossed(&mut self, template: &Template, begin: u64) {
-        let (first, second) = self.pair();
-        let lasts = 2 * LEAD_US + self.log_uniform(1_000, 100_000);
-        let mut late = vec![(first.clone(), second.clone()), (second.clone(), first.clone())];
-        for node in self.plan.nodes.clone().into_iter().filter(|node| ![&first, &second].contains(&node)) {
-            late.push((if self.one_in(2) { first.clone() } else { second.clone() }, node));
-        }
-        self.cut_off(template, PartitionMode::Hold, late, begin, lasts);
-        for _ in 0..self.chance.random_range(1..=3) {
-            let at_us = begin + LEAD_US + self.chance.random_range(0..1_000);
-            self.broadcast(&first, When::AtUs(at_us));
-            self.broadcast(&second, When::AtUs(at_us));
         }
     }
 
     /// The story of Raft's figure 8, if leaders are elected and the plan has time for it.
     pub(in crate::draw) fn add_in_turn(&mut self) -> bool {
-        let elects = self.setting.leader && self.recovers() && self.may_lose() && self.has("partition");
-        let room = self.plan.length_us >= 5 * REIGN_US && self.wishes.rate > 0 && self.plan.nodes.len() > 2;
-        let is_drawn = elects && room;
-        if is_drawn {
-            let latest = self.plan.length_us - 9 * REIGN_US / 2;
-            let begin = self.chance.random_range(0..=latest);
-            self.add_whole_story(Story::InTurn, begin);
+        let elects = self.setting.leader && self.recovers() && self.may_drop_frames() && self.allows_fault("partition");
+        let room = self.plan.length_us >= 5 * REIGN_US && self.options.rate > 0 && self.plan.nodes.len() > 2;
+        if !elects || !room {
+            return false;
         }
-        is_drawn
+
+        let latest = self.plan.length_us - 9 * REIGN_US / 2;
+        let begin = self.chance.random_range(0..=latest);
+        self.add_whole_story(Story::InTurn, begin);
+        true
     }
 
     /// Adds a succession of leaders, if partitions are allowed and the plan has time for it.
     pub(in crate::draw) fn add_regimes(&mut self) -> bool {
         let room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.patience_us();
-        let is_drawn = self.has("partition") && room;
+        let is_drawn = self.allows_fault("partition") && room;
         if is_drawn {
             self.add_whole_story(Story::Regimes, 0);
         }
@@ -330,7 +201,7 @@ impl Draft<'_> {
     /// Adds two competing candidates, if partitions are allowed.
     pub(in crate::draw) fn add_rivals(&mut self) -> bool {
         let is_drawn =
-            self.has("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
+            self.allows_fault("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
         if is_drawn {
             let latest = if self.decides_once() { 0 } else { self.plan.length_us / 4 };
             let begin = self.chance.random_range(0..=latest);
@@ -345,19 +216,21 @@ impl Draft<'_> {
         self.add_story(template.expect("it stands in the table"), begin);
     }
 
-    /// The hub of a star is elected: no other node hears a quorum. First everybody hears the one hub, then each
-    /// hub in turn leads over the same few while the other, which believes that it leads, gets a message of its own.
+    /// Forces two nodes to lead in turn, by leaving only a star of links: no node but its hub can reach a quorum. While
+    /// one hub leads, the other still believes that it does, and gets a message that nobody else has.
     fn in_turn(&mut self, template: &Template, begin: u64) {
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);
-        let (first, second) = (nodes.swap_remove(0), nodes.swap_remove(0));
+        let first = nodes.swap_remove(0);
+        let second = nodes.swap_remove(0);
         // Both hubs need the same nodes for a quorum, as far as there are enough: each finds what the other left there.
         let quorum = self.plan.nodes.len() / 2;
         let shared: Vec<String> = nodes.iter().take(quorum).cloned().collect();
+
         let end = begin + 4 * REIGN_US;
         self.keep_quiet(begin + REIGN_US / 2, end);
         let mut at = begin;
-        for (hub, leaves, waits) in [
+        for (hub, leaves, stale_leader) in [
             (&first, [nodes.clone(), vec![second.clone()]].concat(), None),
             (&second, shared.clone(), Some(&first)),
             (&first, shared.clone(), Some(&second)),
@@ -365,7 +238,7 @@ impl Draft<'_> {
         ] {
             let links = self.all_but_star(hub, &leaves);
             self.cut_off(template, PartitionMode::Drop, links, at, REIGN_US);
-            if let Some(alone) = waits {
+            if let Some(alone) = stale_leader {
                 self.broadcast(alone, When::AtUs(at + LEAD_US));
             }
             at += REIGN_US;
@@ -385,7 +258,7 @@ impl Draft<'_> {
         pairs.filter(|(from, to)| from != to).collect()
     }
 
-    /// No request falls between these times, us: such requests move earlier or, failing that, later.
+    /// Moves the requests between `begin` and `end` to the time before `begin`, keeping their order.
     pub(in crate::draw) fn keep_quiet(&mut self, begin: u64, end: u64) {
         for operation in &mut self.plan.operations {
             let When::AtUs(at_us) = &mut operation.when else { continue };
@@ -400,12 +273,7 @@ impl Draft<'_> {
         &self.plan.nodes[0]
     }
 
-    /// A node answers a message as soon as it has delivered it.
-    fn react(&mut self, node: &str, message: u64) {
-        self.broadcasts += 1;
-        self.plan.rules.push(Rule { on_deliver: message, node: node.to_owned(), broadcast: self.broadcasts });
-    }
-
+    /// Adds a partition of these links that is labelled with the story's name, and returns its id.
     pub(in crate::draw) fn cut_off(
         &mut self,
         template: &Template,
@@ -419,8 +287,8 @@ impl Draft<'_> {
         self.add(When::AtUs(begin), Some(lasts), kind)
     }
 
-    /// A frame sent over these links from `begin` on arrives at `end`; in half of the cases nothing sent after `turn` does.
-    /// So whoever asks again after that gets the answers to its old question, and no others.
+    /// A frame sent over these links from `begin` on arrives at `end`; in half of the cases nothing sent after `turn`
+    /// does. So whoever asks again after that gets the answers to its old question, and no others.
     pub(in crate::draw) fn hold_over(
         &mut self,
         template: &Template,
@@ -429,46 +297,17 @@ impl Draft<'_> {
         turn: u64,
         end: u64,
     ) {
-        if !self.has("delay") || !self.may_lose() || turn >= end || self.one_in(2) {
+        if !self.allows_fault("delay") || !self.may_drop_frames() || turn >= end || self.one_in(2) {
             self.cut_off(template, PartitionMode::Hold, links, begin, end - begin);
             return;
         }
+
         let delay = Kind::Delay { delay_us: end - begin, links: links.clone() };
         self.add(When::AtUs(begin), Some(end - begin), delay);
         self.cut_off(template, PartitionMode::Drop, links, turn, end - turn);
     }
 
-    fn kill_after(&mut self, node: String, begin: u64, anchor: Anchor) {
-        // Nodes report deliveries of broadcasts only: of anything else, the moment has to be guessed.
-        let when = match self.setting.asks {
-            Ask::Broadcast => When::After(anchor),
-            _ => When::AtUs(begin + LEAD_US + self.log_uniform(50, LEAD_US)),
-        };
-        if self.recovers() {
-            self.comes_back(&node);
-            let down_us = self.log_uniform(1_000, self.plan.length_us / 4);
-            self.add(when, Some(down_us), Kind::Kill { node });
-            return;
-        }
-        self.victims.push((node.clone(), begin + LEAD_US + 1));
-        self.add(when, None, Kind::Kill { node });
-    }
-
-    /// Two different nodes that this plan has not killed so far.
-    fn pair(&mut self) -> (String, String) {
-        let mut living = self.living();
-        living.shuffle(&mut self.chance);
-        if let Some(at) = self.centre().and_then(|centre| living.iter().position(|node| node == centre)) {
-            // Others have nothing to say to each other.
-            living.swap(0, at);
-            let turned = self.one_in(2);
-            living.swap(0, usize::from(turned));
-        }
-        let second = living.remove(1);
-        (living.remove(0), second)
-    }
-
     fn living(&self) -> Vec<String> {
-        self.plan.nodes.iter().filter(|node| self.dies_us(node) == u64::MAX).cloned().collect()
+        self.plan.nodes.iter().filter(|node| self.survives(node)).cloned().collect()
     }
 }

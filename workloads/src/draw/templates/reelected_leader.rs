@@ -34,7 +34,7 @@ impl Draft<'_> {
             [0, 4].into_iter().for_each(|reign| parts[reign] = parts[reign] * turns / 3);
         }
         let whole: u64 = parts.iter().sum();
-        let room = self.plan.length_us > begin + whole && self.plan.nodes.len() > 2 && self.wishes.rate > 0;
+        let room = self.plan.length_us > begin + whole && self.plan.nodes.len() > 2 && self.options.rate > 0;
         if !room {
             return None;
         }

@@ -79,12 +79,13 @@ impl Draft<'_> {
     /// The last leader dies for good. The others may all have led before, and have to notice that nobody does any more.
     fn bury_last(&mut self, regimes: &[Regime]) {
         let Some(Regime { time, hub }) = regimes.last() else { return };
-        let is_possible = self.setting.consensus && self.recovers() && self.has("kill") && self.plan.nodes.len() > 2;
+        let is_possible =
+            self.setting.consensus && self.recovers() && self.allows_fault("kill") && self.plan.nodes.len() > 2;
         if !is_possible || !self.plan.faulty.is_empty() {
             return;
         }
         if self.may_crash(hub) {
-            self.comes_back(hub);
+            self.count_as_victim(hub);
             self.plan.faulty.push(hub.clone());
             let at_us = self.chance.random_range(time.clone()).min(self.last_moment());
             self.add(When::AtUs(at_us), None, Kind::Kill { node: hub.clone() });
@@ -177,7 +178,7 @@ impl Draft<'_> {
 
     /// Some requests go to the node whose time it is, and some to the one before, which may still believe that it leads.
     fn ask_in(&mut self, regime: &Regime, before: Option<&Regime>) {
-        if self.wishes.rate == 0 {
+        if self.options.rate == 0 {
             return;
         }
         if self.one_in(5) {

@@ -21,7 +21,7 @@ impl Draft<'_> {
         let lasts = self.chance.random_range(2 * patience..=4 * patience);
         let end = begin + lasts;
         let most = (self.plan.nodes.len() - 1) / 2;
-        let possible = most > 0 && self.has("kill") && self.plan.faulty.is_empty() && self.wishes.rate > 0;
+        let possible = most > 0 && self.allows_fault("kill") && self.plan.faulty.is_empty() && self.options.rate > 0;
         if !possible || end + patience / 2 > self.plan.length_us {
             return None;
         }
@@ -37,7 +37,7 @@ impl Draft<'_> {
                 continue;
             }
             let at_us = end - 1 - self.chance.random_range(0..patience / 4);
-            self.comes_back(&node);
+            self.count_as_victim(&node);
             self.plan.faulty.push(node.clone());
             self.add(When::AtUs(at_us), None, Kind::Kill { node });
         }

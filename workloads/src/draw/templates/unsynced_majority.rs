@@ -25,7 +25,7 @@ impl Draft<'_> {
         let leads = self.chance.random_range(2 * patience..=4 * patience);
         let crash = begin + leads;
         let end = crash + self.chance.random_range(2 * patience..=4 * patience);
-        let possible = self.has("lose-unsynced") && self.setting.durable && self.wishes.rate > 0;
+        let possible = self.allows_fault("lose-unsynced") && self.setting.durable && self.options.rate > 0;
         if !possible || end > self.plan.length_us || self.plan.nodes.len() < 3 {
             return None;
         }

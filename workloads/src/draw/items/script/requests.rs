@@ -1,0 +1,183 @@
+//! Adds client requests to the plan of an *item*: a short run that tests one node, the *victim*, with one fault.
+//!
+//! Requests are added at `now_us`, the current time of the plan. A plan may chain several items, each as an *episode*
+//! with its own registers. `setting.asks` is the workload's kind of write: `Write` for registers, `Acquire` for locks,
+//! `Put` for watched keys. `addressees` maps nodes to those that serve clients, and the first node stands for the
+//! leader.
+
+use std::collections::BTreeSet;
+
+use super::Script;
+use crate::plan::{Ask, Condition, When};
+use crate::workloads::LEASE_MS;
+
+/// The number of keys that a batch of requests uses.
+const KEYS: u64 = 2;
+const REGISTERS_MAX: u64 = 40;
+/// The number of locks. They are held for a while, so many requests need more of them.
+const LOCKS: u64 = 12;
+/// The locks that are held throughout, their most renewals, and how often each is asked for after a fault.
+const HELD: std::ops::Range<u64> = 1_000_000..1_000_008;
+const RENEWALS: u64 = 200;
+const CONTENDERS: u64 = 4;
+
+impl Script<'_> {
+    /// Sends up to `count` requests to `nodes` in turn, within this time or at the workload's rate. Unless
+    /// `are_writes`, only the first for each key is sure to be a write. Each call uses new registers, so that no write
+    /// hides the loss of an earlier one.
+    pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, are_writes: bool) {
+        let write = self.draft.setting.asks;
+        let rate = u64::from(self.draft.options.rate);
+        let within_us = within_us.unwrap_or(count * 1_000_000 / rate);
+        let count = count.min(within_us.saturating_mul(rate).div_ceil(1_000_000));
+        let keys = match write {
+            Ask::Acquire => LOCKS,
+            Ask::Write => (count / 10).clamp(KEYS, REGISTERS_MAX),
+            _ => KEYS,
+        };
+
+        for (nth, node) in (0..count).zip(self.addressees(nodes).iter().cycle()) {
+            let ask = if are_writes || nth < keys { write } else { self.draft.draw_ask(nth + 1).0 };
+            let key = self.next_key
+                + match write {
+                    // Registers are written in pairs (0 1 0 1 2 3 2 3), so that each part of a log has the last value
+                    // of some register. The two take turns, or the write that a fault interrupts would replace the last
+                    // acknowledged one.
+                    Ask::Write if are_writes => (nth * keys / count / 2 * 2 + nth % 2) % keys,
+                    _ if nth < keys => nth,
+                    _ => self.draft.chance.random_range(0..keys),
+                };
+            self.draft.add_request(When::AtUs(self.now_us + within_us * nth / count), node.clone(), ask, key);
+        }
+
+        self.now_us += within_us;
+        if write == Ask::Write {
+            self.next_key += keys;
+        }
+    }
+
+    /// Makes so many writes as fast as these nodes serve them. A system that batches them needs fewer syncs and
+    /// packets.
+    pub fn write_in_burst(&mut self, nodes: &[String], count: u64) {
+        let begin_us = self.now_us;
+        let first = self.draft.plan.operations.len();
+        self.send(nodes, count, None, true);
+        let paced_us = self.now_us - begin_us;
+
+        // Move the writes together, 1 us apart.
+        self.now_us = begin_us;
+        for operation in &mut self.draft.plan.operations[first..] {
+            self.now_us += 1;
+            operation.when = When::AtUs(self.now_us);
+        }
+        self.wait_for(vec![Condition::Answered(self.addressees(nodes))], 2 * paced_us + self.settle_us());
+    }
+
+    /// Sends each further kind of request in the workload's mix to two nodes. A property is checked only if the history
+    /// has its requests.
+    pub fn send_each_kind(&mut self) {
+        let setting = self.draft.setting;
+        if setting.asks == Ask::Broadcast {
+            return;
+        }
+
+        for ask in Ask::ALL.iter().filter(|ask| **ask != setting.asks) {
+            let is_in_mix = ask.belongs_to(setting.asks) && ask.parts() > 0;
+            if !is_in_mix || ask.unsupported_by(&setting.features).is_some() {
+                continue;
+            }
+            for node in self.addressees(self.nodes()).into_iter().take(2) {
+                // What follows an acquisition needs a lock that is free.
+                let key = if setting.asks == Ask::Acquire { LOCKS + self.draft.request_count } else { self.first_key };
+                self.draft.add_request(self.now(), node, *ask, key);
+            }
+        }
+    }
+
+    /// Sends so many writes for the keys that are in use.
+    pub fn overwrite(&mut self, nodes: &[String], count: u64) {
+        let next_key = std::mem::replace(&mut self.next_key, self.first_key);
+        self.send(nodes, count, None, true);
+        self.next_key = self.next_key.max(next_key);
+    }
+
+    /// Makes so many writes at these nodes, and waits for the replies.
+    pub fn write(&mut self, nodes: &[String], count: u64) {
+        self.send(nodes, count, None, true);
+        self.wait(Condition::Answered(nodes.to_vec()), None);
+    }
+
+    fn has_leases(&self) -> bool {
+        self.draft.setting.asks == Ask::Acquire && self.draft.setting.features.renewals
+    }
+
+    /// Clients of the other nodes take locks, and renew them until the heal.
+    pub fn hold_locks(&mut self) {
+        if !self.has_leases() {
+            return;
+        }
+
+        let nodes = self.addressees(&self.others());
+        for (key, node) in HELD.zip(nodes.iter().cycle()) {
+            // Each holder occupies a client. The limit is divided among the nodes, so it grows by one for each node.
+            if let Some(most) = &mut self.draft.plan.clients_max {
+                *most += self.planner.setting.serving().len() as u32;
+            }
+
+            // The holders begin one after another, so that their renewals are spread over a lease.
+            self.now_us += self.lease_us() / 3 / (HELD.end - HELD.start);
+            self.draft.add_request(self.now(), node.clone(), Ask::Renew, key);
+            self.draft.plan.bodies.insert(self.draft.request_count, serde_json::json!({ "renewals": RENEWALS }));
+        }
+    }
+
+    /// Other clients ask for the locks of [`Self::hold_locks`], during half a lease.
+    pub fn contend(&mut self) {
+        if !self.has_leases() {
+            return;
+        }
+
+        let nodes = self.addressees(&self.others());
+        for (key, node) in (0..CONTENDERS).flat_map(|_| HELD).zip(nodes.iter().cycle()) {
+            self.now_us += self.lease_us() / 2 / CONTENDERS / (HELD.end - HELD.start);
+            self.draft.add_request(self.now(), node.clone(), Ask::Acquire, key);
+        }
+    }
+
+    fn lease_us(&self) -> u64 {
+        1_000 * self.draft.setting.features.lease_ms.unwrap_or(LEASE_MS)
+    }
+
+    /// Deletes a key, if the workload can. Maintenance often goes wrong where the latest change has left nothing.
+    pub fn delete(&mut self) {
+        let ask = match self.draft.setting.asks {
+            Ask::Write if self.draft.setting.features.deletes => Ask::Delete,
+            Ask::Put => Ask::Remove,
+            _ => return,
+        };
+
+        let leader = self.addressees(&self.nodes()[..1]);
+        self.write(&leader, 1);
+        self.draft.add_request(self.now(), leader[0].clone(), ask, self.next_key.saturating_sub(KEYS));
+        self.wait(Condition::Answered(leader), None);
+    }
+
+    /// Reads the keys of the episode and the oldest ones of the run at these nodes, and waits for the replies.
+    pub fn read(&mut self, nodes: &[String]) {
+        self.read_from(self.first_operation, nodes);
+    }
+
+    /// Like [`Self::read`], for the keys of all operations from this position on.
+    pub fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
+        let read = self.draft.read();
+        let operations = &self.draft.plan.operations;
+        let meant = operations.iter().take(KEYS as usize).chain(&operations[first_operation..]);
+        let keys = meant.map(|operation| if read.is_keyed() { operation.key } else { 0 });
+        for key in BTreeSet::from_iter(keys) {
+            for node in self.addressees(nodes) {
+                self.draft.add_request(self.now(), node, read, key);
+            }
+        }
+        self.wait(Condition::Answered(nodes.to_vec()), None);
+    }
+}
