@@ -1,24 +1,25 @@
-//! How a link treats a frame. The real proxy and the simulated networks share this decision.
+//! Decides whether a *frame* (one message between nodes) is blocked, delayed or duplicated. The real proxy and the
+//! simulated networks share this decision. A frame's *key* names its protocol step, such as `relay/17`.
 //!
-//! A link is an ordered pair of nodes. A frame meets the active faults of its link one after the other, in the order in which
-//! they began. The first fault that blocks it (cut, loss) decides its fate, delays add up, and any fault can duplicate it. A
-//! link with a limited rate is a queue: a frame starts to cross when the previous one has crossed. So lost frames take no time
-//! there, and duplicated ones take twice as much.
+//! A link is an ordered pair of nodes. A frame meets the active faults of its link one after the other, in the order in
+//! which they began. The first fault that blocks it (cut, loss) decides the outcome, delays add up, and any fault can
+//! duplicate it. A link with a limited rate is a queue: a frame starts to cross when the previous one has crossed. So
+//! lost frames take no time there, and duplicated ones take twice as much.
 //!
-//! A random decision is a pure function of (seed, fault, link, frame key, occurrence). The occurrence counts the frames with
-//! this key on this link *since the fault began*. Each fault has its own counters ([`ActiveFault::seen`]), which go away with
-//! it. It counts every frame, even if another fault blocks it, so lifting one fault does not change the decisions of another.
-//! A link without faults costs nothing, and only random decisions need the key.
+//! A random decision is a pure function of (seed, fault, link, frame key, occurrence). The occurrence counts the frames
+//! with this key on this link *since the fault began*. Each fault has its own counters ([`ActiveFault::seen`]), which
+//! go away with it. It counts every frame, even if another fault blocks it, so lifting one fault does not change the
+//! decisions of another. A link without faults costs nothing, and only random decisions need the key.
 //!
 //! The executor handles faults that affect connections instead of frames (`reset-connections`, the ends of a half-open
 //! connection).
 //!
-//! **Why is a flap not an effect of `link::decide`?** The nemesis applies and lifts an ordinary cut in turns. So the history
-//! has the time of every transition, and there is only one effect that blocks frames.
+//! **Why is a flap not an effect of `link::decide`?** The nemesis applies and lifts an ordinary cut in turns. So the
+//! history has the time of every transition, and there is only one effect that blocks frames.
 //!
 //! **Why is a limited rate just a number in `link::decide`, not a separate queue?** The waiting time of a frame follows
-//! from the arrival times and lengths of the frames before it. So all executors delay it by the same time, and the network
-//! needs only one queue.
+//! from the arrival times and lengths of the frames before it. So all executors delay it by the same time, and the
+//! network needs only one queue.
 
 #[cfg(test)]
 mod tests;
@@ -39,42 +40,43 @@ pub use crate::compat::Effect;
 pub struct ActiveFault {
     /// The fault's id in the plan.
     pub id: u32,
-    /// Its effect on frames.
+    /// The fault's effect on frames.
     pub effect: FaultEffect,
-    /// Its counters of frames.
+    /// How many frames with each key the fault has seen.
     pub seen: Occurrences,
     /// Until when earlier frames occupy a link with a limited rate, ns.
     pub busy_until_ns: u64,
-    /// The fates of single frames, by the hash of the key and the occurrence.
+    /// The outcomes that the plan lists for single frames, by the hash of the key and the occurrence.
     fates: Arc<BTreeMap<(u64, u32), Vec<PlannedFate>>>,
-    /// Whether it affected the last decision: it blocked the frame, or delayed or duplicated one that nothing blocked.
+    /// Whether the fault affected the last decision: it blocked the frame, or delayed or duplicated one that nothing
+    /// blocked.
     pub struck: bool,
 }
 
 /// The effect of a fault on a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultEffect {
-    /// It blocks every frame.
+    /// The fault blocks every frame.
     Cut(PartitionMode),
-    /// It loses every frame without the sender noticing.
+    /// The fault loses every frame without the sender noticing.
     HalfOpen,
-    /// It loses a frame with this probability, in millionths.
+    /// The fault loses a frame with this probability, in millionths.
     Loss(u32),
-    /// It duplicates a frame with this probability, in millionths.
+    /// The fault duplicates a frame with this probability, in millionths.
     Duplicate(u32),
-    /// It delays every frame by this time, ns.
+    /// The fault delays every frame by this time, ns.
     Delay(u64),
-    /// It delays every frame by a random time up to this, ns.
+    /// The fault delays every frame by a random time up to this, ns.
     Jitter(u64),
-    /// It delays every frame by a random time with this mean and this maximum, ns.
+    /// The fault delays every frame by a random time with this mean and this maximum, ns.
     Exponential(u64, u64),
-    /// With this probability, in millionths, it delays a frame by this time, ns, and later frames overtake it.
+    /// With this probability, in millionths, the fault delays a frame by this time, ns, and later frames overtake it.
     Reorder(u32, u64),
-    /// It limits the link to this many bytes per second.
+    /// The fault limits the link to this many bytes per second.
     Rate(u64),
-    /// Named frames meet their fates; all others pass.
+    /// The frames that the plan lists get their planned outcomes; all others pass.
     Bites,
-    /// Named frames meet their fates; all others are lost.
+    /// The frames that the plan lists get their planned outcomes; all others are lost.
     BitesAlone,
 }
 
@@ -85,32 +87,32 @@ pub struct Frame<'a> {
     pub from: usize,
     /// The receiver's position.
     pub to: usize,
-    /// The name of the protocol step that it carries.
+    /// The name of the protocol step that the frame carries.
     pub key: &'a [u8],
-    /// Its length on the wire, bytes.
+    /// The frame's length on the wire, bytes.
     pub bytes: u64,
-    /// When it reached the link, ns since the run began.
+    /// When the frame reached the link, ns since the run began.
     pub at_ns: u64,
 }
 
 /// What becomes of a frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// The fault that blocks it, and how; then nothing else matters. A half-open connection drops it.
+    /// The fault that blocks the frame, and how; then nothing else matters. A half-open connection drops it.
     pub blocked: Option<(u32, PartitionMode)>,
-    /// Its total delay since it reached the link, ns. The last fault that delayed it is `delayed_by`.
+    /// The frame's total delay since it reached the link, ns. The last fault that delayed it is `delayed_by`.
     pub delay_ns: u64,
-    /// It arrives at this time of the main phase, ns, or as soon as possible after that, regardless of the order. Virtual
-    /// time only.
+    /// The frame arrives at this time of the main phase, ns, or as soon as possible after that, regardless of the
+    /// order. Simulated runs only.
     pub arrives_ns: Option<u64>,
-    /// In virtual time it takes exactly this long from its sender to its receiver, ns.
+    /// In virtual time the frame takes exactly this long from its sender to its receiver, ns.
     pub takes_ns: Option<u64>,
-    /// The fault that delays it.
+    /// The fault that delays the frame.
     pub delayed_by: Option<u32>,
-    /// The fault that takes it out of the link's order, so that later frames can overtake it. All other frames keep their
-    /// order.
+    /// The fault that takes the frame out of the link's order, so that later frames can overtake it. All other frames
+    /// keep their order.
     pub set_aside_by: Option<u32>,
-    /// The fault that sends it again, right after the first time.
+    /// The fault that sends the frame again, right after the first time.
     pub doubled_by: Option<u32>,
 }
 
@@ -120,6 +122,7 @@ impl ActiveFault {
     pub fn on_link(id: u32, kind: &Kind, (from, to): (&str, &str)) -> Option<Self> {
         let fault = Self::new(id, kind)?;
         let Kind::Bites { frames, silent } = kind else { return Some(fault) };
+
         let mut fates: BTreeMap<(u64, u32), Vec<PlannedFate>> = BTreeMap::new();
         for bite in frames.iter().filter(|bite| bite.link.0 == from && bite.link.1 == to) {
             fates.entry((of_bytes(bite.key.as_bytes()), bite.nth)).or_default().push(bite.fate);
@@ -131,12 +134,12 @@ impl ActiveFault {
 
     /// The effect of `kind` on any link. If `kind` names frames, the list stays empty.
     pub fn new(id: u32, kind: &Kind) -> Option<Self> {
+        // Faults that were added after `Kind` was released can only block frames.
         let effect = match kind.view() {
             View::Added { effect, .. } => FaultEffect::Cut(effect.blocks()?),
             View::Released(kind) => Self::effect_of(kind)?,
         };
-        let (seen, fates) = (Occurrences::default(), Arc::default());
-        Some(Self { id, effect, seen, busy_until_ns: 0, fates, struck: false })
+        Some(Self { id, effect, seen: Occurrences::default(), busy_until_ns: 0, fates: Arc::default(), struck: false })
     }
 
     fn effect_of(released: &Kind) -> Option<FaultEffect> {
@@ -171,32 +174,37 @@ impl ActiveFault {
     }
 }
 
-/// Decides the fate of a frame under the active faults of its link, and counts it for each of them.
+/// Decides what happens to a frame under the active faults of its link, and counts it for each of them.
 pub fn decide(seed: u64, active: &mut [ActiveFault], frame: Frame<'_>) -> Decision {
     let mut decision = Decision::default();
     if active.is_empty() {
         return decision;
     }
+
     let key = if active.iter().any(ActiveFault::needs_key) { of_bytes(frame.key) } else { 0 };
     let link = (frame.from as u64) << 32 | frame.to as u64;
     for fault in active.iter_mut() {
         fault.struck = match fault.effect {
-            FaultEffect::Bites | FaultEffect::BitesAlone => fault.bite(key, &mut decision),
+            FaultEffect::Bites | FaultEffect::BitesAlone => fault.apply_listed(key, &mut decision),
             _ => {
-                let hash = fault.draw(seed, link, key);
-                fault.meet(hash, frame.bytes, frame.at_ns, &mut decision)
+                let hash = fault.next_hash(seed, link, key);
+                fault.apply(hash, frame.bytes, frame.at_ns, &mut decision)
             }
         };
     }
+
+    // If the frame is blocked, no other fault has had an effect on it.
     if let Some((blocked_by, _)) = decision.blocked {
-        active.iter_mut().for_each(|fault| fault.struck = fault.id == blocked_by);
+        for fault in active {
+            fault.struck = fault.id == blocked_by;
+        }
     }
     decision
 }
 
 impl ActiveFault {
     /// The random number for the next frame with this key on this link; 0 if the fault is not random.
-    fn draw(&mut self, seed: u64, link: u64, key: u64) -> u64 {
+    fn next_hash(&mut self, seed: u64, link: u64, key: u64) -> u64 {
         if !self.needs_key() {
             return 0;
         }
@@ -204,12 +212,12 @@ impl ActiveFault {
         mix(seed, &[u64::from(self.id), link, key, u64::from(nth)])
     }
 
-    /// Applies the fates that a fault has for the next frame with this key. Returns whether there were any.
-    fn bite(&mut self, key: u64, decision: &mut Decision) -> bool {
+    /// Applies the planned outcomes of the next frame with this key. Returns whether the frame was affected.
+    fn apply_listed(&mut self, key: u64, decision: &mut Decision) -> bool {
         let nth = self.seen.next(key);
-        let fates = self.fates.get(&(key, nth)).map_or(&[][..], Vec::as_slice);
-        for fate in fates {
-            match fate {
+        let outcomes = self.fates.get(&(key, nth)).map_or(&[][..], Vec::as_slice);
+        for outcome in outcomes {
+            match outcome {
                 PlannedFate::Lost => decision.blocked = decision.blocked.or(Some((self.id, PartitionMode::Drop))),
                 PlannedFate::Doubled => decision.doubled_by = Some(self.id),
                 PlannedFate::LateUs(late_us) => {
@@ -223,14 +231,15 @@ impl ActiveFault {
                 }
             }
         }
-        if fates.is_empty() && self.effect == FaultEffect::BitesAlone {
+
+        if outcomes.is_empty() && self.effect == FaultEffect::BitesAlone {
             return decision.block(self.id, PartitionMode::Drop);
         }
-        !fates.is_empty()
+        !outcomes.is_empty()
     }
 
     /// Applies this fault to a decision. Returns whether it had an effect.
-    fn meet(&mut self, hash: u64, bytes: u64, at_ns: u64, decision: &mut Decision) -> bool {
+    fn apply(&mut self, hash: u64, bytes: u64, at_ns: u64, decision: &mut Decision) -> bool {
         match self.effect {
             FaultEffect::Cut(mode) => decision.block(self.id, mode),
             FaultEffect::HalfOpen => decision.block(self.id, PartitionMode::Drop),
@@ -249,7 +258,8 @@ impl ActiveFault {
                 decision.delay(self.id, delay_ns)
             }
             FaultEffect::Rate(bytes_per_second) if decision.blocked.is_none() => {
-                let copies = 1 + u64::from(decision.doubled_by.is_some());
+                // The frame queues behind earlier ones, after the delays that it has had so far.
+                let copies = if decision.doubled_by.is_some() { 2 } else { 1 };
                 let came_ns = at_ns.saturating_add(decision.delay_ns);
                 let begins_ns = came_ns.max(self.busy_until_ns);
                 let takes_ns = crossing_ns(bytes.saturating_mul(copies), bytes_per_second);
@@ -266,12 +276,13 @@ impl ActiveFault {
 }
 
 impl Decision {
-    /// The first that blocks wins.
+    /// Blocks the frame, unless an earlier fault has. Always returns true, for "had an effect".
     fn block(&mut self, id: u32, mode: PartitionMode) -> bool {
         self.blocked = self.blocked.or(Some((id, mode)));
         true
     }
 
+    /// Adds to the frame's delay, and returns whether that changed anything.
     fn delay(&mut self, id: u32, delay_ns: u64) -> bool {
         self.delay_ns = self.delay_ns.saturating_add(delay_ns);
         if delay_ns > 0 {
@@ -281,10 +292,13 @@ impl Decision {
     }
 }
 
-/// A random time with this mean, approximately exponential: half of all frames take less than ln 2 of it, half of the others less
-/// than twice that, and so on. All arithmetic uses integers.
+/// A random time with this mean, approximately exponential: half of all frames take less than ln 2 of it, half of the
+/// others less than twice that, and so on. All arithmetic uses integers.
 fn exponential(hash: u64, mean_ns: u64) -> u64 {
     let half_ns = u128::from(mean_ns) * 693_147 / 1_000_000;
+
+    // Each leading zero of the hash has a chance of one half and adds a half-life. The other bits add a uniform
+    // fraction.
     let halves = u128::from(hash.leading_zeros().min(40));
     let rest = (u128::from(hash << (hash.leading_zeros() + 1).min(63)) * half_ns) >> 64;
     u64::try_from(halves * half_ns + rest).unwrap_or(u64::MAX)

@@ -3,6 +3,10 @@
 //! Besides the system under test, the plan is the only input of a run. Times are integers in microseconds. Message
 //! numbers, senders and targets are written out, so removing an entry changes nothing else. PLAN.md describes the file
 //! format.
+//!
+//! The entries take place in the run's *main phase*. The *heal* then ends all faults, and in the *drain* the system
+//! settles and is read. A *frame* is one message between two nodes, and its *key* names the protocol step, such as
+//! `relay/17`. A *real* system is one that a *description* file defines. *Virtual time* means a simulated run.
 
 mod aim;
 mod ask;
@@ -73,10 +77,11 @@ pub struct Plan {
     /// The maximum number of open requests; any further ones wait. Absent: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients_max: Option<u32>,
-    /// A request that has been open for this long no longer counts towards `clients_max`, us. Absent: it counts until it ends.
+    /// A request that has been open for this long no longer counts towards `clients_max`, us. Absent: it counts until
+    /// it ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overdue_us: Option<u64>,
-    /// The workload that drew it, for people.
+    /// The name of the workload that the plan was generated for.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub workload: String,
     /// The seed for the decisions of links, and for the nodes' own random choices.
@@ -97,12 +102,12 @@ pub struct Plan {
     /// Whether faults outside the system model are allowed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond_model: bool,
-    /// The requested faults and fault classes (`kill`, `partition`, `link`, `loss`, ...). Each must have an effect, or the run
-    /// is inconclusive.
+    /// The requested faults and fault classes (`kill`, `partition`, `link`, `loss`, ...). Each must have an effect, or
+    /// the run is inconclusive.
     #[serde(default)]
     pub requested: Vec<String>,
-    /// Nodes that the heal does not reach. They stay down or, if they are up, are cut off from all others for good. They count as
-    /// faulty.
+    /// Nodes that the heal does not reach. They stay down or, if they are up, are cut off from all others for good.
+    /// They count as faulty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faulty: Vec<String>,
     /// Nodes that get no requests after the heal. They must catch up on their own.
@@ -126,7 +131,7 @@ pub struct Plan {
     /// Faults.
     #[serde(default)]
     pub faults: Vec<Fault>,
-    /// Reactions.
+    /// Broadcasts that are triggered by deliveries.
     #[serde(default)]
     pub rules: Vec<Rule>,
 }
@@ -134,16 +139,18 @@ pub struct Plan {
 impl Plan {
     /// The nodes that are not members until a `join` of the plan adds them.
     pub fn spares(&self) -> Vec<String> {
-        let joins = |name: &&String| {
-            self.faults.iter().any(|fault| matches!(&fault.fault, Kind::Join { node } if node == *name))
-        };
-        self.nodes.iter().filter(joins).cloned().collect()
+        self.nodes.iter().filter(|node| self.has_join(node)).cloned().collect()
+    }
+
+    fn has_join(&self, name: &str) -> bool {
+        self.faults.iter().any(|fault| matches!(&fault.fault, Kind::Join { node } if node == name))
     }
 
     /// Sets the user's limit on open requests, if there is one. Overdue requests count towards it too.
     pub fn limit_clients(&mut self, most: Option<u32>) {
         if most.is_some() {
-            (self.clients_max, self.overdue_us) = (most, None);
+            self.clients_max = most;
+            self.overdue_us = None;
         }
     }
 }
@@ -192,7 +199,8 @@ pub enum Seen {
         /// The lowest term that counts.
         term: u64,
     },
-    /// The `nth` frame of this key on this link has reached the proxy: `{"frame":{"from":"n1","to":"n2","key":"relay/17","nth":1}}`.
+    /// The `nth` frame of this key on this link has reached the proxy:
+    /// `{"frame":{"from":"n1","to":"n2","key":"relay/17","nth":1}}`.
     Frame {
         /// The sender.
         from: String,
@@ -241,9 +249,9 @@ pub enum Seen {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "OperationText", into = "OperationText")]
 pub struct Operation {
-    /// When it is due.
+    /// When the request is due.
     pub when: When,
-    /// The node that receives it.
+    /// The node that receives the request.
     pub node: String,
     /// The kind of request.
     pub ask: Ask,
@@ -266,73 +274,89 @@ impl Operation {
 pub struct Fault {
     /// Unique in the plan, from 1.
     pub id: u32,
-    /// When it is due.
+    /// When the fault is due.
     pub when: When,
-    /// How long it lasts, us. Absent: until the heal. Instant faults have none: a kill, a reset of connections.
+    /// How long the fault lasts, us. Absent: until the heal. Instant faults have none: a kill, a reset of connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_us: Option<u64>,
-    /// The part of the cluster that it is for.
+    /// The part of the cluster that the fault is limited to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<Aim>,
-    /// What it is.
+    /// The kind of fault, with its parameters.
     pub fault: Kind,
 }
 
 impl Fault {
-    /// The only process that it hits, if it does not hit whole nodes.
+    /// The only process that the fault hits, if it does not hit whole nodes.
     pub fn process(&self) -> Option<&str> {
         self.on.as_ref()?.process.as_deref()
     }
 
-    /// The same fault under another id, for this long, us, and so that it takes the first chance to have an effect. `None` if a
-    /// repetition could do no more than it did.
+    /// A copy of this fault with another id and length, changed to take the first chance to have an effect. `None` if a
+    /// repetition could do no more than the original did.
     pub fn repeated(&self, id: u32, for_us: u64) -> Option<Self> {
         let mut fault = self.fault.clone();
         match &mut fault {
             kind if kind.changes_members() || kind.changes_version() => return None,
-            // It needs a restart.
+            // A read error shows only after a restart.
             Kind::ReadError { .. } => return None,
-            Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, for_us / 2),
+            Kind::PowerFailure { keep_ppm, wait_us, .. } => {
+                *keep_ppm = 0;
+                *wait_us = for_us / 2;
+            }
             Kind::LoseUnsynced { keep_ppm, wait_us, new_file, .. } => {
-                (*keep_ppm, *wait_us, *new_file) = (0, for_us / 2, false)
+                *keep_ppm = 0;
+                *wait_us = for_us / 2;
+                *new_file = false;
             }
             Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } => *at = IoPoint::after(Call::Write),
             Kind::DiskFull { free_bytes, .. } => *free_bytes = 0,
             _ => {}
         }
-        let lasts = !fault.is_instant() || self.for_us.is_some() && fault.leaves_down();
-        (lasts || !fault.leaves_down()).then(|| Self { id, for_us: lasts.then_some(for_us), fault, ..self.clone() })
+
+        let for_us = if !fault.is_instant() {
+            Some(for_us)
+        } else if !fault.leaves_down() {
+            None
+        } else if self.for_us.is_some() {
+            // The length of a crash is the time until the restart.
+            Some(for_us)
+        } else {
+            // The original has left its node down, so there is nothing to crash.
+            return None;
+        };
+        Some(Self { id, for_us, fault, ..self.clone() })
     }
 }
 
 /// A directed link: from, to.
 pub type Link = (String, String);
 
-/// The fate of one frame: `{"link":["n1","n2"],"key":"relay/17","nth":1,"fate":"lost"}`.
+/// The planned outcome of one frame: `{"link":["n1","n2"],"key":"relay/17","nth":1,"fate":"lost"}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bite {
     /// The frame's link.
     pub link: Link,
-    /// Its key.
+    /// The frame's key.
     pub key: String,
     /// The number of the frame among those with this key on this link since the fault began, from 1.
     pub nth: u32,
-    /// Its fate.
+    /// What happens to the frame.
     pub fate: PlannedFate,
 }
 
-/// The fate of a frame.
+/// The planned outcome of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum PlannedFate {
-    /// It is lost.
+    /// The frame is lost.
     Lost,
-    /// It is sent twice.
+    /// The frame is sent twice.
     Doubled,
-    /// It takes this long, us, and later frames overtake it. On real processes this is added to the usual time.
+    /// The frame takes this long, us, and later frames overtake it. On real processes this is added to the usual time.
     LateUs(u64),
-    /// It arrives at this time of the main phase, us, or as soon as possible after that. Virtual time only.
+    /// The frame arrives at this time of the main phase, us, or as soon as possible after that. Virtual time only.
     AtUs(u64),
 }
 
@@ -365,12 +389,12 @@ pub enum Direction {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PartitionMode {
-    /// They are lost.
+    /// The frames are lost.
     #[default]
     Drop,
-    /// They wait, and arrive when the partition is lifted.
+    /// The frames wait, and arrive when the partition is lifted.
     Hold,
-    /// They are lost, and the connection is reset.
+    /// The frames are lost, and the connection is reset.
     Reset,
 }
 
@@ -387,7 +411,7 @@ pub struct Rule {
 }
 
 impl When {
-    /// The time of the plan at which it is due, or begins to wait; `None` if that depends on the run.
+    /// The time of the plan at which an entry is due, or begins to wait; `None` if that depends on the run.
     pub fn earliest_us(&self) -> Option<u64> {
         match self {
             When::AtUs(at_us) | When::After(Anchor { seen: Seen::Next { from_us: at_us, .. }, .. }) => Some(*at_us),
@@ -395,7 +419,7 @@ impl When {
         }
     }
 
-    /// The same, mutable.
+    /// A mutable reference to the time that [`Self::earliest_us`] returns.
     pub fn earliest_us_mut(&mut self) -> Option<&mut u64> {
         match self {
             When::AtUs(at_us) | When::After(Anchor { seen: Seen::Next { from_us: at_us, .. }, .. }) => Some(at_us),
@@ -403,7 +427,7 @@ impl When {
         }
     }
 
-    /// The event whose next occurrence it waits for, if any.
+    /// The event whose next occurrence an entry waits for, if any.
     pub fn event(&self) -> Option<&str> {
         match self {
             When::After(Anchor { seen: Seen::Next { event, .. }, .. }) => Some(event),

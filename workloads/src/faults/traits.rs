@@ -1,4 +1,8 @@
-//! What each fault does, as far as the planner and a run have to know. They ask for traits, so a fault fits every place that its traits do.
+//! The table of *traits*: flags that describe what each kind of fault does, such as crashing a node or acting on links.
+//!
+//! The plan generator and the harness ask for traits instead of names, so a new fault is used wherever its traits fit.
+//! The table also has each fault's weight as the main fault of a *scene*, a group of overlapping faults in a random
+//! plan. Faults that were added after [`Kind`] was released have their rows in [`added`].
 
 use super::added::{self, View};
 use crate::plan::Kind;
@@ -7,68 +11,69 @@ use crate::plan::Kind;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Traits(u32);
 
-/// It ends the processes of its nodes.
+/// The fault ends the processes of its nodes.
 pub(crate) const CRASHES: Traits = Traits(1);
-/// Its nodes lose data that was not synced.
+/// The fault's nodes lose data that was not synced.
 pub(crate) const FORGETS: Traits = Traits(1 << 1);
-/// It damages data that was synced.
+/// The fault damages data that was synced.
 pub(crate) const DAMAGES: Traits = Traits(1 << 2);
-/// Its node stands still or is slow, and then goes on with all that it knew.
+/// The fault's node stands still or is slow, and then goes on with all that it knew.
 pub(crate) const HOLDS_UP: Traits = Traits(1 << 3);
-/// It acts between nodes.
+/// The fault acts between nodes.
 pub(crate) const ON_LINKS: Traits = Traits(1 << 4);
-/// While it lasts, the others hear nothing of its node. A copy lags, and a leader is replaced.
+/// While the fault lasts, no messages from its node arrive. A replica lags, and a leader is replaced.
 pub(crate) const ISOLATES: Traits = Traits(1 << 5);
-/// The others hear of its node, but late or not always.
+/// Messages from the fault's node arrive late or not always.
 pub(crate) const SLOWS: Traits = Traits(1 << 6);
-/// It needs a disk that temblor serves.
+/// The fault needs temblor's simulated disk.
 pub(crate) const NEEDS_DISK: Traits = Traits(1 << 7);
-/// It waits for a call on that disk.
+/// The fault waits for a file system call on the simulated disk.
 pub(crate) const AT_CALL: Traits = Traits(1 << 8);
-/// It changes a wall clock.
+/// The fault changes a wall clock.
 pub(crate) const ON_CLOCK: Traits = Traits(1 << 9);
-/// It can be aimed at one process of a node.
+/// The fault can be aimed at one process of a node.
 pub(crate) const AT_PROCESS: Traits = Traits(1 << 10);
-/// It can be aimed at a file.
+/// The fault can be aimed at a file.
 pub(crate) const AT_FILE: Traits = Traits(1 << 11);
-/// It hits all nodes, and names none.
+/// The fault hits all nodes, and names none.
 pub(crate) const ON_ALL: Traits = Traits(1 << 12);
-/// It lasts until it is lifted; for a crash, that is the restart.
+/// The fault lasts until the plan ends it; for a crash, that is the restart.
 pub(crate) const LASTS: Traits = Traits(1 << 13);
-/// It adds or removes a member.
+/// The fault adds or removes a member.
 pub(crate) const ON_MEMBERS: Traits = Traits(1 << 14);
-/// It starts a node with another version.
+/// The fault starts a node with another version.
 pub(crate) const ON_VERSION: Traits = Traits(1 << 15);
-/// It is a command of the description.
+/// The fault is an operator's command from the system's description file.
 pub(crate) const IS_ACTION: Traits = Traits(1 << 16);
-/// It takes the power of any number of nodes at once.
+/// The fault takes the power of any number of nodes at once.
 pub(crate) const ON_POWER: Traits = Traits(1 << 17);
-/// It needs the router between machines: a proxy sees no packets.
+/// The fault needs the router between machines: a proxy sees no packets.
 pub(crate) const NEEDS_PACKETS: Traits = Traits(1 << 18);
-/// Every fault has some trait.
+/// All traits, which matches every fault.
 pub(crate) const ANY: Traits = Traits(u32::MAX);
 
 impl Traits {
-    /// Both sets.
+    /// The union of two sets.
     pub(crate) const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Whether it has any of these.
+    /// Whether the set has at least one of the traits in `any`.
     pub(crate) fn has(self, any: Self) -> bool {
         self.0 & any.0 != 0
     }
 }
 
-/// One row.
+/// The table's entry for one kind of fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Row {
     pub name: &'static str,
-    /// Its odds as the main fault of a scene, among replicas and on a single node.
+    /// The fault's weight as the main fault of a scene, among replicas and on a single node.
     pub odds: [u32; 2],
     pub traits: Traits,
 }
 
+/// Defines the two lookups from rows of the form `Variant "name" [odds] TRAITS;`.
 macro_rules! table {
     ($($kind:ident $name:literal $odds:tt $($traits:ident)*;)*) => {
         /// The row of a kind of fault.

@@ -1,4 +1,9 @@
-//! Checks that a plan fits the roles of its system: requests go to adapters, and faults hit what they aim at.
+//! Checks that a plan fits the *roles* (kinds of node, such as `db` and `dcs`) of its system.
+//!
+//! Requests must go to nodes with an *adapter*, the program that acts as their client. A fault must match its *aim*,
+//! the plan's key `on`, which narrows it to a role, a process, the links with a peer role, a file, ports or one disk
+//! call. The *setting* describes the system and its fault model; a *real* system is one that a description file
+//! defines.
 
 use super::{Flaw, Place};
 use crate::faults::traits::{AT_FILE, ON_LINKS};
@@ -12,19 +17,32 @@ pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         check_nodes(plan, setting).map_err(|what| Place::Whole("nodes").flaw(what))?;
         let serving = setting.serving();
         if let Some(at) = plan.operations.iter().position(|operation| !serving.contains(&operation.node)) {
-            let (node, serving) = (&plan.operations[at].node, serving.join(", "));
+            let node = &plan.operations[at].node;
+            let serving = serving.join(", ");
             return Err(Place::Operation(at).flaw(format!("{node} has no adapter; requests go to {serving}")));
         }
     }
+
     for (at, fault) in plan.faults.iter().enumerate() {
-        let checked = fault.on.as_ref().map_or(Ok(()), |aim| check_aim(fault, aim, setting));
-        checked.and_then(|()| check_role(plan, fault, setting)).map_err(|what| Place::Fault(at).flaw(what))?;
+        check_fault(plan, fault, setting).map_err(|what| Place::Fault(at).flaw(what))?;
     }
     Ok(())
 }
 
+fn check_fault(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
+    if let Some(aim) = &fault.on {
+        check_aim(fault, aim, setting)?;
+    }
+    if !plan.beyond_model {
+        check_killed_callers(&fault.fault, setting)?;
+    }
+    check_role(plan, fault, setting)
+}
+
+/// Checks that each node has a role, and each role a node.
 fn check_nodes(plan: &Plan, setting: &Setting) -> Result<(), String> {
-    let (system, roles) = (&setting.algorithm, &setting.features.roles);
+    let system = &setting.algorithm;
+    let roles = &setting.features.roles;
     if let Some(node) = plan.nodes.iter().find(|node| roles.iter().all(|role| !role.nodes.contains(node))) {
         let names: Vec<&str> = roles.iter().map(|role| &*role.name).collect();
         return Err(format!("{node} has none of the roles of {system} ({})", names.join(", ")));
@@ -36,26 +54,31 @@ fn check_nodes(plan: &Plan, setting: &Setting) -> Result<(), String> {
 }
 
 fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> {
-    let (kind, name) = (&fault.fault, name_of(&fault.fault));
+    let kind = &fault.fault;
+    let name = name_of(kind);
     check_details(kind, aim, setting)?;
-    if aim.role.is_empty()
-        && (aim.file.is_some() || !aim.ports.is_empty() || aim.at.is_some())
-        && aim.process.is_none()
-        && aim.peer.is_none()
-    {
+
+    // An aim with only a file, ports or a call needs no role.
+    let has_details = aim.file.is_some() || !aim.ports.is_empty() || aim.at.is_some();
+    if has_details && aim.role.is_empty() && aim.process.is_none() && aim.peer.is_none() {
         return Ok(());
     }
+
+    // The system must have what the aim names, and this kind of fault must accept such an aim.
     setting.check_aim(aim)?;
     if !find(name).is_some_and(|entry| aim.suits(entry)) {
         return Err(aim.misfit(name));
     }
-    let has = |role: &RoleSetting, node: &str| role.nodes.iter().any(|its| its == node);
-    let (role, peer) = (setting.role(&aim.role)?, aim.peer.as_ref().map(|peer| setting.role(peer)).transpose()?);
-    if let Some(node) = kind.victims().into_iter().chain(kind.target()).find(|node| *node != LEADER && !has(role, node))
+
+    // The fault's own nodes and links must lie within the aim.
+    let role = setting.role(&aim.role)?;
+    let peer = aim.peer.as_ref().map(|peer| setting.role(peer)).transpose()?;
+    if let Some(node) =
+        kind.victims().into_iter().chain(kind.target()).find(|node| *node != LEADER && !has_node(role, node))
     {
         return Err(format!("the fault targets {aim}, but {node} has a different role"));
     }
-    let joins = |from: &str, to: &str| has(role, from) && peer.is_none_or(|peer| has(peer, to));
+    let joins = |from: &str, to: &str| has_node(role, from) && peer.is_none_or(|peer| has_node(peer, to));
     match kind.links().iter().find(|(from, to)| !joins(from, to) && !joins(to, from)) {
         Some((from, to)) => {
             Err(format!("the fault targets {aim}, which does not include the link from {from} to {to}"))
@@ -64,11 +87,14 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
     }
 }
 
-/// Checks the file and the ports of an aim.
+/// Checks the file, the disk call and the ports of an aim.
 fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String> {
     let name = name_of(kind);
     check_pattern(aim.file.as_deref())?;
-    aim.at.as_ref().map_or(Ok(()), |at| check_call(kind, at))?;
+    if let Some(at) = &aim.at {
+        check_call(kind, at)?;
+    }
+
     match (&aim.file, aim.ports.as_slice()) {
         (None, []) => Ok(()),
         _ if !setting.is_real() => {
@@ -85,8 +111,7 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
     }
 }
 
-/// Checks that the role of a fault's node has the commands for it.
-/// An error at a single call.
+/// Checks a disk error that is limited to a single call.
 fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
     at.check()?;
     match kind {
@@ -103,21 +128,32 @@ fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
     }
 }
 
-fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
-    let (kind, roles) = (&fault.fault, &setting.features.roles);
-    let stays_up = |(caller, _): &&(String, String)| {
-        setting.crashes != Crashes::Recover
-            || roles.iter().any(|role| role.nodes.contains(caller) && role.faulty_max == 0)
-    };
-    let kills = kind.remote_call().is_some_and(|call| call.caller == Response::Kill) && !plan.beyond_model;
-    if let Some((caller, _)) = kind.links().iter().filter(|_| kills).find(stays_up) {
-        return Err(format!(
-            "the model does not allow {caller} to crash and restart; change `faulty`, or set beyond_model"
-        ));
+/// Checks that a fault which kills the callers of a remote call hits only nodes that may crash and restart.
+fn check_killed_callers(kind: &Kind, setting: &Setting) -> Result<(), String> {
+    if kind.remote_call().is_none_or(|call| call.caller != Response::Kill) {
+        return Ok(());
     }
-    let by_aim = || roles.iter().find(|role| fault.on.as_ref().is_some_and(|aim| aim.role == role.name));
-    let by_node = roles.iter().find(|role| role.nodes.iter().any(|node| Some(&**node) == kind.target()));
-    let role = by_node.or_else(by_aim).or(roles.first());
+
+    for (caller, _) in kind.links() {
+        let never_crashes = setting.features.roles.iter().any(|role| has_node(role, caller) && role.faulty_max == 0);
+        if setting.crashes != Crashes::Recover || never_crashes {
+            return Err(format!(
+                "the model does not allow {caller} to crash and restart; change `faulty`, or set beyond_model"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the role of a fault's node supports its operator command or membership change.
+fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
+    let kind = &fault.fault;
+    let roles = &setting.features.roles;
+    // The node may be `leader`. Then the aim decides, or else the first role, which is the main one.
+    let by_node = roles.iter().find(|role| kind.target().is_some_and(|node| has_node(role, node)));
+    let by_aim = roles.iter().find(|role| fault.on.as_ref().is_some_and(|aim| aim.role == role.name));
+    let role = by_node.or(by_aim).or(roles.first());
+
     match (kind, role) {
         (Kind::Action { name, .. }, Some(role)) if !role.actions.contains(name) => {
             Err(format!("{name} is not an action of the role {}", role.name))
@@ -129,12 +165,19 @@ fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Strin
             Err("membership changes need the other nodes, so no node may stay faulty".to_owned())
         }
         (Kind::Join { node }, Some(role)) => {
-            let (spares, least) = (plan.spares(), role.min_members.unwrap_or(0));
+            // The cluster starts without its spares, the nodes that join later.
+            let spares = plan.spares();
+            let least = role.min_members.unwrap_or(0);
             let members = role.nodes.iter().filter(|node| !spares.contains(node)).count();
-            let what =
-                || format!("without {node} and the other spares, {members} members are left; {least} are needed");
-            if members < least { Err(what()) } else { Ok(()) }
+            if members >= least {
+                return Ok(());
+            }
+            Err(format!("without {node} and the other spares, {members} members are left; {least} are needed"))
         }
         _ => Ok(()),
     }
+}
+
+fn has_node(role: &RoleSetting, node: &str) -> bool {
+    role.nodes.iter().any(|member| member == node)
 }

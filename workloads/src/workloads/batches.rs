@@ -1,6 +1,9 @@
-//! Atomic batches, for storage engines: each request puts and deletes several keys at once, and a scan reads all keys.
+//! The `batches` workload, which tests atomic batches in storage engines: each request puts and deletes several keys at
+//! once, and a scan reads all keys.
 //!
-//! A plan has the size of each value. A history has its number, which is unique: that of the batch, and its position there.
+//! In a plan, the *body* of a batch lists keys with the sizes of their values, or null for a delete: `[["k01", 500],
+//! ["k02", null]]`. A history has a unique number for each value instead: 170 is the first write of request 17. After a
+//! fault, a write may go to a *substitute* key, so that it doesn't overwrite evidence of a loss.
 
 use serde_json::{Value, json};
 
@@ -19,7 +22,8 @@ const WRITES_MAX: u64 = 10;
 const SIZE_MAX: u64 = 1 << 20;
 /// The numbers of keys that a run may use.
 const KEYS: [u64; 3] = [8, 24, 64];
-/// The limits of the values of a batch, in bytes: in a run with small ones, with all kinds, and with enough to force compactions.
+/// The limits of the values of a batch, in bytes: in a run with small ones, with all kinds, and with enough to force
+/// compactions.
 const LIMITS: [&[u64]; 4] = [&[30, 300], MIXED, MIXED, &[30_000, 400_000]];
 const MIXED: &[u64] = &[100, 100, 4_000, 4_000, 30_000, 400_000];
 /// One request in so many is a scan, and one write in so many a delete.
@@ -28,6 +32,7 @@ const DELETES: u32 = 4;
 /// The limit of substitute keys. It is low, because every scan returns their values.
 const SUBSTITUTES_MAX: usize = 32;
 
+/// The request that writes. `sent` finds its values, and `batches-survive` is the property that checks it.
 pub(super) const BATCH: RequestType = RequestType {
     fields,
     substitute,
@@ -35,6 +40,7 @@ pub(super) const BATCH: RequestType = RequestType {
     size,
     ..request!("batch", "batches-survive")
 };
+/// The request that reads all keys. `returned` finds the values in its reply.
 pub(super) const SCAN: RequestType = RequestType {
     effect: Effect::ReadKey,
     result: Some("entries"),
@@ -65,15 +71,14 @@ pub(super) const BATCHES: Workload = Workload {
     ..BASE
 };
 
+/// Clients that send a scan where the plan has one, and otherwise a batch.
 #[derive(Debug)]
 struct Writers;
 
 impl Clients for Writers {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
-        match turn.is_planned && plan.bodies.get(&turn.number) == Some(&scan()) {
-            true => SCAN.with(turn.number, 0),
-            false => BATCH.with(turn.number, 0),
-        }
+        let is_scan = turn.is_planned && plan.bodies.get(&turn.number) == Some(&scan());
+        if is_scan { SCAN.with(turn.number, 0) } else { BATCH.with(turn.number, 0) }
     }
 }
 
@@ -85,25 +90,34 @@ fn batch(writes: Vec<Value>) -> Value {
     json!({ "type": "batch", "writes": writes })
 }
 
-/// A batch that is not in the plan has a key of its own, so it covers no loss.
+/// The fields of the batch with this number, with each size replaced by the value's number.
 fn fields(plan: &Plan, number: u64, _key: u64) -> Value {
+    // A batch that is not in the plan only probes the system. It has a key of its own, so that it hides no loss.
     let probe = [json!(["probe", 0])];
     let writes = plan.bodies.get(&number).map_or(&probe[..], |body| items(&body["writes"]));
-    let numbered = |(write, at): (&Value, u64)| json!([write[0], write[1].as_u64().map(|_| number * WRITES_MAX + at)]);
-    json!({ "writes": Vec::from_iter(writes.iter().zip(0..).map(numbered)) })
+
+    let numbered = writes.iter().zip(0_u64..).map(|(write, position)| {
+        let value = write[1].as_u64().map(|_size| number * WRITES_MAX + position);
+        json!([write[0], value])
+    });
+    json!({ "writes": Vec::from_iter(numbered) })
 }
 
+/// What a request does to each of its keys, which are identified by their hashes.
 fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     let Asked::Body(body) = asked else { return Vec::new() };
     if asked.is_read() || plan.bodies.get(&body.number) == Some(&scan()) {
         return vec![(0, Access::Read)];
     }
-    let hash = |write: &Value| of_bytes(write[0].as_str().unwrap_or_default().as_bytes());
-    let access = |write: &Value| if write[1].is_null() { Access::Delete } else { Access::Overwrite };
-    items(&fields(plan, body.number, 0)["writes"]).iter().map(|write| (hash(write), access(write))).collect()
+    items(&fields(plan, body.number, 0)["writes"]).iter().map(write_access).collect()
 }
 
-/// The second substitute of `k03` is `k03.2`.
+fn write_access(write: &Value) -> (u64, Access) {
+    let key_hash = of_bytes(write[0].as_str().unwrap_or_default().as_bytes());
+    (key_hash, if write[1].is_null() { Access::Delete } else { Access::Overwrite })
+}
+
+/// Replaces the keys of a batch with their substitutes. The second substitute of `k03` is `k03.2`.
 fn substitute(fields: &mut Value, substitutes: &Substitutes) {
     for (position, key) in column(fields.get_mut("writes"), 0).into_iter().enumerate() {
         if let (Value::String(name), generation @ 1..) = (key, substitutes.generation(position)) {
@@ -118,37 +132,39 @@ fn size(plan: &Plan, value: u64) -> Option<u32> {
     body["writes"][(value % WRITES_MAX) as usize][1].as_u64().map(|size| size as u32)
 }
 
+/// Generates a body for each operation of the plan.
 fn draw(plan: &mut Plan, _: &Setting, chance: &mut Generator) {
-    let (keys, limits) = (KEYS[chance.random_range(0..KEYS.len())], LIMITS[chance.random_range(0..LIMITS.len())]);
+    let keys = KEYS[chance.random_range(0..KEYS.len())];
+    let limits = LIMITS[chance.random_range(0..LIMITS.len())];
+
     for operation in &plan.operations {
-        let (first, limit) = (chance.random_range(0..keys), limits[chance.random_range(0..limits.len())]);
-        // An odd step never comes back to the same key within eight writes, unless it is a multiple of 3.
-        let step = [1, 5, 7][chance.random_range(0..3)];
-        let mut writes = Vec::new();
-        for nth in 0..chance.random_range(1..=6) {
-            let size = (chance.random_range(0..=limit) >> chance.random_range(0..4_u32)).max(1);
-            let size = (chance.random_range(0..DELETES) > 0).then_some(size);
-            writes.push(json!([format!("k{:02}", (first + nth * step) % keys), size]));
-        }
-        plan.bodies.insert(operation.number, if chance.random_range(0..SCANS) == 0 { scan() } else { batch(writes) });
+        let writes = draw_writes(keys, limits, chance);
+        let is_scan = chance.random_range(0..SCANS) == 0;
+        plan.bodies.insert(operation.number, if is_scan { scan() } else { batch(writes) });
     }
 }
 
+/// Generates one to six writes to distinct keys, with sizes up to one of the `limits`.
+fn draw_writes(keys: u64, limits: &[u64], chance: &mut Generator) -> Vec<Value> {
+    let first = chance.random_range(0..keys);
+    let limit = limits[chance.random_range(0..limits.len())];
+    // These steps are coprime to each number of keys, so no key repeats within eight writes.
+    let step = [1, 5, 7][chance.random_range(0..3)];
+
+    let mut writes = Vec::new();
+    for nth in 0..chance.random_range(1..=6) {
+        let size = (chance.random_range(0..=limit) >> chance.random_range(0..4_u32)).max(1);
+        let is_delete = chance.random_range(0..DELETES) == 0;
+        let size = if is_delete { None } else { Some(size) };
+        writes.push(json!([format!("k{:02}", (first + nth * step) % keys), size]));
+    }
+    writes
+}
+
+/// Validates the body of a request in a plan.
 fn check(_: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
-    let fits = |body: &Value| {
-        let writes = items(&body["writes"]);
-        let is_write = |write: &[Value]| match write {
-            [key, size] => key.is_string() && (size.is_null() || size.as_u64().is_some_and(|size| size <= SIZE_MAX)),
-            _ => false,
-        };
-        let is_first = |(at, write): (usize, &Value)| writes[..at].iter().all(|earlier| earlier[0] != write[0]);
-        (1..=WRITES_MAX).contains(&(writes.len() as u64))
-            && are_rows(&body["writes"], is_write)
-            && writes.iter().enumerate().all(is_first)
-            && *body == batch(writes.to_vec())
-    };
     match body {
-        Some(body) if *body == scan() || fits(body) => Ok(()),
+        Some(body) if *body == scan() || is_valid_batch(body) => Ok(()),
         _ => Err(format!(
             r#"needs the body {}, or one like {} with up to {WRITES_MAX} different keys, each with at most {SIZE_MAX} bytes"#,
             scan(),
@@ -157,11 +173,31 @@ fn check(_: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
     }
 }
 
-/// The batch with small values, and without each of its writes.
+/// Whether a body has a permitted number of writes to distinct keys, and no other fields.
+fn is_valid_batch(body: &Value) -> bool {
+    let writes = items(&body["writes"]);
+    (1..=WRITES_MAX).contains(&(writes.len() as u64))
+        && are_rows(&body["writes"], is_valid_write)
+        && writes.iter().enumerate().all(|(index, write)| writes[..index].iter().all(|earlier| earlier[0] != write[0]))
+        && *body == batch(writes.to_vec())
+}
+
+fn is_valid_write(write: &[Value]) -> bool {
+    let [key, size] = write else { return false };
+    key.is_string() && (size.is_null() || size.as_u64().is_some_and(|size| size <= SIZE_MAX))
+}
+
+/// The candidates for shrinking a batch: with small values, and without each of its writes.
 fn smaller(body: &Value) -> Vec<Value> {
     let writes = items(&body["writes"]);
     let small = Vec::from_iter(writes.iter().map(|write| json!([write[0], write[1].as_u64().map(|size| size.min(1))])));
-    let without = |at: usize| batch([&writes[..at], &writes[at + 1..]].concat());
-    let fewer = (0..writes.len()).filter(|_| writes.len() > 1).map(without);
-    (small != writes).then(|| batch(small)).into_iter().chain(fewer).collect()
+
+    let mut candidates = Vec::new();
+    if small != writes {
+        candidates.push(batch(small));
+    }
+    if writes.len() > 1 {
+        candidates.extend((0..writes.len()).map(|index| batch([&writes[..index], &writes[index + 1..]].concat())));
+    }
+    candidates
 }

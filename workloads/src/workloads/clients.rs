@@ -1,7 +1,10 @@
-//! What the clients of a workload do during a run. They decide, and the harness sends.
+//! The interface between a workload's clients and the harness: the clients decide what to send, and the harness sends
+//! it and reports how it ended.
 //!
-//! Most requests come from the plan. A client may follow one up, as the holder of a lock does. A task, such as a watcher, sends a
-//! series of requests through whichever clients are free.
+//! Most requests come from the plan's operations. An [`Ask`] is a kind of request, and an [`Asked`] a concrete one. A
+//! client may follow a request up, as the holder of a lock does. A *task*, such as a watcher, sends a series of
+//! requests through whichever clients are free. The *heal* is the moment at which all faults end. Nodes are identified
+//! by their index in the plan.
 
 use std::fmt::Debug;
 
@@ -22,7 +25,7 @@ pub trait Clients: Debug {
         None
     }
 
-    /// Takes the end of a request.
+    /// Records the completion of a request, and returns what follows from it.
     fn completed(&mut self, _completion: &Completion<'_>, _run: &RunState<'_>) -> Reaction {
         Reaction::default()
     }
@@ -37,7 +40,8 @@ pub trait Clients: Debug {
         None
     }
 
-    /// The system promises to keep acknowledged writes, so the tasks after the heal wait until reads show them.
+    /// Makes the tasks after the heal wait until reads show all acknowledged writes. Called if the system promises to
+    /// keep those.
     fn await_acknowledged_writes(&mut self) {}
 
     /// Begins the tasks that follow the heal. Returns their numbers.
@@ -50,10 +54,10 @@ pub trait Clients: Debug {
         Step::End
     }
 
-    /// This client is about to send a request of a task.
+    /// Records that a client is about to send a request of a task.
     fn assign(&mut self, _task: u64, _client: u32) {}
 
-    /// This client is about to send a request of [`super::Finals::Series`].
+    /// Records that a client is about to send a request of [`super::Finals::Series`].
     fn begin_series(&mut self, _client: u32) {}
 
     /// Whether the tasks have got all that they wait for after the heal.
@@ -75,9 +79,10 @@ pub struct Turn {
     pub(super) client: u32,
     pub(super) node: usize,
     pub(super) ask: Ask,
+    /// The unique number of the request, which is also the value that it writes.
     pub(super) number: u64,
     pub(super) key: u64,
-    /// Whether the plan has it. Otherwise it probes whether the system serves.
+    /// Whether the request is in the plan. Otherwise it probes whether the system serves.
     pub(super) is_planned: bool,
 }
 
@@ -98,13 +103,17 @@ impl Turn {
         self.knowing(NOTHING)
     }
 
+    /// The request of a client that has learned `known` from earlier replies, such as a register's value.
     pub(super) fn knowing(self, known: RequestContext) -> Asked {
         Asked::of(self.ask, self.number, self.key, &known)
     }
 
     /// A number below 16 that selects among the corner cases of Maelstrom's clients, if the plan wants them.
     pub(super) fn variety(self, plan: &Plan) -> Option<u64> {
-        (self.is_planned && plan.surroundings.strict).then(|| crate::chance::mix(self.number, &[self.key]) % 16)
+        if !self.is_planned || !plan.surroundings.strict {
+            return None;
+        }
+        Some(crate::chance::mix(self.number, &[self.key]) % 16)
     }
 }
 
@@ -133,15 +142,15 @@ impl<'a> Completion<'a> {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Outcome<'a> {
-    /// It succeeded, with this result.
+    /// The request succeeded, with this result.
     Done(&'a Value),
-    /// Its node refused it.
+    /// The node refused the request.
     Refused,
-    /// It never left.
+    /// The request was never sent.
     Unsent,
-    /// It may have had an effect, and its node no longer works on it.
+    /// The request may have had an effect, and its node no longer works on it.
     Unknown,
-    /// Its node may still work on it.
+    /// The node may still be working on the request.
     Unanswered,
 }
 
@@ -157,7 +166,7 @@ impl Outcome<'_> {
 #[non_exhaustive]
 pub struct RunState<'a> {
     pub(super) plan: &'a Plan,
-    /// Whether the main phase is over.
+    /// Whether the heal has begun.
     pub(super) heals: bool,
     /// Whether a node is running and not cut off for good.
     pub(super) is_reached: &'a dyn Fn(usize) -> bool,
@@ -174,7 +183,7 @@ impl<'a> RunState<'a> {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Reaction {
-    /// What it showed. The run ends when nothing is owed any more.
+    /// What the reply showed. The run ends once every node has shown all that was acknowledged.
     pub facts: Vec<Fact>,
     /// What becomes of the client.
     pub next: Next,
@@ -192,15 +201,15 @@ impl Reaction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fact {
-    /// It acknowledged this element, so every node owes it.
+    /// The node acknowledged this element, so every node must eventually have it.
     Acknowledged(u64),
-    /// It has this element.
+    /// The node has this element.
     Holds(u64),
-    /// It added so much to the counter.
+    /// The node added so much to the counter.
     Added(i64),
-    /// Its counter has this value.
+    /// The node's counter has this value.
     Sum(i64),
-    /// It is working off a backlog, which may take longer than the time to settle.
+    /// The node is working off a backlog, which may take longer than the time to settle.
     Progress,
 }
 
@@ -208,12 +217,12 @@ pub enum Fact {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Next {
-    /// It is free, if the outcome is known.
+    /// The client is free for another request, if the outcome is known.
     #[default]
     Free,
-    /// It sends this to the same node at once.
+    /// The client sends this request to the same node at once.
     Send(Asked),
-    /// It goes on after so many ns.
+    /// The client resumes after this many ns.
     Pause(u64),
 }
 
@@ -223,8 +232,8 @@ pub enum Next {
 pub enum Step {
     /// A request to this node.
     Send(usize, Asked),
-    /// It is due again after so many ns.
+    /// The task is due again after this many ns.
     Pause(u64),
-    /// It is over.
+    /// The task is over.
     End,
 }

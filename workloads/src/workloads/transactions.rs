@@ -1,6 +1,9 @@
-//! Transactions over lists or registers, as in Maelstrom and Elle.
+//! The workloads of transactions over lists or registers, as in Maelstrom and Elle.
 //!
-//! A few keys are live at a time, so that transactions meet. A key is replaced after some writes, so that reads stay short.
+//! A few keys are live at a time, so that transactions conflict. A key is replaced after some writes, so that reads
+//! stay short. A plan stores each transaction as the *body* of its request, such as `{"txn": [["r", 4, null],
+//! ["append", 4, 17]]}`; each operation is a verb, a key and a value. After a fault, a register may be replaced by a
+//! *substitute* key, so that no write overwrites evidence of a loss.
 
 mod sessions;
 
@@ -14,8 +17,8 @@ use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
 use crate::setting::Transactions;
 
-/// The choices of a plan where the user made none: how many keys are live, and how often each is written. Write skew needs a few
-/// keys, and some bugs need new ones.
+/// The choices of a plan where the user made none: how many keys are live, and how often each is written. Write skew
+/// needs a few keys, and some bugs need new ones.
 const KEYS: [u32; 6] = [2, 3, 5, 5, 5, 8];
 const WRITES: [u32; 4] = [4, 16, 32, 32];
 const LENGTH_MAX: u32 = 4;
@@ -24,6 +27,7 @@ const APPEND: &str = "append";
 const WRITE: &str = "w";
 const READ: &str = "r";
 
+/// The request for a transaction. `form` validates the reply, and `fields` builds the request.
 pub(super) const TXN: RequestType = RequestType {
     result: Some("txn"),
     record: Record::Exact,
@@ -35,8 +39,9 @@ pub(super) const TXN: RequestType = RequestType {
     substitute,
     ..request!("txn", "serializable")
 };
-/// One that only reads.
+/// A transaction that only reads.
 pub(super) const QUERY: RequestType = RequestType { effect: Effect::Read, ..TXN };
+/// The read of one key at the end of a run.
 const FINAL: RequestType =
     RequestType { effect: Effect::ReadKey, fields: |_, _, key| json!({ "txn": [[READ, key, null]] }), ..TXN };
 
@@ -93,17 +98,22 @@ fn distinct_keys(body: &Value) -> Vec<u64> {
     keys
 }
 
+/// What a request does to each of its keys.
 fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     let Asked::Body(body) = asked else { return Vec::new() };
     let body = (body.of.fields)(plan, body.number, body.key);
-    let access = |key: u64| match written(&body).find(|op| op[1] == key) {
+    distinct_keys(&body).into_iter().map(|key| (key, access_to(key, &body))).collect()
+}
+
+fn access_to(key: u64, body: &Value) -> Access {
+    match written(body).find(|op| op[1] == key) {
         Some(op) if op[0] == WRITE => Access::Overwrite,
         Some(_) => Access::Append,
         None => Access::Read,
-    };
-    distinct_keys(&body).into_iter().map(|key| (key, access(key))).collect()
+    }
 }
 
+/// Replaces the keys of a transaction with their substitutes, which are in the order of [`distinct_keys`].
 fn substitute(body: &mut Value, substitutes: &Substitutes) {
     let keys = distinct_keys(body);
     for key in column(body.get_mut("txn"), 1) {
@@ -122,7 +132,7 @@ fn verb(plan: &Plan) -> &'static str {
     }
 }
 
-/// A write that is not in the plan. Its key is not either.
+/// The body of a write that probes whether the system serves. Neither it nor its key is in the plan.
 fn probe(plan: &Plan, number: u64, key: u64) -> Value {
     match verb(plan) {
         WRITE => json!({ "txn": [[READ, key, null], [WRITE, key, number]] }),
@@ -130,48 +140,56 @@ fn probe(plan: &Plan, number: u64, key: u64) -> Value {
     }
 }
 
+/// A key that transactions currently use.
+struct LiveKey {
+    key: u64,
+    /// The number of writes so far, which is also the last value written.
+    writes: u32,
+}
+
+/// Generates a transaction for each operation of the plan. `wanted` has the user's options.
 fn draw(plan: &mut Plan, verb: &str, wanted: Transactions, chance: &mut Generator) {
     let keys = u64::from(wanted.keys.unwrap_or(KEYS[chance.random_range(0..KEYS.len())]).max(1));
-    let writes = wanted.writes_per_key.unwrap_or(WRITES[chance.random_range(0..WRITES.len())]);
+    let writes_max = wanted.writes_per_key.unwrap_or(WRITES[chance.random_range(0..WRITES.len())]);
     let least = wanted.length_min.unwrap_or(1).max(1);
     let most = wanted.length_max.unwrap_or(LENGTH_MAX).max(least);
-    // The live keys, each with the number of its writes. A slot that was never used holds the key with its own number.
-    let mut live = std::collections::BTreeMap::<u64, (u64, u32)>::new();
+
+    // There is a slot for each live key. A slot that was never used holds the key with its own number.
+    let mut slots = std::collections::BTreeMap::<u64, LiveKey>::new();
     let mut next_key = keys;
     for operation in &plan.operations {
-        let (length, mut ops) = (chance.random_range(least..=most) as usize, Vec::<Value>::new());
+        let length = chance.random_range(least..=most) as usize;
+        let mut ops = Vec::<Value>::new();
         while ops.len() < length {
             let slot = chance.random_range(0..keys);
-            let (key, count) = live.entry(slot).or_insert((slot, 0));
+            let live = slots.entry(slot).or_insert(LiveKey { key: slot, writes: 0 });
             let is_write = operation.ask == Ask::Txn && chance.random_range(0..2) == 0;
-            // A write that follows a read names the version before it, which makes the verdict exact.
-            let is_blind = verb == WRITE && !wanted.blind_writes && !ops.iter().any(|op| op[1] == *key);
-            if !is_write || is_blind {
-                ops.push(json!([READ, *key, null]));
+
+            // A register is read before it is written. That names the previous version, which makes the verdict exact.
+            let must_read_first = verb == WRITE && !wanted.blind_writes && !ops.iter().any(|op| op[1] == live.key);
+            if !is_write || must_read_first {
+                ops.push(json!([READ, live.key, null]));
             }
             if is_write && ops.len() < most.max(2) as usize {
-                *count += 1;
-                ops.push(json!([verb, *key, *count]));
+                live.writes += 1;
+                ops.push(json!([verb, live.key, live.writes]));
             }
-            if *count >= writes.max(1) {
-                (*key, *count, next_key) = (next_key, 0, next_key + 1);
+
+            if live.writes >= writes_max.max(1) {
+                *live = LiveKey { key: next_key, writes: 0 };
+                next_key += 1;
             }
         }
         plan.bodies.insert(operation.number, json!({ "txn": ops }));
     }
 }
 
+/// Validates the body of a request in a plan.
 fn check(plan: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
-    let fits = |op: &[Value]| match op {
-        [f, key, value] => {
-            key.is_u64() && (f == READ && value.is_null() || (f == APPEND || f == WRITE) && value.is_u64())
-        }
-        _ => false,
-    };
-    let is_txn = |body: &&Value| body.as_object().is_some_and(|it| it.len() == 1) && are_rows(&body["txn"], fits);
-    let Some(body) = body.filter(is_txn).filter(|body| !items(&body["txn"]).is_empty()) else {
+    let Some(body) = body.filter(|body| is_valid_txn(body)) else {
         return Err(r#"needs a body like {"txn":[["r",4,null],["append",4,17]]}"#.to_owned());
     };
+
     let verb = verb(plan);
     match written(body).find(|op| op[0] != verb) {
         Some(op) => {
@@ -181,9 +199,23 @@ fn check(plan: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
     }
 }
 
-/// The transaction without each of its operations.
+fn is_valid_txn(body: &Value) -> bool {
+    let has_one_field = body.as_object().is_some_and(|fields| fields.len() == 1);
+    has_one_field && are_rows(&body["txn"], is_valid_op) && !items(&body["txn"]).is_empty()
+}
+
+fn is_valid_op(op: &[Value]) -> bool {
+    let [verb, key, value] = op else { return false };
+    let is_read = verb == READ && value.is_null();
+    let is_write = (verb == APPEND || verb == WRITE) && value.is_u64();
+    key.is_u64() && (is_read || is_write)
+}
+
+/// The candidates for shrinking a transaction: it loses each of its operations in turn.
 fn smaller(body: &Value) -> Vec<Value> {
     let ops = items(&body["txn"]);
-    let without = |at: usize| json!({ "txn": ([&ops[..at], &ops[at + 1..]].concat()) });
-    (0..ops.len()).filter(|_| ops.len() > 1).map(without).collect()
+    if ops.len() <= 1 {
+        return Vec::new();
+    }
+    (0..ops.len()).map(|index| json!({ "txn": ([&ops[..index], &ops[index + 1..]].concat()) })).collect()
 }

@@ -1,13 +1,19 @@
 //! Keeps the evidence of lost writes in a history.
 //!
-//! A *disruption* is any moment at which a system may lose data: a fault begins or ends, a node exits or restarts, the leader
-//! changes, or a node stops answering. If clients overwrote a key before anybody read it, the loss would never show. So in a plan with
-//! `keeps_evidence`:
+//! A *disruption* is any moment at which a system may lose data: a fault begins or ends, a node exits or restarts, the
+//! leader changes, or a node stops answering. If clients overwrote a key before anybody read it, the loss would never
+//! show. So in a plan with `keeps_evidence`:
 //!
-//! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to a *substitute* key.
-//! - The keys with the last acknowledged writes are *retired*: they are never written again. A replica that has lost these writes
-//!   still lacks them when it becomes the leader.
+//! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to a *substitute*
+//!   key.
+//! - The keys with the last acknowledged writes are *retired*: they are never written again. A replica that has lost
+//!   these writes still lacks them when it becomes the leader.
 //! - A key is read after concurrent writes, because otherwise either of them may count as the last one.
+//!
+//! A `Key` is a pair: a key of the plan, and a *generation*, which is 0 for that key and n for its nth substitute. With
+//! a *stride* of 1000, generation 2 of key 7 is sent as 2007. A key is *unread* if it has data from before the latest
+//! disruption that nobody has read since. The harness calls `route`, `sent` and `ended` for each request, and sends the
+//! extra reads from `take_reads`. Requests are numbered in the order in which they are sent.
 
 mod keys;
 
@@ -23,23 +29,27 @@ use crate::plan::{Ask, Plan};
 const STRIDES: [u32; 4] = [1_000, 10_000, 100_000, 1_000_000];
 /// How many keys follow those of the plan: probes have their own.
 const PROBED_KEYS: u64 = 2;
-/// How often a node that stops answering counts as a disruption between two others. An overloaded system would do so all the time.
+/// How often a node that stops answering counts as a disruption between two others. An overloaded system would do so
+/// all the time.
 const OUTAGES_MAX: u8 = 2;
 
 /// The state of the stored keys in one run.
 #[derive(Debug)]
 pub struct Evidence {
+    /// How the workload's requests access keys. With `reads_all`, each read is a scan of all keys.
     storage: &'static Storage,
-    /// Whether it may change and add requests. Otherwise it only observes.
+    /// Whether requests may be changed and added. Otherwise they are only observed.
     is_active: bool,
     has_replicas: bool,
     /// The distance between a key and its substitutes; `None` if there are none.
     stride: Option<u32>,
     keys: Keys,
-    /// The open requests by their numbers, with their nodes, and the number of the latest one.
-    open: BTreeMap<u64, (usize, Vec<(Key, Access)>)>,
+    /// The requests in flight, by their numbers.
+    open: BTreeMap<u64, OpenRequest>,
+    /// The number of the latest request that was sent.
     latest: u64,
-    /// The keys that acknowledged writes have changed since the latest disruption, each with the count of all such changes by then.
+    /// The keys that acknowledged writes have changed since the latest disruption, each with the count of all such
+    /// changes by then.
     changed: BTreeMap<Key, u64>,
     changes: u64,
     /// The keys whose concurrent writes have ended in an unknown order.
@@ -56,13 +66,19 @@ pub struct Evidence {
     has_overwritten_unread: bool,
 }
 
+#[derive(Debug)]
+struct OpenRequest {
+    node: usize,
+    accesses: Vec<(Key, Access)>,
+}
+
 /// Where an operation of the plan goes.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Route {
     /// The operation to send.
     pub ask: Ask,
-    /// Its key.
+    /// The operation's key.
     pub key: u64,
     substitutes: Substitutes,
 }
@@ -71,15 +87,15 @@ pub struct Route {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestEnd {
-    /// It succeeded. For a read, that includes "no such key".
+    /// The request succeeded. For a read, that includes "no such key".
     Served,
     /// The system does not know such requests.
     Unsupported,
-    /// It had no effect, because its node can't serve now.
+    /// The request had no effect, because its node can't serve now.
     Unavailable,
-    /// It had no effect for another reason, such as a conflict.
+    /// The request had no effect for another reason, such as a conflict.
     Refused,
-    /// It may have had an effect.
+    /// The request may have had an effect.
     Unknown,
 }
 
@@ -154,19 +170,17 @@ impl Evidence {
         if !self.is_active {
             return route;
         }
-        // With this knowledge a client sends a `cas` or a commit, and does not read first.
+
+        // Find the keys that the operation may write. A client that knows a value and an offset sends a `cas` or a
+        // commit, and does not read first.
         let asked = Asked::of(ask, number, key, &RequestContext { value: Some(0), offset: 1, ..NOTHING });
         let accesses = self.accesses(plan, asked);
         let Some(stride) = self.stride else {
-            let is_blocked = |(key, access): &(Key, Access)| access.replaces() && self.keys.is_unread(*key);
-            route.ask = self.storage.read_instead.filter(|_| accesses.iter().any(is_blocked)).unwrap_or(ask);
-            // An early read means that few overwrites have to be dropped.
-            if let Some(read) = self.storage.read_instead.filter(|read| *read != route.ask) {
-                let keys = self.accesses(plan, Asked::of(read, number, key, &NOTHING)).into_iter().map(|(key, _)| key);
-                self.due.extend(keys.filter(|key| self.keys.is_unread(*key)).map(|key| (node, key)));
-            }
+            route.ask = self.route_without_substitutes(plan, node, (ask, number, key), &accesses);
             return route;
         };
+
+        // An overwrite goes to a generation that holds no evidence, and any other access to the one written last.
         route.substitutes.stride = stride;
         for (((key, _), access), generation) in accesses.into_iter().zip(&mut route.substitutes.generations) {
             *generation = if access.replaces() { self.keys.writable(key) } else { self.keys.current(key) };
@@ -178,6 +192,29 @@ impl Evidence {
         route
     }
 
+    /// Where there are no substitutes, an overwrite of an unread key becomes a read. Returns the kind of request to
+    /// send.
+    fn route_without_substitutes(
+        &mut self,
+        plan: &Plan,
+        node: usize,
+        (ask, number, key): (Ask, u64, u64),
+        accesses: &[(Key, Access)],
+    ) -> Ask {
+        let Some(read) = self.storage.read_instead else { return ask };
+        if ask == read || accesses.iter().any(|(key, access)| access.replaces() && self.keys.is_unread(*key)) {
+            return read;
+        }
+
+        // Read the unread keys early, so that few overwrites have to be dropped.
+        for (key, _) in self.accesses(plan, Asked::of(read, number, key, &NOTHING)) {
+            if self.keys.is_unread(key) {
+                self.due.push((node, key));
+            }
+        }
+        ask
+    }
+
     /// Notes that the request with this number has left for this node.
     pub fn sent(&mut self, plan: &Plan, request: u64, node: usize, asked: Asked) {
         let accesses = self.accesses(plan, asked);
@@ -186,21 +223,24 @@ impl Evidence {
                 self.reads.insert((node, self.read_key(*key)));
                 continue;
             }
-            let is_last_unread = self.keys.is_unread(*key) && self.keys.current(key.0) == key.1;
+
+            let (planned_key, generation) = *key;
+            let is_last_unread = self.keys.is_unread(*key) && self.keys.current(planned_key) == generation;
             self.keys.begin_write(*key, request);
             let state = self.keys.state(*key);
             state.is_overwritten = access.replaces();
             self.has_overwritten_unread |= state.is_overwritten && state.is_acknowledged && is_last_unread;
         }
+
         self.latest = request;
         if !accesses.is_empty() {
-            self.open.insert(request, (node, accesses));
+            self.open.insert(request, OpenRequest { node, accesses });
         }
     }
 
     /// Notes the end of a request. A read at its node may become due.
     pub fn ended(&mut self, request: u64, end: RequestEnd) {
-        let Some((node, accesses)) = self.open.remove(&request) else { return };
+        let Some(OpenRequest { node, accesses }) = self.open.remove(&request) else { return };
         if end == RequestEnd::Served {
             self.note_success(node, &accesses);
         }
@@ -210,10 +250,9 @@ impl Evidence {
                 Access::Append | Access::Overwrite | Access::Delete => self.end_write(key, end),
             }
         }
-        // A scan is costly, so one serves for all writes that were open together.
-        let is_writing = |(_, accesses): &(usize, Vec<(Key, Access)>)| accesses.iter().any(|(_, of)| of.replaces());
-        let must_wait = || self.storage.reads_all && self.open.values().any(is_writing);
-        if !self.ambiguous.is_empty() && !must_wait() {
+
+        // Read the keys whose last write is in doubt, even if this node has read them before.
+        if !self.ambiguous.is_empty() && !self.must_postpone_scan() {
             for key in std::mem::take(&mut self.ambiguous) {
                 self.reads.remove(&(node, self.read_key(key)));
                 self.due.push((node, key));
@@ -221,7 +260,13 @@ impl Evidence {
         }
     }
 
-    /// Takes the reads that are due, each with its node.
+    /// Whether a scan should wait for open writes. A scan is costly, so one serves for all that were open together.
+    fn must_postpone_scan(&self) -> bool {
+        let mut accesses = self.open.values().flat_map(|request| &request.accesses);
+        self.storage.reads_all && accesses.any(|(_, access)| access.replaces())
+    }
+
+    /// Removes and returns the reads that are due, each with its node. Those that a node already got are skipped.
     pub fn take_reads(&mut self) -> Vec<(usize, Asked)> {
         let mut reads = Vec::new();
         for (node, key) in std::mem::take(&mut self.due) {
@@ -234,14 +279,17 @@ impl Evidence {
 
     /// The reads of the keys that can be overwritten, and that nobody has read since the latest disruption.
     pub fn missing_reads(&self) -> BTreeSet<Asked> {
+        if !self.is_active {
+            return BTreeSet::new();
+        }
         let unread = self.keys.all().filter(|(key, state)| state.is_overwritten && self.keys.is_unread(*key));
-        unread.filter(|_| self.is_active).map(|(key, _)| self.read(key)).collect()
+        unread.map(|(key, _)| self.read(key)).collect()
     }
 
     /// The numeric substitute keys so far.
     pub fn substitutes(&self) -> impl Iterator<Item = u64> {
         let keys = self.keys.all().map(|(key, _)| key);
-        keys.filter(|key| key.1 > 0 && !self.storage.has_named_keys).map(|key| self.number(key))
+        keys.filter(|(_, generation)| *generation > 0 && !self.storage.has_named_keys).map(|key| self.number(key))
     }
 
     /// The numeric keys, substitutes included, that may have data from after the request with this number.
@@ -262,6 +310,7 @@ impl Evidence {
             && self.keys.all().all(|(key, state)| !state.is_acknowledged || !self.keys.is_unread(key))
     }
 
+    /// Handles a disruption: all keys with data become unread, and the last writes are retired.
     fn protect_keys(&mut self) {
         self.keys.disrupted_at = self.latest;
         self.reads.clear();
@@ -269,21 +318,27 @@ impl Evidence {
         self.retire_last_writes();
     }
 
-    /// Retires the keys of the last put and the last delete. Other bugs need overwrites of old values, so one such key stays in use,
-    /// unless a failover could then hide the loss of the last write, or of all.
+    /// Retires the keys of the last put and the last delete. Other bugs need overwrites of old values, so one such key
+    /// stays in use, unless a failover could then hide the loss of the last write, or of all.
     fn retire_last_writes(&mut self) {
         let mut changed = Vec::from_iter(std::mem::take(&mut self.changed));
         changed.sort_by_key(|(_, nth)| std::cmp::Reverse(*nth));
         let last = changed.first().map(|(key, _)| *key);
         let (puts, deletes): (Vec<Key>, Vec<Key>) =
             changed.into_iter().map(|(key, _)| key).partition(|key| self.keys.state(*key).has_value);
-        let stays_one = puts.len() > 1;
-        if let Some(put) = puts.first().filter(|_| self.has_replicas || stays_one) {
+        let has_other_put = puts.len() > 1;
+
+        if (self.has_replicas || has_other_put)
+            && let Some(put) = puts.first()
+        {
             self.keys.retire(*put);
         }
-        let is_affordable =
-            if self.has_replicas { stays_one || last == deletes.first().copied() } else { !puts.is_empty() };
-        if let Some(delete) = deletes.first().filter(|_| is_affordable) {
+
+        // The deleted key is retired if a key with a put stays in use or, among replicas, if it had the very last
+        // write.
+        let retires_delete =
+            if self.has_replicas { has_other_put || last == deletes.first().copied() } else { !puts.is_empty() };
+        if retires_delete && let Some(delete) = deletes.first() {
             self.keys.retire(*delete);
         }
     }
@@ -298,6 +353,7 @@ impl Evidence {
                 self.changed.insert(*key, self.changes);
             }
         }
+
         // The node serves again, so its failed reads are worth another try.
         for read in Vec::from_iter(self.failed_reads.iter().copied().filter(|(at, _)| *at == node)) {
             self.failed_reads.remove(&read);
@@ -306,7 +362,7 @@ impl Evidence {
     }
 
     fn end_read(&mut self, request: u64, node: usize, key: Key, end: RequestEnd) {
-        // Nobody can wait for a read that the system lacks.
+        // An unsupported read counts as done, or the key would stay protected for ever.
         if !matches!(end, RequestEnd::Served | RequestEnd::Unsupported) {
             self.failed_reads.insert((node, self.read_key(key)));
             return;
@@ -319,24 +375,37 @@ impl Evidence {
         let state = self.keys.state(key);
         state.open_writes -= 1;
         state.has_data |= matches!(end, RequestEnd::Served | RequestEnd::Unknown);
+
+        // When the last of several overlapping writes ends, a read has to show which one won. That is needed only if
+        // writes are blind (they don't read the old value), and tried only if the node has answered.
         let is_ambiguous = state.open_writes == 0 && std::mem::take(&mut state.has_overlap) && state.is_acknowledged;
         let has_answered = matches!(end, RequestEnd::Served | RequestEnd::Refused);
         let is_wanted = self.is_active && self.storage.has_blind_writes && !self.ambiguous.contains(&key);
-        self.ambiguous.extend((is_ambiguous && has_answered && is_wanted).then_some(key));
+        if is_ambiguous && has_answered && is_wanted {
+            self.ambiguous.push(key);
+        }
     }
 
     /// The keys of a request as it is sent.
     fn accesses(&self, plan: &Plan, asked: Asked) -> Vec<(Key, Access)> {
         let substitutes = if let Asked::Body(body) = asked { body.substitutes } else { Substitutes::default() };
-        let key = |position: usize, number: u64| match self.stride.map(u64::from) {
+
+        let accesses = (self.storage.accesses)(plan, asked).into_iter().enumerate();
+        accesses
+            .map(|(position, (number, access))| (self.resolve_key(number, position, &substitutes), access))
+            .collect()
+    }
+
+    /// The key of the plan and the generation for the key `number`, which has this position in its request.
+    fn resolve_key(&self, number: u64, position: usize, substitutes: &Substitutes) -> Key {
+        match self.stride.map(u64::from) {
             Some(stride) if self.storage.has_named_keys => (number % stride, substitutes.generation(position)),
             Some(stride) => (number % stride, (substitutes.key(position, number) / stride) as u8),
             None => (number, 0),
-        };
-        let accesses = (self.storage.accesses)(plan, asked).into_iter().enumerate();
-        accesses.map(|(position, (number, access))| (key(position, number), access)).collect()
+        }
     }
 
+    /// The number under which a key is sent.
     fn number(&self, (key, generation): Key) -> u64 {
         key + u64::from(generation) * self.stride.map_or(0, u64::from)
     }
