@@ -94,14 +94,6 @@ impl Field<'_> {
     pub fn text_or_empty(&self) -> Option<&str> {
         if matches!(self, Self::Missing) { Some("") } else { self.text() }
     }
-
-    /// A string that must be present, and written without JSON escapes.
-    pub fn plain_text(&self) -> Option<&str> {
-        match self {
-            Self::Text(Cow::Borrowed(text)) => Some(text),
-            _ => None,
-        }
-    }
 }
 
 impl<'de: 'a, 'a> Deserialize<'de> for Field<'a> {
@@ -193,11 +185,17 @@ fn sent_digits(line: &[u8]) -> Option<&[u8]> {
     Some(&rest[..rest.iter().take_while(|byte| byte.is_ascii_digit()).count()])
 }
 
-/// The key in a line, without parsing the rest. Escapes are not decoded.
-pub(crate) fn peek_key(line: &[u8]) -> Option<&str> {
+/// The key in a line. The rest is only parsed if the key has JSON escapes.
+pub(crate) fn peek_key(line: &[u8]) -> Option<Cow<'_, str>> {
     const KEY: &[u8] = b"\"key\":\"";
     let rest = &line[memchr::memmem::find(line, KEY)? + KEY.len()..];
-    std::str::from_utf8(&rest[..memchr::memchr(b'"', rest)?]).ok()
+    let end = memchr::memchr2(b'"', b'\\', rest)?;
+    if rest[end] == b'"' {
+        return std::str::from_utf8(&rest[..end]).ok().map(Cow::Borrowed);
+    }
+
+    let line: TraceLine<'_> = TraceLine::parse(line)?;
+    Some(Cow::Owned(line.key.text()?.to_owned()))
 }
 
 #[cfg(test)]
@@ -210,7 +208,7 @@ mod tests {
         let line = TraceLine::<String>::parse(bytes).unwrap();
 
         assert_eq!([line.sent_ns.number(), peek_sent_ns(bytes), peek_sent_ns_saturating(bytes)], [Some(13); 3]);
-        assert_eq!([line.key.plain_text(), peek_key(bytes)], [Some("relay/17"); 2]);
+        assert_eq!([line.key.text(), peek_key(bytes).as_deref()], [Some("relay/17"); 2]);
         assert_eq!(line.arrived_ns.nullable_number(), Some(None));
         assert_eq!(line.fault.nullable_number(), Some(Some(1)));
         assert_eq!(line.outcome.text(), Some("dropped"));
@@ -226,7 +224,7 @@ mod tests {
         assert_eq!(line.arrived_ns.nullable_number(), None);
         assert_eq!(line.bytes.number_or_zero(), None);
         assert_eq!([line.key.text(), line.key.text_or_empty()], [None, Some("")]);
-        assert_eq!([line.to.plain_text(), line.to.text()], [None, Some("n1")]);
+        assert_eq!(line.to.text(), Some("n1"));
         assert!(TraceLine::<IgnoredAny>::parse(&bytes[..20]).is_none());
     }
 

@@ -130,7 +130,8 @@ pub fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<F
         }
 
         // Most lines are about other messages, and their keys show that without a full parse.
-        let carried = peek_key(line).and_then(Carried::of_key).filter(|carried| carried.concerns(&sought.messages));
+        let carried =
+            peek_key(line).and_then(|key| Carried::of_key(&key)).filter(|carried| carried.concerns(&sought.messages));
         if carried.is_none() && sought.last_before.is_empty() {
             continue;
         }
@@ -199,12 +200,12 @@ fn first_line_from(file: &File, place: u64) -> io::Result<Option<(u64, u64)>> {
 fn parse_frame(line: &[u8], find_node: impl Fn(&str) -> Option<usize>) -> Option<TracedFrame> {
     let line = TraceLine::<String>::parse(line)?;
     Some(TracedFrame {
-        from: find_node(line.from.plain_text()?)?,
-        to: find_node(line.to.plain_text()?)?,
-        key: line.key.plain_text()?.to_owned(),
+        from: find_node(line.from.text()?)?,
+        to: find_node(line.to.text()?)?,
+        key: line.key.text()?.to_owned(),
         sent: line.sent_ns.number()?,
         arrived: line.arrived_ns.nullable_number()?,
-        fate: line.outcome.plain_text()?.to_owned(),
+        fate: line.outcome.text()?.to_owned(),
         fault: line.fault.nullable_number()?,
         bytes: line.bytes.number_or_zero()?,
         body: line.body,
@@ -342,5 +343,16 @@ mod tests {
         assert_eq!(found.lost[&(1, 1)].iter().map(|lost| (lost.count, lost.last)).collect::<Vec<_>>(), [(2, 2)]);
         assert_eq!(found.arrived[&(1, 1)][0].arrived, Some(4));
         assert_eq!(found.last_before[0].as_ref().map(|frame| frame.sent), Some(3));
+    }
+
+    #[test]
+    fn names_and_keys_may_have_json_escapes() {
+        let line = br#"{"in":1,"out":2,"from":"a\"","to":"b\\","key":"\"send\"\/1","what":"passed"}"#;
+        let names = ["a\"".to_owned(), "b\\".to_owned()];
+        let sought = Sought { messages: BTreeSet::from([1]), until: 10, ..Sought::default() };
+
+        let found = read(&line[..], &names, &sought).unwrap();
+
+        assert_eq!(found.arrived[&(1, 1)][0].key, "\"send\"/1");
     }
 }
