@@ -113,7 +113,7 @@ pub fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<O
     let mut rules = frame_rules(&frames, |at_ns| at_ns / 1_000);
     for (rule, frame) in rules.iter_mut().zip(&frames) {
         if let (PlannedFate::AtUs(_), Some(arrived_ns)) = (rule.fate, frame.arrived_ns) {
-            rule.fate = PlannedFate::LateUs((arrived_ns - frame.sent_ns) / 1_000);
+            rule.fate = PlannedFate::LateUs(arrived_ns.saturating_sub(frame.sent_ns) / 1_000);
         }
     }
     rules.retain(|rule| !matches!(rule.fate, PlannedFate::LateUs(late_us) if late_us <= usual_ns / 1_000));
@@ -319,5 +319,24 @@ impl Moments {
             }
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use temblor_workloads::lectures;
+
+    use super::*;
+
+    #[test]
+    fn a_frame_that_arrived_before_it_was_sent_is_not_late() {
+        let plan = Plan::parse(lectures::plan("acknowledges-gap").unwrap()).unwrap();
+        let has_rule = |arrived_ns: u64| {
+            let line = format!(r#"{{"in":5000,"out":{arrived_ns},"from":"n1","to":"n2","key":"a","what":"passed"}}"#);
+            bitten(&plan, line.as_bytes(), 1_000).unwrap().is_some()
+        };
+
+        assert!(has_rule(9_000));
+        assert!(!has_rule(4_000));
     }
 }
