@@ -8,7 +8,7 @@ use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
 use super::slots::Company;
-use super::{PATIENCE, WorkerPool, is_kept};
+use super::{POLL_INTERVAL, WorkerPool, is_kept};
 use crate::campaign::records::expected_causes::CAUSES_MAX;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::line_state::MarkReason;
@@ -78,7 +78,7 @@ impl WorkerPool<'_> {
                 Err(error) if error.is::<DiskFull>() => {
                     self.end_if(true);
                     self.context.folder.remove_run(k)?;
-                    self.book(RunLine::failed(k, cell, plan, &error.to_string()))?;
+                    self.record_result(RunLine::failed(k, cell, plan, &error.to_string()))?;
                     return Ok(None);
                 }
                 Err(error) => Attempt {
@@ -157,7 +157,7 @@ impl WorkerPool<'_> {
                 return true;
             }
             drop(board);
-            thread::sleep(PATIENCE);
+            thread::sleep(POLL_INTERVAL);
         }
         self.board().slots.of(k).company = Company::Any;
         false

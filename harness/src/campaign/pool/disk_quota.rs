@@ -1,7 +1,8 @@
-//! The bound on what a campaign keeps on disk.
+//! Keeps the run folders of a campaign within its `disk` limit. Runs are identified by their number `k`.
 //!
-//! Over the bound, the nodes' data goes first, then the whole folders of runs that repeat a kept one. The first run of each
-//! distinct failure keeps all but its data, even if the bound is then exceeded. The journal records each removal before it happens.
+//! Over the limit, the nodes' data directories go first, then the whole folders of runs that repeat a kept one. The
+//! first run of each distinct failure keeps all but its data, even if the limit is then exceeded. The campaign's
+//! journal records each removal before it happens, so a campaign that was killed can complete it when it is resumed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -36,31 +37,40 @@ pub(crate) struct Quota {
 #[derive(Debug)]
 struct Kept {
     run: RunLine,
-    /// Those of all its failures, oldest first.
+    /// The results of examining (replaying and shrinking) the run's failures, oldest first.
     triages: Vec<TriageLine>,
-    /// The size of its folder, and the part of it that is the nodes' data.
+    /// The size of the folder.
     bytes: u64,
+    /// The part of `bytes` that is the nodes' data.
     data_bytes: u64,
+}
+
+/// Files of run `k` that may be removed.
+struct Removal {
+    k: u64,
+    /// Whether the whole folder goes, and not only the nodes' data.
+    is_whole: bool,
 }
 
 impl Quota {
     /// Measures the runs in these lines of the journal, and completes the removals of a killed session.
     pub(crate) fn open(folder: &CampaignFolder, lines: &[Line]) -> Result<Self> {
-        // A merge has no definition, because the programs that ran may be absent.
+        // The file is only parsed, not checked, because `temblor merge` may lack the programs that it names.
         let text = read_within(folder.path(), "campaign.toml").context("failed to read campaign.toml")?;
         let bound_bytes = file::parse(&text).map_or(DISK, |file| file.disk);
+
         let mut quota = Self { folder: folder.clone(), bound_bytes, kept: BTreeMap::new() };
         for line in lines {
             match line {
                 Line::Dropped(dropped) => quota.remove(dropped)?,
-                line => quota.take(line),
+                line => quota.observe(line),
             }
         }
         Ok(quota)
     }
 
-    /// Takes a new line of the journal.
-    pub(crate) fn take(&mut self, line: &Line) {
+    /// Measures the run that a new line of the journal is about. A triage may have added files to its folder.
+    pub(crate) fn observe(&mut self, line: &Line) {
         let k = match line {
             Line::Run(run) if run.folder.is_some() => {
                 self.kept.insert(run.k, Kept { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 });
@@ -72,119 +82,168 @@ impl Quota {
             }
             _ => return,
         };
+
         let path = self.folder.below(&CampaignFolder::run(k));
         if let Some(kept) = self.kept.get_mut(&k) {
-            (kept.bytes, kept.data_bytes) = (size(&path), data(&path).iter().map(|folder| size(folder)).sum());
+            kept.bytes = size(&path);
+            kept.data_bytes = data_directories(&path).iter().map(|folder| size(folder)).sum();
         }
     }
 
     /// Removes files until the bound holds, or nothing more may go. Returns the lines that it has added to the journal.
     pub(crate) fn enforce(&mut self, journal: &mut Journal) -> Result<Vec<Line>> {
-        let mut lines = Vec::new();
         let mut kept_bytes: u64 = self.kept.values().map(|kept| kept.bytes).sum();
-        let order = if kept_bytes > self.bound_bytes { self.order() } else { Vec::new() };
-        for (k, is_whole) in order {
+        if kept_bytes <= self.bound_bytes {
+            return Ok(Vec::new());
+        }
+
+        let mut lines = Vec::new();
+        for Removal { k, is_whole } in self.removal_order() {
             if kept_bytes <= self.bound_bytes {
                 break;
             }
             let bytes = if is_whole { self.kept[&k].bytes } else { self.kept[&k].data_bytes };
             kept_bytes = kept_bytes.saturating_sub(bytes);
+
             let dropped = DroppedLine { k, is_whole, bytes, kept_bytes, bound_bytes: self.bound_bytes };
-            lines.push(Line::Dropped(dropped.clone()));
-            journal.append(&lines[lines.len() - 1])?;
+            let line = Line::Dropped(dropped.clone());
+            journal.append(&line)?;
             self.remove(&dropped)?;
+            lines.push(line);
         }
         Ok(lines)
     }
 
-    /// What may go, in this order: the run, and whether its whole folder. A failure stays until it has been examined.
-    fn order(&self) -> Vec<(u64, bool)> {
-        let first = self.first_runs();
+    /// Everything that may be removed, the least valuable first.
+    fn removal_order(&self) -> Vec<Removal> {
+        let protected = self.protected_runs();
         let mut runs: Vec<&Kept> = self.kept.values().rev().collect();
+        // A run stays until each of its failures has been examined.
         runs.retain(|kept| kept.triages.len() >= kept.run.causes().len());
-        runs.sort_cold_by_key(|kept| (first.contains(&kept.run.k), kept.run.mark));
-        let data = runs.iter().filter(|kept| kept.data_bytes > 0).map(|kept| (kept.run.k, false));
-        data.chain(runs.iter().filter(|kept| !first.contains(&kept.run.k)).map(|kept| (kept.run.k, true))).collect()
+        // Marks are ordered from a pass to a violation. Among equals, the latest run goes first.
+        runs.sort_cold_by_key(|kept| (protected.contains(&kept.run.k), kept.run.mark));
+
+        let with_data = runs.iter().filter(|kept| kept.data_bytes > 0);
+        let mut order = Vec::from_iter(with_data.map(|kept| Removal { k: kept.run.k, is_whole: false }));
+        let unprotected = runs.iter().filter(|kept| !protected.contains(&kept.run.k));
+        order.extend(unprotected.map(|kept| Removal { k: kept.run.k, is_whole: true }));
+        order
     }
 
-    /// The runs that repeat no other, and those that the reports show.
-    fn first_runs(&self) -> BTreeSet<u64> {
+    /// The runs whose folders must stay: those that repeat no other, and those that the reports show as examples.
+    fn protected_runs(&self) -> BTreeSet<u64> {
+        let mut protected = self.first_of_each_kind();
+
         let runs: Vec<&RunLine> = self.kept.values().map(|kept| &kept.run).collect();
         let triages: Vec<Line> = self.kept.values().flat_map(|kept| kept.triages.clone()).map(Line::Triage).collect();
-        let shown = failures(&runs, &triages, &[]).into_iter().filter_map(|failure| failure.runs.first().copied());
-        // Later runs or other shards may split a failure in two, so this looks at more than what is distinct today.
-        let mut kinds = BTreeSet::new();
-        let is_first = |Kept { run, triages, .. }: &&Kept| {
-            let failure = run.failure.as_ref().map(|failure| (failure.property.clone(), failure.shape.clone()));
-            let needs = triages.last().map(|triage| (triage.needs.clone(), triage.reproduced.is_some()));
-            let errors = Vec::from_iter(run.causes().into_iter().map(|cause| cause.error));
-            let failure = failure.map(|failure| (failure, errors, run.item().map(|item| item.situation.clone())));
-            let place = failure.is_none().then(|| run.place());
-            !matches!(run.mark, RunMark::Held | RunMark::Idle)
-                && kinds.insert((run.system.clone(), run.mark, failure, needs, place))
-        };
-        let first: BTreeSet<u64> = self.kept.values().filter(is_first).map(|kept| kept.run.k).collect();
-        let mut exits = BTreeSet::new();
-        let has_new_exit = |run: &&&RunLine| run.excused_exits().filter(|key| exits.insert(key.clone())).count() > 0;
-        let with_exits = Vec::from_iter(runs.iter().filter(has_new_exit).map(|run| run.k));
-        let has_new_reason = |run: &&&RunLine| run.undecided().is_some_and(|why| exits.insert(why.key()));
-        let with_reasons = Vec::from_iter(runs.iter().filter(has_new_reason).map(|run| run.k).take(KEPT_EXITS_MAX));
-        let has_new_cause =
-            |run: &&&RunLine| run.expected_causes().filter(|key| exits.insert((*key).clone())).count() > 0;
-        let with_causes = Vec::from_iter(runs.iter().filter(has_new_cause).map(|run| run.k).take(KEPT_EXITS_MAX));
-        first.into_iter().chain(shown).chain(with_exits).chain(with_reasons).chain(with_causes).collect()
+        protected.extend(failures(&runs, &triages, &[]).iter().filter_map(|failure| failure.runs.first()));
+
+        // The reports also name a run for each process exit that a fault excuses, each reason for a missing verdict,
+        // and each failure that the user expects.
+        let mut seen = BTreeSet::new();
+        let with_new_exit = runs.iter().filter(|run| insert_all(&mut seen, run.excused_exits()));
+        protected.extend(with_new_exit.map(|run| run.k));
+        let with_new_reason = runs.iter().filter(|run| run.undecided().is_some_and(|why| seen.insert(why.key())));
+        protected.extend(with_new_reason.map(|run| run.k).take(KEPT_EXITS_MAX));
+        let with_new_cause = runs.iter().filter(|run| insert_all(&mut seen, run.expected_causes().cloned()));
+        protected.extend(with_new_cause.map(|run| run.k).take(KEPT_EXITS_MAX));
+        protected
     }
 
+    /// The first run of each kind, among those that did not pass. Kinds are finer than today's distinct failures,
+    /// because later runs or other shards may split a failure in two.
+    fn first_of_each_kind(&self) -> BTreeSet<u64> {
+        let mut kinds = BTreeSet::new();
+        let mut first = BTreeSet::new();
+        for Kept { run, triages, .. } in self.kept.values() {
+            if matches!(run.mark, RunMark::Held | RunMark::Idle) {
+                continue;
+            }
+
+            // Failures differ by their violation, their errors, the situation in which the fault struck, the faults
+            // that they need, and whether virtual time reproduces them. Other runs differ by their cell of the matrix.
+            let errors = Vec::from_iter(run.causes().into_iter().map(|cause| cause.error));
+            let situation = run.item().map(|item| &item.situation);
+            let failure = run.failure.as_ref().map(|failure| (&failure.property, &failure.shape, errors, situation));
+            let needs = triages.last().map(|triage| (&triage.needs, triage.reproduced.is_some()));
+            let cell = if failure.is_none() { Some(run.place()) } else { None };
+            if kinds.insert((&run.system, run.mark, failure, needs, cell)) {
+                first.insert(run.k);
+            }
+        }
+        first
+    }
+
+    /// Carries out a removal that the journal has recorded.
     fn remove(&mut self, dropped: &DroppedLine) -> Result<()> {
         let run = CampaignFolder::run(dropped.k);
         if dropped.is_whole {
             self.kept.remove(&dropped.k);
             return self.folder.remove(&run);
         }
+
         if let Some(kept) = self.kept.get_mut(&dropped.k) {
-            kept.bytes = kept.bytes.saturating_sub(std::mem::take(&mut kept.data_bytes));
+            kept.bytes = kept.bytes.saturating_sub(kept.data_bytes);
+            kept.data_bytes = 0;
         }
-        let remove =
-            |path: &PathBuf| fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()));
-        data(&self.folder.below(&run)).iter().try_for_each(remove)
+        for path in data_directories(&self.folder.below(&run)) {
+            fs::remove_dir_all(&path).with_context(|| format!("failed to remove {}", path.display()))?;
+        }
+        Ok(())
     }
 }
 
+/// Adds all keys to a set, and returns whether any was new.
+fn insert_all(seen: &mut BTreeSet<String>, keys: impl Iterator<Item = String>) -> bool {
+    let before = seen.len();
+    seen.extend(keys);
+    seen.len() > before
+}
+
 /// The data directories of a run's nodes. Links are not followed, because the folder may come from a stranger.
-fn data(run: &Path) -> Vec<PathBuf> {
-    let nodes = Some(run.join("nodes")).filter(|nodes| !nodes.is_symlink());
-    let entries = nodes.and_then(|nodes| fs::read_dir(nodes).ok()).into_iter().flatten().flatten();
-    // That folder has the adapter of a bundled system.
-    let entries = entries.filter(|entry| entry.file_name() != "system");
+fn data_directories(run: &Path) -> Vec<PathBuf> {
+    let nodes = run.join("nodes");
+    if nodes.is_symlink() {
+        return Vec::new();
+    }
+    let Ok(entries) = fs::read_dir(nodes) else { return Vec::new() };
+
+    // `system` is not a node: it has the client adapter of a bundled system.
+    let entries = entries.flatten().filter(|entry| entry.file_name() != "system");
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()).collect()
 }
 
-/// The space that the files below a folder take, in bytes.
+/// The space that the files below a folder take, in bytes. The holes of sparse files don't count.
 fn size(folder: &Path) -> u64 {
-    let of = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(facts) if facts.is_dir() => size(&entry.path()),
-        facts => facts.map_or(0, |facts| facts.len().min(facts.blocks() * 512)),
-    };
-    fs::read_dir(folder).into_iter().flatten().flatten().map(of).sum()
+    let mut bytes = 0;
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let Ok(metadata) = entry.metadata() else { continue };
+        bytes += if metadata.is_dir() { size(&entry.path()) } else { metadata.len().min(metadata.blocks() * 512) };
+    }
+    bytes
 }
 
-/// What a campaign has dropped, in a sentence; `None` if nothing.
+/// A sentence on the files that a campaign has removed; `None` if there are none.
 pub(crate) fn in_words(dropped: &[DroppedLine]) -> Option<String> {
     let last = dropped.last()?;
-    let runs = |is_whole| dropped.iter().filter(move |line| line.is_whole == is_whole).map(|line| line.k);
-    let whole: BTreeSet<u64> = runs(true).collect();
-    let data = runs(false).filter(|k| !whole.contains(k)).count();
-    let parts =
-        [(data, "the nodes' data"), (whole.len(), "the whole directory")].into_iter().filter(|(count, _)| *count > 0);
-    let parts: Vec<String> =
-        parts.map(|(count, what)| format!("{what} of {}", counted(count, "run", "runs"))).collect();
+    let whole: BTreeSet<u64> = dropped.iter().filter(|line| line.is_whole).map(|line| line.k).collect();
+    let data_only = dropped.iter().filter(|line| !whole.contains(&line.k)).count();
+
+    let mut parts = Vec::new();
+    for (count, what) in [(data_only, "the nodes' data"), (whole.len(), "the whole directory")] {
+        if count > 0 {
+            parts.push(format!("{what} of {}", counted(count, "run", "runs")));
+        }
+    }
+
     let freed = shown(dropped.iter().map(|line| line.bytes).fold(0, u64::saturating_add));
-    let still = match last.kept_bytes > last.bound_bytes {
-        true => "; the first run of each failure is always kept, and those exceed the limit",
-        false => "",
+    let excess = if last.kept_bytes > last.bound_bytes {
+        "; the first run of each failure is always kept, and those exceed the limit"
+    } else {
+        ""
     };
     Some(format!(
-        "deleted to meet the `disk` limit of {}: {}, {freed} in total{still}",
+        "deleted to meet the `disk` limit of {}: {}, {freed} in total{excess}",
         shown(last.bound_bytes),
         parts.join(" and ")
     ))

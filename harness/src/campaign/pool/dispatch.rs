@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::memory_limit::MemoryLimit;
-use super::{LOOK, WorkerPool, follow_ups};
+use super::{STATUS_INTERVAL, WorkerPool, follow_ups};
 use crate::campaign::search::status::Status;
 use crate::host::load::Load;
 use crate::host::memory::release_free_pages;
@@ -50,7 +50,7 @@ impl<'a> Source<'a> for Dispatch<'a> {
 
     fn next(&mut self, running: usize) -> Option<Job<'a, Result<()>>> {
         let pool = self.pool;
-        if self.last_measurement.elapsed() >= LOOK {
+        if self.last_measurement.elapsed() >= STATUS_INTERVAL {
             self.last_measurement = Instant::now();
             if let Some(memory) = &mut self.memory {
                 pool.fit_into(memory);

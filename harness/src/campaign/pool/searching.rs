@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::attempts::Attempt;
-use super::{Board, LOOK, PATIENCE, SEEDS, WorkerPool, is_replaceable};
+use super::{Board, POLL_INTERVAL, SEEDS, STATUS_INTERVAL, WorkerPool, is_replaceable};
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
@@ -106,7 +106,7 @@ impl WorkerPool<'_> {
             let is_early = searcher.is_at_first_level();
             self.board().follow_ups.set_early(is_early);
             let Some(mut chosen) = chosen else {
-                thread::sleep(left.min(LOOK / 2));
+                thread::sleep(left.min(STATUS_INTERVAL / 2));
                 break;
             };
             if chosen.is_for_all_workloads() {
@@ -185,7 +185,7 @@ impl WorkerPool<'_> {
                 match undecided.and_then(|earlier| earlier.undecided()).or(hang) {
                     Some(why) => {
                         line.set_undecided(why);
-                        self.book(attempt.line)?;
+                        self.record_result(attempt.line)?;
                     }
                     None => self.context.folder.remove_run(k)?,
                 }
@@ -256,7 +256,7 @@ impl WorkerPool<'_> {
                 return left >= expected && !self.is_over();
             }
             drop(board);
-            thread::sleep(PATIENCE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

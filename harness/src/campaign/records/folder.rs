@@ -1,17 +1,21 @@
-//! The folder of a campaign.
+//! Creates and opens the folder of a campaign, which has all that is needed to resume it or to report on it.
 //!
 //! ```text
-//! campaign.toml    what was asked for, word by word
-//! invocation.json  what the command line said: seed, budget, shard
-//! runs.jsonl       a line for each finished run, synced
+//! campaign.toml    a copy of the campaign file
+//! invocation.json  the settings from the command line: seed, budget, shard
+//! runs.jsonl       the journal: a line for each finished run, synced
 //! counts.json      the runs that a very long journal has no lines for
 //! runs/000017/     a run that failed: history, trace, logs; the smallest plan's run in shrunk/
-//! campaign.json    what it came to, as data
-//! matrix.txt       the same for people
+//! campaign.json    the result, as data
+//! matrix.txt       the result, as text
 //! FAILURES.md      each distinct failure, explained
-//! junit.xml        the same for CI
-//! index.html       the same for a browser
+//! junit.xml        the result for CI
+//! index.html       the result for a browser
 //! ```
+//!
+//! A *shard* is the share of the runs that one machine makes, and a *session* is one start or resumption of it. The
+//! *outline* names the campaign's *cells*: its combinations of system, faults, size and executor. A *regression* is a
+//! failure that is saved for later campaigns.
 
 use std::cmp::Reverse;
 use std::fs;
@@ -55,16 +59,16 @@ pub struct Invocation {
     pub format: u32,
     /// The version of temblor.
     pub temblor: String,
-    /// What it runs.
+    /// The campaign's name and combinations.
     #[serde(flatten)]
     pub outline: Outline,
-    /// Where the campaign file's paths begin.
+    /// The folder for relative paths in the campaign file.
     pub base: PathBuf,
     /// The seed of all plans.
     pub seed: u64,
-    /// How long, in us, if the budget is no number of runs.
+    /// The time budget in us, unless the budget is a number of runs.
     pub time_us: Option<u64>,
-    /// Which shard.
+    /// The share of the runs that this folder has.
     pub shard: Shard,
     /// The most simultaneous runs.
     pub jobs: Option<usize>,
@@ -96,38 +100,48 @@ impl Invocation {
     }
 
     /// Parses the `invocation.json` of any release; `text` is the campaign file beside it.
-    fn parse(json: &str, place: &Path, text: &str) -> Result<Self> {
-        let wrong = |error: serde_json::Error| usage(format!("{}: {error}", place.display()));
-        let mut fields = Value::from(serde_json::from_str::<Map<String, Value>>(json).map_err(wrong)?);
-        let word = |key: &str| fields[key].as_str().unwrap_or_default();
+    fn parse(json: &str, path: &Path, text: &str) -> Result<Self> {
+        let invalid = |error: serde_json::Error| usage(format!("{}: {error}", path.display()));
+        let mut fields = Value::from(serde_json::from_str::<Map<String, Value>>(json).map_err(invalid)?);
         if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT.into()) {
             return Err(usage(format!(
                 "{} has format {format}, but this temblor ({}) reads format {FORMAT}: temblor {} wrote it",
-                place.display(),
+                path.display(),
                 env!("CARGO_PKG_VERSION"),
-                word("temblor")
+                fields["temblor"].as_str().unwrap_or_default()
             )));
         }
+
+        // Early releases did not record the cells, so they are derived from the campaign file.
         if fields.get("cells").is_none() && fields.get("left_out").is_none() {
-            let defined = migration::definition(word("name"), text, Path::new(word("base")), Purpose::Outline);
+            let name = fields["name"].as_str().unwrap_or_default();
+            let base = Path::new(fields["base"].as_str().unwrap_or_default());
+            let defined = migration::definition(name, text, base, Purpose::Outline);
             let outline = Outline::of(&defined.map_err(|mistake| usage(mistake.show("campaign.toml", text)))?);
-            (fields["cells"], fields["left_out"]) = (json!(outline.cells), json!(outline.left_out));
+            fields["cells"] = json!(outline.cells);
+            fields["left_out"] = json!(outline.left_out);
         }
-        serde_json::from_value(fields).map_err(wrong)
+        serde_json::from_value(fields).map_err(invalid)
     }
 
-    /// The campaign file with the combinations that it began with: this version may know more algorithms, or allow more faults.
+    /// Reads the campaign file by the rules of earlier releases; `None` unless that yields all cells of the outline.
+    fn migrated(&self, text: &str) -> Option<Definition> {
+        let definition = migration::definition(&self.outline.name, text, &self.base, Purpose::Resume).ok()?;
+        self.outline.select(&definition).ok()
+    }
+
+    /// Reads the campaign file, and selects the cells that the campaign began with. This release may derive others from
+    /// the same file, because it knows more algorithms or allows more faults.
     fn as_begun(&self, text: &str) -> Result<Definition> {
         let Self { outline, base, .. } = self;
-        let today = Definition::with_purpose(&outline.name, text, base, Purpose::Resume);
-        let migrated = || outline.select(&migration::definition(&outline.name, text, base, Purpose::Resume).ok()?).ok();
-        let today = match today {
+        let today = match Definition::with_purpose(&outline.name, text, base, Purpose::Resume) {
             Ok(today) => today,
-            Err(mistake) => return migrated().ok_or_else(|| usage(mistake.show("campaign.toml", text))),
+            Err(mistake) => return self.migrated(text).ok_or_else(|| usage(mistake.show("campaign.toml", text))),
         };
-        match outline.select(&today).or_else(|lacking| migrated().ok_or(lacking)) {
+
+        match outline.select(&today).or_else(|missing| self.migrated(text).ok_or(missing)) {
             Ok(definition) => Ok(definition),
-            // A description has another name when it is seen from another folder.
+            // An equal count suffices: a real system is named by its file's path, which depends on the current folder.
             Err(_) if today.cells.len() == outline.cells.len() => Ok(today),
             Err(Combination { row, under, on }) => Err(usage(format!(
                 "campaign.toml: the campaign started with {row} under {under} ({on}), which can't run here; \
@@ -141,14 +155,15 @@ impl CampaignFolder {
     /// Creates the folder of a new campaign in `results`.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The folder can't be written.
     pub fn create(results: &Path, text: &str, invocation: &Invocation) -> Result<Self> {
         let shard = match invocation.shard.of {
             1 => String::new(),
-            of => format!("-{}of{of}", invocation.shard.number),
+            count => format!("-{}of{count}", invocation.shard.number),
         };
-        let what = format!("campaign-{}{shard}", invocation.outline.name);
-        let path = folder::create_group(results, &what, invocation.seed)?;
+        let label = format!("campaign-{}{shard}", invocation.outline.name);
+        let path = folder::create_group(results, &label, invocation.seed)?;
+
         let folder = Self { path };
         folder.write("campaign.toml", text)?;
         folder.record(invocation)?;
@@ -163,27 +178,15 @@ impl CampaignFolder {
         self.write("invocation.json", &(serde_json::to_string_pretty(&recorded)? + "\n"))
     }
 
-    /// Opens the folder of an existing campaign, with its definition and its settings.
+    /// Opens the folder of an existing campaign. Also returns the text of its campaign file, and its settings.
     ///
     /// # Errors
-    /// It is none.
+    /// The folder is not that of a campaign.
     pub fn open(path: &Path) -> Result<(Self, String, Invocation)> {
-        let read = |name: &str| {
-            let path = path.join(name);
-            read_text(&path, RECORD_MAX).map_err(|error| {
-                usage(format!(
-                    "{} is not a campaign directory: failed to read {name}: {error}",
-                    path.parent().unwrap_or(&path).display()
-                ))
-            })
-        };
-        let (text, invocation) = (read("campaign.toml")?, read("invocation.json")?);
-        // The folder may come from a stranger, and temblor deletes, extends and copies files in it.
-        let runs = fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|run| run.path());
-        let mut changed = ["runs", "runs.jsonl", SCRATCH].map(|name| path.join(name)).into_iter().chain(runs);
-        if let Some(link) = changed.find(|path| path.is_symlink()) {
-            return Err(usage(format!("{} is a symbolic link; temblor won't write through it", link.display())));
-        }
+        let text = read_required(path, "campaign.toml")?;
+        let invocation = read_required(path, "invocation.json")?;
+        refuse_links(path)?;
+
         let place = path.join("invocation.json");
         let invocation = Invocation::parse(&invocation, &place, &text)?;
         if invocation.outline.cells.is_empty() {
@@ -215,7 +218,7 @@ impl CampaignFolder {
         format!("runs/{SAVED}{}", name.replace('/', "-"))
     }
 
-    /// A path inside it.
+    /// A path inside the campaign's folder.
     pub fn below(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
@@ -223,34 +226,34 @@ impl CampaignFolder {
     /// Writes a file in one step, so that readers see either the old or the new version.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The file can't be written.
     pub fn write(&self, name: &str, text: &str) -> Result<()> {
         let path = self.path.join(name);
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
     }
 
-    /// Creates a folder inside it, if necessary.
+    /// Creates a subfolder, if necessary.
     ///
     /// # Errors
-    /// It can't be made.
+    /// The subfolder can't be created.
     pub fn make(&self, name: &str) -> Result<PathBuf> {
         let path = self.path.join(name);
         fs::create_dir_all(&path).with_context(|| format!("failed to create {}", path.display()))?;
         Ok(path)
     }
 
-    /// Deletes a folder inside it with all its files, if it exists.
+    /// Deletes a subfolder with all its files, if it exists.
     ///
     /// # Errors
-    /// It is still there.
+    /// The subfolder can't be deleted.
     pub fn remove(&self, name: &str) -> Result<()> {
         remove_folder(&self.path.join(name))
     }
 
-    /// The definition from its file and the command line's settings.
+    /// Builds a campaign's definition from the text of its file and the command line's settings.
     ///
     /// # Errors
-    /// The file can no longer be read as one: a program is gone.
+    /// The file is no longer valid, for example because a program is gone.
     pub fn define(text: &str, invocation: &Invocation) -> Result<Definition> {
         let defined = invocation.as_begun(text)?;
         Ok(Definition {
@@ -265,26 +268,49 @@ impl CampaignFolder {
     }
 }
 
-/// The results of earlier campaigns with the same name in the same results folder, and the names of their folders, latest first.
-pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
-    let Ok(own) = folder.canonicalize() else { return Vec::new() };
-    let siblings = own.parent().map(fs::read_dir).into_iter().flatten().flatten().flatten();
-    // The names of folders begin with the time, so later campaigns can be skipped.
-    let is_earlier = |path: &PathBuf| !path.is_symlink() && name(path) < name(&own);
-    let mut paths: Vec<PathBuf> = siblings.map(|entry| entry.path()).filter(is_earlier).collect();
-    paths.sort_cold_by_key(|path| Reverse(name(path)));
-    let read = |path: PathBuf| {
-        let read: Value = serde_json::from_str(&read_within(&path, "campaign.json").ok()?).ok()?;
-        (read["name"] == campaign).then(|| (name(&path), read))
-    };
-    paths.into_iter().filter_map(read).take(EARLIER).collect()
+/// Reads a file that every campaign folder has.
+fn read_required(folder: &Path, name: &str) -> Result<String> {
+    let path = folder.join(name);
+    read_text(&path, RECORD_MAX).map_err(|error| {
+        let folder = path.parent().unwrap_or(&path).display();
+        usage(format!("{folder} is not a campaign directory: failed to read {name}: {error}"))
+    })
 }
 
-/// The regressions of the campaign in this folder, as seen from the current one; `None` if they are not on this machine.
+/// Fails if a path that temblor deletes, extends or copies is a symbolic link. The folder may come from a stranger.
+fn refuse_links(folder: &Path) -> Result<()> {
+    let runs = fs::read_dir(folder.join("runs")).into_iter().flatten().flatten().map(|run| run.path());
+    let mut written = ["runs", "runs.jsonl", SCRATCH].map(|name| folder.join(name)).into_iter().chain(runs);
+    match written.find(|path| path.is_symlink()) {
+        Some(link) => Err(usage(format!("{} is a symbolic link; temblor won't write through it", link.display()))),
+        None => Ok(()),
+    }
+}
+
+/// The folder name and the `campaign.json` of each earlier campaign with this name beside `folder`, latest first.
+pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
+    let Ok(own) = folder.canonicalize() else { return Vec::new() };
+    let Some(Ok(siblings)) = own.parent().map(fs::read_dir) else { return Vec::new() };
+
+    // The names of folders begin with the time, so they sort chronologically.
+    let mut paths: Vec<PathBuf> = siblings.flatten().map(|entry| entry.path()).collect();
+    paths.retain(|path| !path.is_symlink() && name(path) < name(&own));
+    paths.sort_cold_by_key(|path| Reverse(name(path)));
+
+    let results = paths.iter().filter_map(|path| Some((name(path), read_json(path, "campaign.json")?)));
+    results.filter(|(_, result)| result["name"] == campaign).take(EARLIER).collect()
+}
+
+fn read_json(folder: &Path, name: &str) -> Option<Value> {
+    serde_json::from_str(&read_within(folder, name).ok()?).ok()
+}
+
+/// The path from the current folder to the regressions of a campaign; `None` if they are not on this machine.
 pub(crate) fn regressions_of(folder: &Path) -> Option<PathBuf> {
-    let invocation: Value = serde_json::from_str(&read_within(folder, "invocation.json").ok()?).ok()?;
+    let invocation = read_json(folder, "invocation.json")?;
     let recorded = PathBuf::from(invocation["regressions"].as_str()?);
-    // `merge` collects those of a search beside its own folder.
+
+    // A search keeps them in `NAME.regressions`, which `temblor merge` collects beside the merged campaign.
     let merged = folder.with_file_name(recorded.file_name()?);
     let path = if recorded.extension().is_some() && merged.is_dir() { merged } else { recorded };
     seen_from(Path::new("."), &path).ok().filter(|path| path.is_dir())

@@ -1,13 +1,12 @@
-//! The journal: `runs.jsonl`. Each result is appended as a line and synced.
+//! The journal of a campaign, `runs.jsonl`. Each result is appended as a line and synced.
 //!
-//! A killed controller leaves at most one incomplete line. The next session removes it and repeats that run.
+//! A *session* is one start or resumption of the campaign. A killed session leaves at most one incomplete line. The
+//! next one removes it and repeats that run. So every run that finished before a crash counts, and none counts twice.
+//! The summary is a function of the lines, so the *shards* of several machines are merged by joining their lines.
 //!
-//! **Why does a campaign compute everything from its journal?** `runs.jsonl` is synced line by line. So every run that finished
-//! before a crash counts, and none counts twice. To join shards, temblor only has to join their lines, because the summary is a
-//! function of the lines.
-//!
-//! A night in virtual time has millions of runs. Beyond 100,000, those that no report needs are added to the counts beside
-//! the journal. These are saved every few seconds, so a killed controller repeats the last of those runs.
+//! A night in virtual time has millions of runs. Beyond 100,000, a *countable* run, which no report needs by itself,
+//! gets no line. It is added to the *counts*, a file beside the journal. That is saved every few seconds, so the last
+//! of those runs are repeated after a kill.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
@@ -28,21 +27,31 @@ use crate::host::files::{open_regular, regular};
 /// The longest line, in bytes.
 const LINE_MAX: u64 = 16 << 20;
 /// The interval at which the counts are saved.
-const SAVING: Duration = Duration::from_secs(5);
-/// A search skips the numbers of workloads that have no turn. The counts keep so many of these gaps.
+const SAVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The most gaps between the numbers of finished runs that the counts keep. A search leaves a gap whenever it skips the
+/// turn of a workload.
 const GAPS_MAX: usize = 1_000;
 
-/// The file, locked and open for appending.
+/// When a new line is synced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syncing {
+    Now,
+    /// The caller syncs after a batch of lines.
+    Later,
+}
+
+/// A journal, locked and open for appending.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
     file: Flock<File>,
-    /// Its content, with the counts.
+    /// The content of the journal and of the counts, in memory.
     entries: Entries,
     /// How many more runs get a line whatever their result.
     lines_left: u64,
-    /// The runs without a line, and since when some of them are not saved.
+    /// The runs without a line.
     counts: Counts,
+    /// The time of the oldest change to `counts` that is not on disk.
     unsaved_since: Option<Instant>,
 }
 
@@ -50,7 +59,7 @@ impl Journal {
     /// Opens the journal at `path`, and returns its lines.
     ///
     /// # Errors
-    /// Another session has it, it can't be written, or a line before its last is no line of a journal.
+    /// Another session has locked the file, it can't be written, or a complete line is invalid.
     pub fn open(path: &Path) -> Result<(Self, Vec<Line>)> {
         let journal = Self::lock(path)?;
         Ok((journal, read(path)?))
@@ -60,22 +69,28 @@ impl Journal {
     pub(crate) fn lock(path: &Path) -> Result<Self> {
         let failed = || format!("failed to open {}", path.display());
         let mut options = OpenOptions::new();
+        // Opening must not block if the path is not a regular file, which `regular` then rejects.
         options.read(true).append(true).create(true).custom_flags(OFlag::O_NONBLOCK.bits());
         let file = options.open(path).and_then(regular).with_context(failed)?;
         let mut file = Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
             usage(format!("another process is running this campaign and has {} open", path.display()))
         })?;
-        let (mut entries, mut lines_left) = (Entries::default(), LINES_MAX);
-        let whole = read_from(&file, path, &mut |entry| {
-            lines_left = lines_left.saturating_sub(u64::from(matches!(entry.line, Line::Run(_))));
+
+        let mut entries = Entries::default();
+        let mut lines_left = LINES_MAX;
+        let complete_bytes = read_from(&file, path, &mut |entry| {
+            if matches!(entry.line, Line::Run(_)) {
+                lines_left = lines_left.saturating_sub(1);
+            }
             entries.add_once(entry);
             Ok(())
         })?;
         let counts = Counts::read(path)?;
         entries.counts_mut().add_all(&counts, 0);
+
         let length = file.metadata().with_context(failed)?.len();
-        if whole < length {
-            file.set_len(whole)
+        if complete_bytes < length {
+            file.set_len(complete_bytes)
                 .with_context(|| format!("failed to remove an incomplete line from {}", path.display()))?;
         }
         file.seek(SeekFrom::End(0)).with_context(failed)?;
@@ -99,17 +114,17 @@ impl Journal {
     /// Appends a line, and waits until it is on disk.
     ///
     /// # Errors
-    /// It is not. What was there before still is.
+    /// The line can't be written. Earlier lines stay intact.
     pub fn append(&mut self, line: &Line) -> Result<()> {
-        self.add(migration::with_state(line.clone()), &serde_json::to_vec(line)?, true)
+        self.add(migration::with_state(line.clone()), &serde_json::to_vec(line)?, Syncing::Now)
     }
 
-    /// Like [`Journal::append`], with the state of the line.
+    /// Like [`Journal::append`], for an entry: a line with the typed state behind its sentences.
     pub(crate) fn append_entry(&mut self, entry: &Entry) -> Result<()> {
-        self.add(entry.clone(), &serde_json::to_vec(entry)?, true)
+        self.add(entry.clone(), &serde_json::to_vec(entry)?, Syncing::Now)
     }
 
-    /// Adds the lines of another journal that `keep` accepts, and these counts of it.
+    /// Merges another shard's journal into this one: the lines that `keep` accepts, and its `counts`.
     pub(crate) fn append_journal(&mut self, path: &Path, counts: &Counts, keep: impl Fn(&Line) -> bool) -> Result<()> {
         let sessions_before = self.entries.sessions();
         for_each(path, &mut |entry| {
@@ -118,13 +133,16 @@ impl Journal {
                 return Ok(());
             }
             let text = serde_json::to_vec(&entry)?;
-            self.add(entry, &text, false)
+            self.add(entry, &text, Syncing::Later)
         })?;
+
+        // The sessions of the other journal are numbered after those of this one.
         if counts.groups.runs() > 0 {
             self.entries.counts_mut().add_all(counts, sessions_before);
             self.counts.add_all(counts, sessions_before);
             self.unsaved_since.get_or_insert_with(Instant::now);
         }
+
         self.file.sync_data().with_context(|| format!("failed to write {}", self.path.display()))?;
         self.save_counts()
     }
@@ -133,45 +151,65 @@ impl Journal {
         run.is_countable() && self.entries.counts().finished.contains(run.k)
     }
 
-    fn add(&mut self, entry: Entry, text: &[u8], is_synced: bool) -> Result<()> {
+    /// Adds an entry, either to the counts or as a line with this text.
+    fn add(&mut self, entry: Entry, text: &[u8], syncing: Syncing) -> Result<()> {
         match &entry.line {
             Line::Run(run) if self.is_full() && run.is_countable() => {
-                self.counts.observe(self.entries.sessions(), run);
-                self.counts.groups.add(self.entries.shard_of(run.k), RunLine::clone(run));
+                self.count_without_line(run);
                 self.entries.add(entry);
-                let is_due = self.unsaved_since.get_or_insert_with(Instant::now).elapsed() >= SAVING;
-                return if is_due { self.save_counts() } else { Ok(()) };
+                return self.save_counts_if_due();
             }
             Line::Run(_) => self.lines_left = self.lines_left.saturating_sub(1),
+            // All runs of a session are on disk before its end is.
             Line::Ended(_) => self.save_counts()?,
             _ => {}
         }
-        self.write(&[text, b"\n"].concat(), is_synced)?;
+
+        self.write(&[text, b"\n"].concat(), syncing)?;
         self.entries.add(entry);
         Ok(())
     }
 
+    /// Adds a run to the timeline of this session, and to the sum of the runs that are like it.
+    fn count_without_line(&mut self, run: &RunLine) {
+        self.counts.observe(self.entries.sessions(), run);
+        self.counts.groups.add(self.entries.shard_of(run.k), run.clone());
+    }
+
+    /// Notes that the counts have changed, and saves them if the oldest unsaved change has waited long enough.
+    fn save_counts_if_due(&mut self) -> Result<()> {
+        let unsaved_since = self.unsaved_since.get_or_insert_with(Instant::now);
+        if unsaved_since.elapsed() >= SAVE_INTERVAL { self.save_counts() } else { Ok(()) }
+    }
+
+    /// Writes the counts if they have changed, with the numbers of all finished runs.
     fn save_counts(&mut self) -> Result<()> {
-        if self.unsaved_since.is_some() {
-            let finished = &mut self.entries.counts_mut().finished;
-            finished.fill_gaps(GAPS_MAX);
-            self.counts.finished = finished.clone();
-            self.counts.write(&self.path)?;
-            self.unsaved_since = None;
+        if self.unsaved_since.is_none() {
+            return Ok(());
         }
+
+        let finished = &mut self.entries.counts_mut().finished;
+        finished.fill_gaps(GAPS_MAX);
+        self.counts.finished = finished.clone();
+        self.counts.write(&self.path)?;
+        self.unsaved_since = None;
         Ok(())
     }
 
-    /// Fails if somebody has deleted the file, since all that is added would be lost.
+    /// The length of the file. Fails if the file was deleted, since all that is added would be lost.
     fn length(&self) -> Result<u64> {
         let facts = self.file.metadata().with_context(|| format!("failed to read {}", self.path.display()))?;
         ensure!(facts.nlink() > 0, "{} is gone; something has deleted it while the campaign ran", self.path.display());
         Ok(facts.len())
     }
 
-    fn write(&mut self, text: &[u8], is_synced: bool) -> Result<()> {
+    fn write(&mut self, text: &[u8], syncing: Syncing) -> Result<()> {
         let before = self.length()?;
-        let written = self.file.write_all(text).and_then(|()| if is_synced { self.file.sync_data() } else { Ok(()) });
+        let mut written = self.file.write_all(text);
+        if written.is_ok() && syncing == Syncing::Now {
+            written = self.file.sync_data();
+        }
+
         if written.is_err() {
             // Removes an incomplete line after the disk was full, so that the next session need not.
             let _ = self.file.set_len(before);
@@ -193,7 +231,7 @@ impl Drop for Journal {
 /// The lines of a journal that no process is writing. Beyond 100,000 runs, those that held have none.
 ///
 /// # Errors
-/// It can't be read, or a line before its last is no line of a journal.
+/// The file can't be read, or a complete line is invalid.
 pub fn read(path: &Path) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for_each(path, &mut |entry| {
@@ -214,34 +252,41 @@ pub(crate) fn read_entries(path: &Path) -> Result<Entries> {
     Ok(entries)
 }
 
-pub(crate) fn for_each(path: &Path, take: &mut dyn FnMut(Entry) -> Result<()>) -> Result<()> {
+/// Calls `visit` with each complete line of the journal at `path`.
+pub(crate) fn for_each(path: &Path, visit: &mut dyn FnMut(Entry) -> Result<()>) -> Result<()> {
     let file = open_regular(path).with_context(|| format!("failed to open {}", path.display()))?;
-    read_from(&file, path, take).map(drop)
+    read_from(&file, path, visit).map(drop)
 }
 
-/// Hands each line to `take`, and returns their total length; anything after that is an incomplete line.
-fn read_from(mut file: &File, path: &Path, take: &mut dyn FnMut(Entry) -> Result<()>) -> Result<u64> {
+/// Calls `visit` with each complete line, and returns their total length in bytes.
+fn read_from(mut file: &File, path: &Path, visit: &mut dyn FnMut(Entry) -> Result<()>) -> Result<u64> {
     let failed = || format!("failed to read {}", path.display());
     file.seek(SeekFrom::Start(0)).with_context(failed)?;
-    let (mut reader, mut number, mut whole) = (BufReader::new(file), 1_u64, 0);
+
+    let mut reader = BufReader::new(file);
+    let mut number = 1_u64;
+    let mut complete_bytes = 0;
     loop {
         let mut bytes = Vec::new();
-        match reader.by_ref().take(LINE_MAX).read_until(b'\n', &mut bytes) {
-            Ok(0) => return Ok(whole),
-            Ok(count) if count as u64 == LINE_MAX => {
-                let place = format!("{}, line {number}", path.display());
-                return Err(anyhow!("{place}: the line is longer than the limit of {} MiB", LINE_MAX >> 20));
-            }
-            Ok(_) if bytes.last() != Some(&b'\n') => return Ok(whole),
-            Ok(count) => {
-                let wrong = |error| anyhow!("{}, line {number}: not a campaign record: {error}", path.display());
-                take(migration::entry(&bytes).map_err(wrong)?)?;
-                number += 1;
-                whole += count as u64;
-            }
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+        let length = match reader.by_ref().take(LINE_MAX).read_until(b'\n', &mut bytes) {
+            Ok(length) => length as u64,
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             Err(error) => return Err(error).with_context(failed),
+        };
+        if length == LINE_MAX {
+            let place = format!("{}, line {number}", path.display());
+            return Err(anyhow!("{place}: the line is longer than the limit of {} MiB", LINE_MAX >> 20));
         }
+        // The file ends here, perhaps with an incomplete line.
+        if bytes.last() != Some(&b'\n') {
+            return Ok(complete_bytes);
+        }
+
+        let entry = migration::entry(&bytes)
+            .map_err(|error| anyhow!("{}, line {number}: not a campaign record: {error}", path.display()))?;
+        visit(entry)?;
+        number += 1;
+        complete_bytes += length;
     }
 }
 

@@ -1,4 +1,8 @@
-//! The lines of `runs.jsonl`: the results of all runs. All reports of a campaign are computed from them.
+//! The lines of a campaign's journal, `runs.jsonl`. All reports of a campaign are computed from them.
+//!
+//! A *cell* is one combination of system, faults, size and executor. A *promise* is a property that the system claims,
+//! and the *shape* of a violation is the way in which it broke, such as `stale`. A *cause* is one distinct failure of
+//! a run, with the error of its crash or test. A *regression* is a failure that is saved for later campaigns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
@@ -14,7 +18,7 @@ use super::late_faults::came_too_late;
 use super::line_state::MarkReason;
 use super::migration;
 use super::reached::{Reached, RunItem};
-use crate::campaign::records::status::{RunMark, of_outcome};
+use crate::campaign::records::status::{RunMark, is_promised, of_outcome};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
 use crate::report::excused_losses;
@@ -23,11 +27,11 @@ use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;
 use crate::runner::trial::{Failure, first_failure};
-use crate::store::ranking::violations;
+use crate::store::ranking::{Violation, violations};
 use crate::store::record::RunRecord;
 use crate::store::record::facts::RunFacts;
 
-/// One line.
+/// One line of the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "kebab-case")]
 pub enum Line {
@@ -61,9 +65,9 @@ pub struct Began {
 /// The end of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
-    /// How long it took, in ms.
+    /// How long the session took, in ms.
     pub took_ms: u64,
-    /// The signal that ended it, if one did.
+    /// The signal that ended the session, if one did.
     pub interrupted: Option<String>,
     /// The smallest and largest number of simultaneous runs, if it depended on the machine's load.
     pub at_once: (usize, usize),
@@ -85,16 +89,16 @@ pub struct CanaryLine {
 /// The new result for a failure of an earlier campaign.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegressionLine {
-    /// Its file.
+    /// The name of the regression's file.
     pub name: String,
     /// What identifies the failure.
     pub identity: Identity,
-    /// What became of it.
+    /// The result of the retry.
     pub today: Today,
     /// Whether the user's program has changed since it was found.
     #[serde(default)]
     pub is_changed: bool,
-    /// What became of it in words: how its plan breaks the promise today, or the reason.
+    /// The result in words: how the plan breaks the promise today, or the reason for another result.
     pub why: String,
 }
 
@@ -102,37 +106,37 @@ pub struct RegressionLine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Today {
-    /// It is still there.
+    /// The failure is still there.
     Fails,
-    /// Its plan fails, but now without its faults too. So this is another failure, which may hide the old one.
+    /// The saved plan fails, but now without its faults too. So this is another failure, which may hide the old one.
     FailsOtherwise,
-    /// Its plan holds.
+    /// The saved plan passes.
     Fixed,
-    /// Its plan held, but did not fail each time before either.
+    /// The saved plan passed, but did not fail each time before either.
     NotSeen,
-    /// Its plan could not be run or judged.
+    /// The saved plan could not be run or judged.
     Unclear,
-    /// Its plan was not run, because another shard runs it, or no shard of this campaign.
+    /// The saved plan was not run, because it is up to another shard, or outside this campaign.
     NotRun,
-    /// Its plan was not run, for want of time or because a person ended the campaign.
+    /// The saved plan was not run, for lack of time or because the user ended the campaign.
     Untried,
 }
 
 /// A finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunLine {
-    /// Its number, from 0.
+    /// The number of the run, from 0.
     pub k: u64,
     /// The name of its scenario; empty if the file gives none.
     #[serde(default)]
     pub scenario: String,
-    /// What ran.
+    /// The system under test.
     pub system: String,
     /// The faults.
     pub under: String,
     /// The number of nodes.
     pub nodes: u16,
-    /// On what.
+    /// The executor: `sim`, `lockstep` or `processes`.
     pub executor: String,
     /// The workload.
     pub workload: String,
@@ -144,7 +148,7 @@ pub struct RunLine {
     pub mark: RunMark,
     /// The result in one sentence.
     pub why: String,
-    /// Its failure, if any.
+    /// The run's first failure, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<FailureLine>,
     /// The number of lines in the history.
@@ -156,13 +160,13 @@ pub struct RunLine {
     /// The longest recovery time of the service after a fault, in us, by fault.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub recovery_us: BTreeMap<String, u64>,
-    /// What it reached, if that was recorded.
+    /// The run's coverage and further optional facts, such as its causes and the reason for its mark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<Reached>,
     /// How often it was repeated because of the machine or the harness.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub again: u32,
-    /// Its folder, relative to that of the campaign, if it was kept.
+    /// The run's folder, relative to that of the campaign, if it was kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
     /// How long it took, in ms.
@@ -178,7 +182,7 @@ pub struct FailureLine {
     pub property: String,
     /// The shape of the violation.
     pub shape: String,
-    /// In words.
+    /// The violation in words.
     pub sentence: String,
     /// All promises that the run broke.
     #[serde(default)]
@@ -192,7 +196,7 @@ pub struct TriageLine {
     pub k: u64,
     /// The executor that reproduced it: `sim` or `lockstep`.
     pub reproduced: Option<String>,
-    /// The second part of a failure's identity, beside the property: the shape of the violation, and the faults that it needs.
+    /// The shape of the violation, and the faults that it needs. With the property, this identifies the failure.
     pub shape: String,
     /// The number of operations and faults in the smallest plan.
     pub size: (usize, usize),
@@ -226,7 +230,7 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-/// The mark of a run with its explanation.
+/// The mark of a run (its result in one word), with the explanation.
 struct Marking {
     mark: RunMark,
     /// Only matters if the run proves nothing.
@@ -235,7 +239,8 @@ struct Marking {
 }
 
 impl Marking {
-    fn of(cell: &Cell, verdict: &Verdict, outcome: &RunOutcome, history: impl BufRead) -> Self {
+    /// Marks a run. In a cell with a planted bug, all that counts is whether the run found the bug.
+    fn new(cell: &Cell, verdict: &Verdict, outcome: &RunOutcome, history: impl BufRead) -> Self {
         let (mark, why) = match cell.planted {
             Some(entry) if violates(verdict, entry.property) => {
                 (RunMark::Found, format!("{} violated {}", entry.name, entry.property))
@@ -243,6 +248,7 @@ impl Marking {
             Some(entry) => (RunMark::Missed, format!("{} did not violate {}", entry.name, entry.property)),
             None => of_outcome(&cell.classes(), verdict, outcome),
         };
+
         if mark == RunMark::Held && came_too_late(history) {
             let why = "clients sent no requests after the first fault".to_owned();
             return Self { mark: RunMark::Idle, reason: MarkReason::TooLate, why };
@@ -256,7 +262,7 @@ impl RunLine {
     /// The record of a judged run.
     pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, history: impl BufRead) -> Self {
         let outcome = RunOutcome::new(verdict, &verdict.parse_reasons());
-        Self::marked(k, cell, plan, verdict, Marking::of(cell, verdict, &outcome, history))
+        Self::marked(k, cell, plan, verdict, Marking::new(cell, verdict, &outcome, history))
     }
 
     /// Like [`RunLine::judged`], with what the run reached and the reason for its mark.
@@ -268,10 +274,13 @@ impl RunLine {
         facts: &RunFacts,
         history: impl BufRead,
     ) -> Self {
-        let marking = Marking::of(cell, &judged.verdict, &RunOutcome::of(judged), history);
+        let marking = Marking::new(cell, &judged.verdict, &RunOutcome::of(judged), history);
         let reason = marking.reason;
         let mut line =
             Self { reached: Reached::of_run(facts), ..Self::marked(k, cell, plan, &judged.verdict, marking) };
+
+        // Add what the reports need for their caveats: how much of the replicas was compared, whether lost data was
+        // excused, and whether a property that was never exercised fails the campaign.
         if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
             copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
         }
@@ -287,12 +296,12 @@ impl RunLine {
         line
     }
 
+    /// The line of a run with this marking and the statistics of its verdict.
     fn marked(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, Marking { mark, why, .. }: Marking) -> Self {
-        let promised =
-            verdict.properties.iter().filter(|property| crate::campaign::records::status::is_promised(property));
+        let promised = verdict.properties.iter().filter(|property| is_promised(property));
         let exercised = promised.map(|property| (property.property.clone(), property.exercised)).collect();
         let recoveries = verdict.counts.recoveries.iter().filter(|(_, times)| times.seen > 0);
-        let failure = first_failure(verdict).filter(|_| mark == RunMark::Violation);
+        let failure = if mark == RunMark::Violation { first_failure(verdict) } else { None };
         Self {
             mark,
             why,
@@ -305,7 +314,7 @@ impl RunLine {
         }
     }
 
-    /// A key for each different exit that a fault has excused.
+    /// A key for each distinct exit of a process that a fault has excused.
     pub(crate) fn excused_exits(&self) -> impl Iterator<Item = String> {
         self.reached.iter().flat_map(|reached| reached.excused_exits.keys())
     }
@@ -337,7 +346,8 @@ impl RunLine {
         }
     }
 
-    /// Sets the expected failures aside, so that its own failure is the first other one.
+    /// Sets the violations aside that the user expects, so that the run's failure is the first unexpected one.
+    /// `sorted.met` counts the matches of each `[[expected]]` entry, and `sorted.others` are the remaining violations.
     pub(crate) fn expect(&mut self, sorted: Sorted<'_>) {
         if sorted.met.values().any(|count| *count > 0) {
             let symptoms: BTreeSet<Symptom> = sorted.others.iter().copied().map(Symptom::of).collect();
@@ -348,24 +358,31 @@ impl RunLine {
                 symptoms,
             });
         }
-        if let Some(why) = sorted.undecided.filter(|_| sorted.are_all_expected()) {
+        if sorted.are_all_expected()
+            && let Some(why) = sorted.undecided
+        {
             self.set_unproven(RunMark::Undecided, MarkReason::Other, why);
         }
-        if let Some(failure) = &self.failure {
-            let mut seen = BTreeSet::from([wording(&failure.sentence)]);
-            for (judged, witness) in &sorted.others {
-                let is_alike = judged.property == failure.property && witness.shape == failure.shape;
-                if is_alike && witness.consequence_of.is_none() && seen.insert(wording(&witness.sentence)) {
-                    self.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
-                }
-            }
-        }
+
+        self.add_other_witnesses(&sorted.others);
         if !sorted.met.is_empty() {
             self.reached.get_or_insert_default().expected = sorted.met;
         }
     }
 
-    /// Records its distinct failures, unless its nodes are temblor's own.
+    /// Records the independent witnesses that have the property and shape of the run's failure, but another wording.
+    fn add_other_witnesses(&mut self, violations: &[Violation<'_>]) {
+        let Some(failure) = &self.failure else { return };
+        let mut seen = BTreeSet::from([wording(&failure.sentence)]);
+        for (judged, witness) in violations {
+            let is_alike = judged.property == failure.property && witness.shape == failure.shape;
+            if is_alike && witness.consequence_of.is_none() && seen.insert(wording(&witness.sentence)) {
+                self.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
+            }
+        }
+    }
+
+    /// Records the run's distinct failures, unless its nodes are temblor's own.
     pub(crate) fn find_causes(&mut self, cell: &Cell, run: &RunRecord) {
         if !has_causes(cell) {
             return;
@@ -388,7 +405,7 @@ impl RunLine {
         self.reached.as_ref().map_or(&[], |reached| &reached.causes)
     }
 
-    /// Its distinct failures.
+    /// The run's distinct failures: the recorded ones, or else just its first failure.
     pub(crate) fn causes(&self) -> Vec<Cause> {
         match self.recorded_causes() {
             [] => self.failure.iter().map(FailureLine::cause).collect(),
@@ -396,36 +413,36 @@ impl RunLine {
         }
     }
 
-    /// The item of the worklist that it tried.
+    /// The item of a search's worklist that the run tried: one fault in one situation.
     pub(crate) fn item(&self) -> Option<&RunItem> {
         self.reached.as_ref()?.item.as_ref()
     }
 
-    /// The cause of its failure, if it is the example of an exploration.
+    /// The cause that an exploration of crash states has given this failure, if the run is its example.
     pub(crate) fn cause(&self) -> Option<&str> {
         self.reached.as_ref()?.explored.as_ref()?.cause.as_deref()
     }
 
-    /// Its row and column in the matrix.
+    /// The run's row (system) and column (faults) in the matrix of results.
     pub fn place(&self) -> (String, String) {
         (in_scenario(&self.scenario, &self.system), self.under.clone())
     }
 }
 
-/// Whether the failures of a combination differ by their causes, and not only by their smallest plans.
+/// Whether a cell's failures differ by cause, not only by smallest plan: true for real systems and the user's programs.
 pub(crate) fn has_causes(cell: &Cell) -> bool {
     cell.system.real().is_some() || cell.foreign.is_some()
 }
 
 impl TriageLine {
-    /// Whether it is about this failure of run `k`.
+    /// Whether this triage is about this failure of run `k`. The stored shape ends with the failure's error.
     pub(crate) fn is_about(&self, k: u64, cause: &Cause) -> bool {
         self.k == k && split_error(&self.shape).1 == cause.error.as_deref()
     }
 }
 
 impl FailureLine {
-    /// Its cause, as far as that is known without the logs.
+    /// The failure's cause, as far as that is known without the logs.
     pub(crate) fn cause(&self) -> Cause {
         let Self { property, shape, sentence, .. } = self.clone();
         Cause { property, shape, sentence, ..Cause::default() }
@@ -434,8 +451,8 @@ impl FailureLine {
     /// The failure of a run according to its verdict.
     pub fn new(failure: Failure, verdict: &Verdict) -> Self {
         // The same witness that `explain` shows first.
-        let of = violations(verdict).into_iter().filter(|(broken, _)| broken.property == failure.property);
-        let witness = of.map(|(_, witness)| witness).min_by_key(|witness| witness.shape != failure.shape);
+        let candidates = violations(verdict).into_iter().filter(|(broken, _)| broken.property == failure.property);
+        let witness = candidates.map(|(_, witness)| witness).min_by_key(|witness| witness.shape != failure.shape);
         let sentence = witness.map_or(String::new(), |witness| witness.sentence.clone());
         let symptoms = violations(verdict).into_iter().map(Symptom::of).collect();
         Self { property: failure.property, shape: failure.shape, sentence, symptoms }
@@ -463,11 +480,11 @@ pub struct DroppedLine {
     pub bound_bytes: u64,
 }
 
-/// The removals of files.
+/// The removals of files among these lines.
 pub(crate) fn dropped(lines: &[Line]) -> Vec<DroppedLine> {
-    let of = |line: &Line| match line {
+    let removals = lines.iter().filter_map(|line| match line {
         Line::Dropped(dropped) => Some(dropped.clone()),
         _ => None,
-    };
-    lines.iter().filter_map(of).collect()
+    });
+    removals.collect()
 }

@@ -1,5 +1,7 @@
-//! What became of the failures of earlier campaigns, in words: fixed, unclear, or not run. Those that are still there stand with the
-//! failures.
+//! Describes for the reports what became of a campaign's *regressions*, the saved failures of earlier campaigns.
+//!
+//! A campaign retries each regression, and records the result in the field `today`. Those that still fail are listed
+//! with the campaign's failures. This file covers the others: fixed, not seen again, unclear or not run.
 
 use std::collections::BTreeMap;
 
@@ -10,69 +12,77 @@ use crate::campaign::records::identity::Identity;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::host::text::counted;
 
-/// How many campaigns in a row had no time for a failure; `campaigns` are the results of earlier ones, latest first.
+/// How many campaigns in a row had no time for a regression. `campaigns` has their `campaign.json`, latest first.
 pub fn waited(name: &str, campaigns: &[(String, Value)]) -> usize {
-    let is_it = |line: &Value| line["name"] == name && line["today"] == "untried";
-    let had_no_time =
-        |(_, read): &&(String, Value)| read["regressions"].as_array().is_some_and(|all| all.iter().any(is_it));
-    campaigns.iter().take_while(had_no_time).count()
+    campaigns.iter().take_while(|(_, summary)| was_untried(name, summary)).count()
 }
 
-/// A line for each of them; those that did not run are counted. `failures` are all that there are now.
+fn was_untried(name: &str, summary: &Value) -> bool {
+    let Some(regressions) = summary["regressions"].as_array() else { return false };
+    regressions.iter().any(|line| line["name"] == name && line["today"] == "untried")
+}
+
+/// A line for each regression that is not among the campaign's `failures`. Those that did not run are only counted.
 pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
-    let others = || others(regressions, failures);
-    let mut lines: Vec<String> = others().filter_map(line).collect();
+    let mut lines = Vec::new();
     let mut not_run: BTreeMap<&str, usize> = BTreeMap::new();
-    for regression in others().filter(|regression| regression.today == Today::NotRun) {
-        *not_run.entry(&regression.why).or_default() += 1;
+    for regression in others(regressions, failures) {
+        if regression.today == Today::NotRun {
+            *not_run.entry(&regression.why).or_default() += 1;
+        } else {
+            let Identity { system, symptom, .. } = &regression.identity;
+            let (word, why) = words(regression);
+            lines.push(format!("{word}: {system}: {symptom}: {why}"));
+        }
     }
-    let those =
-        |(why, count): (&str, usize)| format!("not run: {} ({why})", counted(count, "regression", "regressions"));
-    lines.extend(not_run.into_iter().map(those));
+
+    for (why, count) in not_run {
+        lines.push(format!("not run: {} ({why})", counted(count, "regression", "regressions")));
+    }
     lines
 }
 
-/// The same for the closing line: `1 fixed`, `4 not run`.
+/// Counts the regressions that are not among the `failures`, for the closing line: `1 fixed`, `4 not run`.
 pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
-    let of = |today: Today| others(regressions, failures).filter(|regression| regression.today == today).count();
     let words = [
         (Today::Fixed, "fixed"),
         (Today::NotSeen, "not seen again"),
         (Today::NotRun, "not run"),
         (Today::FailsOtherwise, "unclear"),
     ];
-    let counts = words.into_iter().map(|(today, word)| (of(today), word)).filter(|(count, _)| *count > 0);
-    counts.map(|(count, word)| format!("{count} {word}")).collect()
+
+    let mut counts = Vec::new();
+    for (today, word) in words {
+        let count = others(regressions, failures).filter(|regression| regression.today == today).count();
+        if count > 0 {
+            counts.push(format!("{count} {word}"));
+        }
+    }
+    counts
 }
 
-/// All but those that stand with the failures.
+/// The regressions that the reports don't list among the campaign's failures.
 pub fn others<'a>(
     regressions: &'a [RegressionLine],
     failures: &'a [FailureSummary],
 ) -> impl Iterator<Item = &'a RegressionLine> {
-    let is_known = |failure: &FailureSummary, name: &String| {
-        !failure.is_new && [&failure.regression, &failure.back].contains(&&Some(name.clone()))
-    };
-    let is_there = move |name| failures.iter().any(|failure| is_known(failure, name));
-    regressions.iter().filter(move |regression| regression.today != Today::Fails && !is_there(&regression.name))
+    regressions.iter().filter(move |regression| {
+        regression.today != Today::Fails && !failures.iter().any(|failure| is_return_of(failure, &regression.name))
+    })
 }
 
-fn line(regression: &RegressionLine) -> Option<String> {
-    let Identity { system, symptom, .. } = &regression.identity;
-    let (word, why) = match regression.today {
-        Today::Fails | Today::NotRun => return None,
-        _ => words(regression),
-    };
-    Some(format!("{word}: {system}: {symptom}: {why}"))
+/// Whether a failure is the regression with this name, or may be that one `back` with another plan.
+fn is_return_of(failure: &FailureSummary, name: &str) -> bool {
+    !failure.is_new && (failure.regression.as_deref() == Some(name) || failure.back.as_deref() == Some(name))
 }
 
-/// What became of one of them.
+/// The result of a regression's retry, as `word: reason`.
 pub fn in_words(regression: &RegressionLine) -> String {
     let (word, why) = words(regression);
     format!("{word}: {why}")
 }
 
-/// The same as a word, and the reason.
+/// The result of a regression's retry as a word, and the reason.
 pub fn words(regression: &RegressionLine) -> (&'static str, &str) {
     let why = regression.why.as_str();
     match regression.today {

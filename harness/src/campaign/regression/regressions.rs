@@ -1,7 +1,10 @@
-//! Regressions: failures of earlier campaigns. Each has a file with a concrete plan, not only a seed.
+//! Reads, names and writes *regressions*: failures that are saved with a concrete plan, for later campaigns to retry.
 //!
-//! The name of a file depends only on the failure (`fifo-fifo-order-5f3a90c1.json`), so the same failure always has the same
-//! file.
+//! The name of a file depends only on the failure (`fifo-fifo-order-5f3a90c1.json`), so the same failure always has the
+//! same file. A failure's *shape* is the way in which its property broke, and may end with the error of a crash.
+//!
+//! A *cell* is one combination of system, faults and executor in a campaign. A plan's `algorithm` is a bundled one, or
+//! the path of a real system's *description*. Its `over` has a *base* (a lower layer or a variant) and random choices.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +36,7 @@ use crate::systems::selection::selection_of;
 
 /// The format version of the files.
 pub const FORMAT: u32 = 1;
-/// The end of the shape of a failure on real processes that needs its faults. It is learned late, so it is no part of the name.
+/// Ends the shape of a failure on real processes that needs its faults. That is learned late, so the name ignores it.
 pub(crate) const NEEDS_FAULTS: &str = ": faults";
 
 /// A failure with a plan that reproduces it.
@@ -94,6 +97,7 @@ impl Regression {
         sentence: &str,
         plan: Plan,
     ) -> Self {
+        let is_external = cell.foreign.is_some() || cell.system.real().is_some();
         let mut regression = Self {
             format: FORMAT,
             property: failure.property.clone(),
@@ -104,7 +108,7 @@ impl Regression {
             judged_by: Options::default(),
             bug: None,
             node: None,
-            program: fingerprint::of(&cell.launch).filter(|_| cell.foreign.is_some() || cell.system.real().is_some()),
+            program: if is_external { fingerprint::of(&cell.launch) } else { None },
             found: None,
             symptoms: BTreeSet::new(),
             needs_faults: false,
@@ -116,31 +120,33 @@ impl Regression {
         regression
     }
 
-    /// The failure that it stands for.
+    /// The failure that the regression stands for.
     pub(crate) fn cause(&self) -> Cause {
         Cause { sentence: self.sentence.clone(), ..self.identity().symptom.cause() }
     }
 
-    /// Its name, which is the same for the same failure of the same system.
+    /// The regression's name, which is the same for the same failure of the same system.
     pub fn name(&self) -> String {
-        let of = |text: &str| of_bytes(text.as_bytes());
-        // Draws don't tell failures apart.
-        let over = selection_of(&self.plan).base.unwrap_or_default();
+        let system = Path::new(&self.plan.algorithm).file_stem().unwrap_or_default().to_string_lossy();
+        let ordinal = if self.before == 0 { String::new() } else { format!("-{}", self.before + 1) };
+        format!("{system}-{}-{:08x}{ordinal}", self.property, self.name_hash())
+    }
+
+    /// A 32-bit hash of what distinguishes the failures of one system and property. Random choices don't.
+    fn name_hash(&self) -> u64 {
+        let base = selection_of(&self.plan).base.unwrap_or_default();
         let paths = self.node.iter().flat_map(|node| [Some(&node.bin), node.upgrade_to.as_ref()]).flatten();
         let program = paths.map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ");
         let shape = self.shape.strip_suffix(NEEDS_FAULTS).unwrap_or(&self.shape);
-        let about = [&over, self.bug.as_deref().unwrap_or(""), program.as_str(), shape];
-        let hash = about.iter().fold(0, |hash, text| mix(hash, &[of(text)])) & 0xFFFF_FFFF;
-        // The files of earlier releases keep their names.
-        let is_former = shape == self.shape && split_error(shape).1.is_none();
-        let hash = if self.is_real() && self.needs_faults && is_former { hash ^ 1 } else { hash };
-        let again = if self.before == 0 { String::new() } else { format!("-{}", self.before + 1) };
-        // A description is named by its path.
-        let system = Path::new(&self.plan.algorithm).file_stem().unwrap_or_default().to_string_lossy();
-        format!("{system}-{}-{hash:08x}{again}", self.property)
+        let parts = [&base, self.bug.as_deref().unwrap_or(""), program.as_str(), shape];
+        let hash = parts.iter().fold(0, |hash, text| mix(hash, &[of_bytes(text.as_bytes())])) & 0xFFFF_FFFF;
+
+        // Earlier releases marked `needs_faults` in the lowest bit instead of the shape. Their files keep their names.
+        let has_bare_shape = shape == self.shape && split_error(shape).1.is_none();
+        if self.is_real() && self.needs_faults && has_bare_shape { hash ^ 1 } else { hash }
     }
 
-    /// Records that its plan held without the faults. Its name stays.
+    /// Records that the plan passed without its faults. The regression's name stays the same.
     pub(crate) fn set_needs_faults(&mut self) {
         if self.is_real() && !self.needs_faults && split_error(&self.shape).1.is_none() {
             self.shape.push_str(NEEDS_FAULTS);
@@ -163,36 +169,38 @@ impl Regression {
         }
     }
 
-    /// Whether the user's program has changed since.
+    /// Whether the user's program has changed since the failure was saved.
     pub fn is_changed(&self, launch: &Launch) -> bool {
         Build::since(self, launch) == Build::Changed
     }
 
-    /// Whether only real processes show it.
+    /// Whether only real processes show the failure, and virtual time does not.
     pub fn is_real(&self) -> bool {
         self.executor == Executor::Processes.name()
     }
 
-    /// Whether an exploration has found it. Only those make plans with a closed loop.
+    /// Whether an exploration of crash states has found the failure. Only those make plans with a closed loop.
     pub(crate) fn is_explored(&self) -> bool {
         self.plan.surroundings.closed_loop
     }
 
     /// How many of a hundred tries would fail, as far as that is known. In virtual time, all do.
     pub fn percent(&self) -> u32 {
-        let of_real = || self.found.map_or(0, |tries| tries.failed * 100 / tries.of.max(1));
-        if self.is_real() { of_real() } else { 100 }
+        if !self.is_real() {
+            return 100;
+        }
+        self.found.map_or(0, |tries| tries.failed * 100 / tries.of.max(1))
     }
 
-    /// Of two plans for a failure, the one that was tried and fails more often is worth more; then the one that was seen under more faults.
+    /// Ranks the plans for one failure: by whether the failure rate is known, that rate, and the sets of faults seen.
     fn worth(&self) -> (bool, u32, usize) {
         (self.found.is_some() || !self.is_real(), self.percent(), self.under.len())
     }
 
-    /// Saves it in a folder, unless the same failure is already there with a plan that fails as often. Returns whether it is new.
+    /// Saves the regression, unless the folder has it with a plan that fails as often. Returns whether it is new.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The file can't be written.
     pub fn keep(&self, folder: &Path) -> Result<bool> {
         fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
         let path = folder.join(format!("{}.json", self.name()));
@@ -203,7 +211,7 @@ impl Regression {
         self.write(folder).map(|()| is_new)
     }
 
-    /// Saves it in a folder that exists, in place of the same failure.
+    /// Saves the regression in an existing folder, replacing its file. A description's path is relative to that folder.
     pub(crate) fn write(&self, folder: &Path) -> Result<()> {
         let path = folder.join(format!("{}.json", self.name()));
         let mut kept = self.clone();
@@ -212,10 +220,10 @@ impl Regression {
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
     }
 
-    /// Its system.
+    /// The system that failed.
     ///
     /// # Errors
-    /// This temblor does not have it.
+    /// This release does not have the system.
     pub fn system(&self) -> Result<System> {
         self.system_over(self.plan.over.clone())
     }
@@ -226,7 +234,7 @@ impl Regression {
         Ok(System::find(&args, self.bug.as_deref())?.serving(&self.plan.workload)?.upgradable(self.node.as_ref()))
     }
 
-    /// What runs, for people.
+    /// The name of the system for reports, with its base, planted bug and program.
     pub fn what(&self) -> String {
         let over = selection_of(&self.plan).base.map_or(String::new(), |over| format!(" over {over}"));
         let bug = self.bug.as_ref().map_or(String::new(), |bug| format!(" with {bug}"));
@@ -236,49 +244,55 @@ impl Regression {
 
     /// Whether a cell has the same system; `base` is the folder of the campaign file.
     pub fn is_of(&self, cell: &Cell, base: &Path) -> bool {
-        let what = |system: &System| (system.base_name(), system.workloads());
-        // It stays a failure of this system even if the description no longer has its choices.
-        let of_system =
-            self.system_over(selection_of(&self.plan).base).is_ok_and(|system| what(&system) == what(&cell.system));
-        let node = self.node.as_ref().map(|node| node.placed(base));
-        of_system && self.bug.as_deref() == cell.system.bug() && node == cell.foreign
+        // Only the base counts: it stays a failure of this system even if the description drops its random choices.
+        let Ok(system) = self.system_over(selection_of(&self.plan).base) else { return false };
+        let is_same_system =
+            system.base_name() == cell.system.base_name() && system.workloads() == cell.system.workloads();
+        is_same_system && self.bug.as_deref() == cell.system.bug() && self.node_in(base) == cell.foreign
     }
 
-    /// Takes another name if a failure of another system in the same folder has it already.
+    /// The user's own node, with its relative paths resolved against `base`.
+    fn node_in(&self, base: &Path) -> Option<NodeCommand> {
+        self.node.as_ref().map(|node| node.placed(base))
+    }
+
+    /// Renames the regression if a failure of another system among `kept` has its name already.
     pub fn step_aside(&mut self, cell: &Cell, base: &Path, kept: &[Self]) {
         while kept.iter().any(|one| one.name() == self.name() && !one.is_of(cell, base)) {
             self.before += 1;
         }
     }
 
-    /// The folder for its relative paths if there is no campaign file: the nearest one above the regressions that has its
-    /// program.
+    /// The folder for the regression's relative paths if there is no campaign file: the nearest one above `regressions`
+    /// that has its program, or else the parent.
     pub fn base(&self, regressions: &Path) -> PathBuf {
-        let has_program = |base: &&Path| {
-            self.node.as_ref().is_some_and(|node| node.placed(base).all_files().all(|file| file.exists()))
-        };
-        let above = || regressions.ancestors().skip(1);
-        above().find(has_program).or(above().next()).unwrap_or(regressions).to_owned()
+        for folder in regressions.ancestors().skip(1) {
+            if self.node_in(folder).is_some_and(|node| node.all_files().all(|file| file.exists())) {
+                return folder.to_owned();
+            }
+        }
+        regressions.parent().unwrap_or(regressions).to_owned()
     }
 
-    /// The command that starts its nodes; `base` is the folder of the campaign file. The regression may come from a stranger,
-    /// so [`admit`](crate::systems::trust::admit) must allow this command.
+    /// The command that starts the nodes; `base` is the folder of the campaign file. The regression may come from a
+    /// stranger, so [`admit`](crate::systems::trust::admit) must allow this command.
     ///
     /// # Errors
     /// The program is gone, or the algorithm no longer exists.
     pub fn launch(&self, base: &Path) -> Result<Launch> {
-        self.system()?.launch(self.node.as_ref().map(|node| node.placed(base)).as_ref())
+        self.system()?.launch(self.node_in(base).as_ref())
     }
 
-    /// The same after the question of trust. What can't start was not part of that question, so its probes must not run.
+    /// Like [`Regression::launch`], after the user was asked for consent. A command that can't start was not part of
+    /// that question, so this fails before it runs any of the system's probes.
     pub(crate) fn launch_admitted(&self, base: &Path) -> Result<Launch> {
-        self.system()?.untrusted_launch(self.node.as_ref().map(|node| node.placed(base)).as_ref())?;
+        self.system()?.untrusted_launch(self.node_in(base).as_ref())?;
         self.launch(base)
     }
 
-    /// The same for the question of trust, without starting anything; `None` if its nodes are temblor's own, or can't start.
+    /// The command to ask consent for, without starting anything; `None` if the nodes are temblor's, or can't start.
     pub(crate) fn untrusted_launch(&self, base: &Path) -> Option<Launch> {
-        let node = self.node.as_ref().map(|node| node.placed(base));
+        let node = self.node_in(base);
         let launch = self.system().ok()?.untrusted_launch(node.as_ref()).ok()?;
         (node.is_some() || launch.is_described()).then_some(launch)
     }
@@ -291,7 +305,7 @@ fn is_zero(count: &u32) -> bool {
 /// Deletes a regression, if it is there, whatever its file is called.
 ///
 /// # Errors
-/// It is still there.
+/// The files can't be read or deleted.
 pub fn forget(folder: &Path, name: &str) -> Result<()> {
     for path in files(folder)? {
         if read(&path)?.name() == name {
@@ -305,7 +319,7 @@ pub fn forget(folder: &Path, name: &str) -> Result<()> {
 /// All regressions in a folder, by name; empty if the folder does not exist.
 ///
 /// # Errors
-/// A file is none, by name and place.
+/// A JSON file in the folder is not a valid regression.
 pub fn load(folder: &Path) -> Result<Vec<Regression>> {
     files(folder)?.iter().map(|path| read(path)).collect()
 }
@@ -316,6 +330,7 @@ pub(super) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.with_context(|| format!("failed to read {}", folder.display()))?,
     };
+
     let mut paths = Vec::new();
     for entry in entries {
         let path = entry.with_context(|| format!("failed to read {}", folder.display()))?.path();
@@ -328,11 +343,11 @@ pub(super) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// The same for a campaign with these cells. The files may have been copied: a description that is not where they say is the campaign's with
-/// the same file name.
+/// Like [`load`], for a campaign with these cells. The files may have been copied from elsewhere, so a missing
+/// description is replaced by the campaign's description with the same file name.
 ///
 /// # Errors
-/// A file is none, by name and place.
+/// A JSON file in the folder is not a valid regression.
 pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
     let mut all = load(folder)?;
     for name in all.iter_mut().map(|regression| &mut regression.plan.algorithm) {
@@ -349,7 +364,7 @@ pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
 /// Reads a regression from a file.
 ///
 /// # Errors
-/// It is none.
+/// The file can't be read, or is not a valid regression.
 pub fn read(path: &Path) -> Result<Regression> {
     let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
     let wrong = |error: String| usage(format!("{} is not a regression file: {error}", path.display()));
@@ -357,17 +372,19 @@ pub fn read(path: &Path) -> Result<Regression> {
     if regression.format > FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", regression.format)));
     }
-    // The names of the nodes and of the property become parts of paths.
+
+    // The names of the nodes and of the property become parts of paths, so they must not lead out of a folder.
     check_plan(regression.plan.clone()).map_err(|flaw| wrong(flaw.what))?;
     if regression.property.contains('/') {
         return Err(wrong(format!("{:?} is not a property", regression.property)));
     }
+
     let folder = path.parent().unwrap_or(Path::new("."));
     regression.plan.algorithm = system_seen_from(Path::new("."), folder, &regression.plan.algorithm)?;
     Ok(regression)
 }
 
-/// Checks the plan of a regression. If the failure needs no faults, they were removed, and operations may still wait for them.
+/// Checks the plan of a regression. Operations may wait for missing faults, which were removed as unnecessary.
 fn check_plan(mut plan: Plan) -> Result<(), Flaw> {
     for operation in &mut plan.operations {
         if matches!(operation.when, When::After(Anchor { seen: Seen::Fault { .. }, .. })) {

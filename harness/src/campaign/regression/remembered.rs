@@ -1,4 +1,8 @@
-//! The failures that `run --for` and `explore` remember between nights: one folder of regressions for each system, among the results.
+//! Decides which saved failures (*regressions*) a search or an exploration has to retry, and where it keeps them.
+//!
+//! A *search* (`run --for`) and an *exploration* of a store's crash states (`explore`) remember their failures in one
+//! folder for each system, among the results. So that folder has failures that were found with other faults or options,
+//! which must not fail today's command. A *cell* or *combination* is a system with the faults that were asked for.
 
 use std::path::{Path, PathBuf};
 
@@ -14,11 +18,10 @@ use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
-use crate::config::search::ExpectedFailure;
 use crate::runner::expected::describes;
 use crate::systems::selection::selection_of;
 
-/// That folder for the campaign with this folder and name.
+/// The folder of remembered failures for the campaign with this folder and name.
 pub(crate) fn folder(campaign: &Path, name: &str) -> PathBuf {
     // Both commands name their campaigns VERB-SYSTEM. What one of them has found is known to the other.
     let name = name.strip_prefix("explore-").map_or(name.to_owned(), |system| format!("search-{system}"));
@@ -26,46 +29,44 @@ pub(crate) fn folder(campaign: &Path, name: &str) -> PathBuf {
     campaign.with_file_name(format!("{name}.regressions"))
 }
 
-/// Whether the regressions of a campaign are such a folder.
+/// Whether a campaign only searches or explores, and keeps its regressions in the [`folder`] of remembered failures.
 pub(crate) fn is_used(CampaignContext { definition, folder: own, .. }: &CampaignContext<'_>) -> bool {
     definition.cells.iter().all(Cell::chooses_its_plans)
         && definition.regressions.file_name() == folder(own.path(), &definition.name).file_name()
 }
 
-/// Whether a combination has to try a saved failure of its system. A search must not fail by what it was not asked to try.
+/// Whether a cell has to retry a saved failure of its system. The closest match is the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
+    /// The cell has to retry the failure.
     Within,
-    /// It was found under other faults. A run under these may still have the same failure.
+    /// The failure was found under other faults. A run under the cell's faults may still have it.
     OtherFaults,
-    /// It was found with another workload, `--require` or `--disk`, or on a cluster that `explore` does not run.
+    /// The failure was found with another workload, `--require` or `--disk`, or on a cluster too large for `explore`.
     OtherOptions,
+    /// The user has declared the failure as expected.
     Expected,
 }
 
-/// Where a saved failure stands for a combination; `None` if it is of another system or program.
+/// The scope of a saved failure in a cell; `None` if it is of another system or program.
 pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> Option<Scope> {
     if !regression.is_of(cell, &context.definition.base) {
         return None;
     }
-    let cause = regression.cause();
-    let selection = selection_of(&regression.plan);
-    let is_it = |entry: &&ExpectedFailure| entry.log.is_none() && entry.fits(&selection) && describes(entry, &cause);
-    if cell.system.expected_failures().iter().any(is_it) {
+    if is_expected(regression, cell) {
         return Some(Scope::Expected);
     }
+    // A campaign with its own folder of regressions retries all of them.
     if !is_used(context) {
         return Some(Scope::Within);
     }
-    let sorted = |mut options: Options| {
-        options.require.iter_mut().for_each(|names| names.sort_unstable());
-        options
-    };
-    if sorted(regression.judged_by.clone()) != sorted(options(cell))
-        || !cell.workloads.contains(&&*regression.plan.workload)
-    {
+
+    let has_same_checks = normalized(regression.judged_by.clone()) == normalized(options(cell));
+    if !has_same_checks || !cell.workloads.contains(&&*regression.plan.workload) {
         return Some(Scope::OtherOptions);
     }
+
+    // A failure has a further plan for each situation in which it appeared. The closest of all plans decides.
     let own = scope_of_plan(regression, &regression.plan, cell);
     if own == Scope::Within {
         return Some(own);
@@ -75,15 +76,38 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     readable.map(|plan| scope_of_plan(regression, plan, cell)).chain([own]).min()
 }
 
-/// Where one of a failure's saved plans stands for a combination.
+/// Whether an `[[expected]]` entry without a condition on the logs matches a saved failure and its plan's variant.
+fn is_expected(regression: &Regression, cell: &Cell) -> bool {
+    let cause = regression.cause();
+    let selection = selection_of(&regression.plan);
+    let entries = cell.system.expected_failures();
+    entries.iter().any(|entry| entry.log.is_none() && entry.fits(&selection) && describes(entry, &cause))
+}
+
+/// Sorts the required properties, whose order means nothing.
+fn normalized(mut options: Options) -> Options {
+    if let Some(names) = &mut options.require {
+        names.sort_unstable();
+    }
+    options
+}
+
+/// Whether an exploration has made a plan. Only explorations make plans with a closed loop.
+fn is_from_exploration(plan: &Plan) -> bool {
+    plan.surroundings.closed_loop
+}
+
+/// The scope of one of a failure's saved plans in a cell.
 pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -> Scope {
-    let involves_exploration = cell.system.explore.is_some() || plan.surroundings.closed_loop;
-    // Among searches, the other plans show one failure in other situations, so they follow its first plan. An exploration saves
-    // different causes together, such as a kill and a power failure.
+    // Among searches, all plans show the same failure, so the first plan decides for the others. An exploration saves
+    // different causes together, such as a kill and a power failure, so there each plan is judged by itself.
+    let involves_exploration = cell.system.explore.is_some() || is_from_exploration(plan);
     let plan = if involves_exploration || regression.is_explored() { plan } else { &regression.plan };
     if has_other_setup(plan, cell) {
         return Scope::OtherOptions;
     }
+
+    // The cell must cover either the `--nemesis` under which the failure was seen, or each fault of the plan.
     let requested = Requested::new(cell, plan);
     let seen_under = regression.faults();
     let was_seen_under_them = if involves_exploration {
@@ -92,11 +116,13 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
         seen_under.iter().any(|under| requested.includes_all_of(under))
     };
     let is_asked = was_seen_under_them || plan.faults.iter().all(|fault| requested.could_draw(fault, plan));
+
+    // A plan beyond the system's fault model needs the cell's permission, unless the cell's own faults led to it.
     let is_allowed = cell.wishes.beyond_model || !plan.beyond_model || regression.under.contains(&cell.under());
     if is_asked && is_allowed { Scope::Within } else { Scope::OtherFaults }
 }
 
-/// Keeps the new plans of an explored failure, or in an exploration, within the faults of the combination.
+/// Limits the faults of a retry's new random plans to those of the cell, if an exploration is involved.
 pub(crate) fn restrict_new_plans(regression: &mut Regression, cell: &Cell) {
     let requested = Requested::new(cell, &regression.plan);
     if !requested.involves_exploration {
@@ -108,60 +134,72 @@ pub(crate) fn restrict_new_plans(regression: &mut Regression, cell: &Cell) {
     }
 }
 
-/// Whether an exploration was not asked for the nodes of a saved plan, or a combination for the disk of an explored one.
+/// Whether a saved plan needs more nodes than an exploration runs, or another file system profile than the cell has.
+/// The profile only matters if the cell or the plan is of an exploration.
 fn has_other_setup(plan: &Plan, cell: &Cell) -> bool {
     let chosen_profile = match &cell.system.explore {
         Some(_) if plan.nodes.len() > cell.system.node_names(1).len() => return true,
         Some(table) => table.disk,
-        // Only explorations make plans with a closed loop.
-        None if plan.surroundings.closed_loop => cell.system.search.as_ref().and_then(|search| search.table.disk),
+        None if is_from_exploration(plan) => cell.system.search.as_ref().and_then(|search| search.table.disk),
         None => return false,
     };
     let profile = chosen_profile.unwrap_or(cell.system.described_disk(Disk::default()).profile);
-    // Today's ext4 can leave all that the older one could.
-    let is_covered = |own: Profile| own == profile || own == Profile::Ext4 && profile == Profile::Ext4DioreadNolock;
-    plan.surroundings.disk.is_some_and(|disk| !is_covered(disk.profile))
+
+    let Some(saved) = plan.surroundings.disk else { return false };
+    // Today's ext4 can leave every crash state that the older one could.
+    let is_subsumed = saved.profile == Profile::Ext4 && profile == Profile::Ext4DioreadNolock;
+    saved.profile != profile && !is_subsumed
 }
 
 /// The faults that a combination was asked for, to compare them with those of one saved plan.
 struct Requested {
     /// Entries of `--nemesis`.
     names: Vec<String>,
-    /// Whether the combination is an exploration, or the plan comes from one. `all` means fewer faults there than in a search.
+    /// Whether the cell is an exploration, or the plan comes from one. `all` means fewer faults there than in a search.
     involves_exploration: bool,
 }
 
 impl Requested {
     fn new(cell: &Cell, plan: &Plan) -> Self {
         let mut names = cell.faults.clone();
-        if let Some(store) = cell.store() {
-            names = store.fault_names();
-        } else if plan.surroundings.closed_loop && names.iter().any(|name| name == "all") {
+        if let Some(explored_store) = cell.store() {
+            names = explored_store.fault_names();
+        } else if is_from_exploration(plan) && names.iter().any(|name| name == "all") {
+            // A search's `all` includes the disk faults that the system claims to survive.
             let setting = cell.system.setting(plan.nodes.clone());
             let disk_faults = ["power-failure", "disk-full", "fsync-error"];
             names.extend(disk_faults.into_iter().filter(|name| setting.claims(name)).map(str::to_owned));
         }
-        Self { names, involves_exploration: cell.system.explore.is_some() || plan.surroundings.closed_loop }
+        Self { names, involves_exploration: cell.system.explore.is_some() || is_from_exploration(plan) }
     }
 
-    /// Whether they include each entry of this `--nemesis`.
+    /// Whether each entry of this `--nemesis` was requested.
     fn includes_all_of(&self, nemesis: &str) -> bool {
         nemesis.split(',').all(|entry| self.includes(entry) && !(self.involves_exploration && entry == "all"))
     }
 
+    /// Whether an entry such as `kill:leader` was requested: as it is, without its target, by its class or by `all`.
     fn includes(&self, entry: &str) -> bool {
-        let has = |name: &str| self.names.iter().any(|own| own == name);
         let (name, _) = Aim::split(entry);
+        if name == "none" || self.has(entry) || self.has(name) {
+            return true;
+        }
+
         let mut usual = FAULTS.iter().filter(|fault| !fault.is_opt_in() && (fault.name == name || fault.class == name));
-        name == "none" || has(entry) || has(name) || usual.any(|fault| has("all") || has(fault.class))
+        usual.any(|fault| self.has("all") || self.has(fault.class))
     }
 
-    /// Whether a run under them could have this fault of the plan.
+    fn has(&self, name: &str) -> bool {
+        self.names.iter().any(|requested| requested == name)
+    }
+
+    /// Whether a run under the requested faults could have this fault of the plan.
     fn could_draw(&self, fault: &Fault, plan: &Plan) -> bool {
+        // An exploration kills and restarts the store after each I/O error, to see what the error has done.
+        let follows_error = is_from_exploration(plan)
+            && plan.faults.iter().any(|other| matches!(other.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. }));
+
         let asks = |name: &str| self.includes(&nemesis_entry(fault, name));
-        let is_error = |fault: &Fault| matches!(fault.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. });
-        // An exploration restarts the store after each I/O error, to see what the error has done.
-        let follows_error = plan.surroundings.closed_loop && plan.faults.iter().any(is_error);
         let is_implied = match fault.fault {
             // A search aims its kills at calls on the disk, and an exploration its power failures too.
             Kind::CrashAtIo { crash: Crash::Kill, .. } => asks("kill") || follows_error,
@@ -177,11 +215,9 @@ impl Requested {
 
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
 pub(crate) fn export(context: &CampaignContext<'_>, earlier: &[RegressionLine], found: &[String]) -> Result<()> {
-    let is_wanted = |name: &str| {
-        found.iter().any(|found| found == name)
-            || earlier.iter().any(|line| line.name == name && line.today != Today::NotRun)
-    };
-    copy(&context.definition.regressions, &context.folder.below("regressions"), is_wanted)
+    let tried = earlier.iter().filter(|line| line.today != Today::NotRun).map(|line| &line.name);
+    let names = Vec::from_iter(found.iter().chain(tried).map(String::as_str));
+    copy(&context.definition.regressions, &context.folder.below("regressions"), |name| names.contains(&name))
 }
 
 /// Adds the wanted regressions of one folder to another, with the plans of their situations.

@@ -187,7 +187,7 @@ impl<'a> Source<'a> for Tries<'a> {
                 (self.retries.progress)(&in_words(policy, &tried.purpose, &evidence));
             }
         }
-        let is_shown = policy.take(tried, evidence);
+        let is_shown = policy.record(tried, evidence);
         self.is_over |= self.retries.fails_fast && policy.today() == Today::Fails && !policy.is_expected();
         let Ok(mut run) = finished.execution else { return };
         policy.has_failed_to_start |= RunOutcome::of(&run.record.judged).never_started();
@@ -208,7 +208,7 @@ fn in_words(policy: &RetryPolicy, purpose: &Purpose, evidence: &TryResult) -> St
         Purpose::Saved(_) => "saved plan".to_owned(),
         Purpose::Step { fault, .. } => format!("with {fault}"),
         Purpose::New(seed) => format!("new plan {seed}"),
-        Purpose::Calm => "without faults".to_owned(),
+        Purpose::WithoutFaults => "without faults".to_owned(),
     };
     let result = match evidence {
         TryResult::Returned(_) => "failed",

@@ -1,4 +1,9 @@
-//! What one run shows about a saved failure. It only speaks for a fix if it could have shown the failure.
+//! Decides what one run (a *try*) shows about a saved failure. A pass only speaks for a fix if the run could have shown
+//! the failure: the system served requests, the faults had an effect, and the property was exercised.
+//!
+//! A fault may be aimed at a *step*: a disk call, remote call or log line. The *shape* of a failure is the way in which
+//! its property broke. For the system's own tests that is `TEST: CASE`, and for its assertions the message.
+//! *Background requests* are extra load beside the workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,36 +24,35 @@ use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::{OF_SERVICE, describes, sort};
 use crate::runner::sources::feedback::observed_in;
 use crate::store::load_failures::LoadFailure;
-use crate::store::ranking::violations;
+use crate::store::ranking::{Violation, violations};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// The checkers cut the name of a test, and a whole shape, after so many characters.
 const TEST_NAME_MAX: usize = 40;
 const SHAPE_MAX: usize = 200;
-/// Among more than a few kinds of background requests, one that rarely succeeded may be missing by chance.
+/// Among more than `FEW_KINDS` of background requests, one with under `SUCCESSES_MIN` successes may fail by chance.
 const FEW_KINDS: usize = 3;
 const SUCCESSES_MIN: u64 = 3;
 
 /// What a run shows.
 #[derive(Clone, Debug)]
 pub(in crate::campaign) enum TryResult {
+    /// The run has the saved failure.
     Returned(Return),
     /// Another failure came in its place, and may hide it.
     Hidden(Cause),
     /// The system served, the property was exercised, and the faults happened. Another property may have been violated.
     Clean {
         beside: Option<Cause>,
-        /// Its call faults at similar calls, if the run has recorded those.
+        /// The plan's faults on remote calls, moved to similar calls, if the run has recorded those.
         similar: Vec<Fault>,
     },
     /// The run passed, but could not have shown the failure, for this reason.
     Untested(String),
     /// The run passed, but aimed faults missed their steps. These are the same faults at the steps that the run had.
-    StepGone {
-        why: String,
-        instead: Vec<Fault>,
-    },
+    StepGone { why: String, instead: Vec<Fault> },
+    /// The run has no verdict on the failure, for this reason.
     Undecided(String),
 }
 
@@ -56,7 +60,9 @@ pub(in crate::campaign) enum TryResult {
 #[derive(Clone, Debug)]
 pub(in crate::campaign) struct Return {
     pub cause: Cause,
+    /// Everything that the run has violated.
     pub symptoms: BTreeSet<Symptom>,
+    /// Whether the user has declared the failure as expected.
     pub is_expected: bool,
 }
 
@@ -65,13 +71,14 @@ pub(in crate::campaign) struct Return {
 pub(in crate::campaign) enum Needed {
     /// For a saved plan: all that happened when it failed.
     AsBefore {
+        /// The ids of the faults that had no effect then either.
         idle_faults: BTreeSet<u32>,
         /// How often each kind of background requests succeeded.
         background: BTreeMap<String, u64>,
     },
     /// For a random plan, some of whose faults always miss.
     AnyFault,
-    /// The same, in place of a plan with dequeues. Some random plans leave all dequeues to the drain.
+    /// For a random plan in place of one with dequeues. Some random plans only dequeue in the final reads.
     AnyFaultWithDequeues,
 }
 
@@ -99,32 +106,44 @@ pub(in crate::campaign) struct Probe<'a> {
 }
 
 impl Probe<'_> {
+    /// What a finished run shows about the saved failure.
     pub fn evidence(&self, run: &ExecutedRun) -> TryResult {
         let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
         let unexpected = sort(&expected, &record.judged, record.path()).others;
-        // A violation that the user expects is this failure only if the entry is about this failure.
-        expected.retain(|entry| !describes(entry, self.saved));
-        let candidates = [(&unexpected, false), (&sort(&expected, &record.judged, record.path()).others, true)];
-        for (candidates, is_expected) in candidates {
-            if let Some((cause, _)) = self.saved.find_in(candidates, record) {
-                let symptoms = violations(record.verdict()).into_iter().map(Symptom::of).collect();
-                if !is_expected || unexpected.is_empty() {
-                    return TryResult::Returned(Return { cause, symptoms, is_expected });
-                }
+        if let Some(failure) = self.find_return(&unexpected, run) {
+            return TryResult::Returned(failure);
+        }
+
+        // A violation that the user expects is this failure only if its `[[expected]]` entry is about this failure.
+        // So look again without those entries. Any unexpected violation takes precedence.
+        if unexpected.is_empty() {
+            expected.retain(|entry| !describes(entry, self.saved));
+            let uncovered = sort(&expected, &record.judged, record.path()).others;
+            if let Some(failure) = self.find_return(&uncovered, run) {
+                return TryResult::Returned(Return { is_expected: true, ..failure });
             }
         }
+
         let absence = self.absence(run).unwrap_or_else(|error| TryResult::Undecided(format!("{error:#}")));
         let Some(other) = causes(&unexpected, record).into_iter().next() else { return absence };
-        // After a crash or an outage, the run may not have reached the failure.
-        let hides =
-            |property: &str| [&self.saved.property, "survives"].contains(&property) || OF_SERVICE.contains(&property);
+        let may_be_hidden = unexpected.iter().any(|(judged, _)| self.may_be_hidden_by(&judged.property));
         match absence {
-            TryResult::Clean { similar, .. } if !unexpected.iter().any(|(judged, _)| hides(&judged.property)) => {
-                TryResult::Clean { beside: Some(other), similar }
-            }
+            TryResult::Clean { similar, .. } if !may_be_hidden => TryResult::Clean { beside: Some(other), similar },
             _ => TryResult::Hidden(other),
         }
+    }
+
+    /// The saved failure, if it is among these violations of a run.
+    fn find_return(&self, candidates: &[Violation<'_>], run: &ExecutedRun) -> Option<Return> {
+        let (cause, _) = self.saved.find_in(candidates, &run.record)?;
+        let symptoms = violations(run.record.verdict()).into_iter().map(Symptom::of).collect();
+        Some(Return { cause, symptoms, is_expected: false })
+    }
+
+    /// Whether a violation of this property may hide the failure. After a crash or outage, a run may not reach it.
+    fn may_be_hidden_by(&self, property: &str) -> bool {
+        property == self.saved.property || property == "survives" || OF_SERVICE.contains(&property)
     }
 
     /// What it means that a run does not have the failure.
@@ -135,13 +154,17 @@ impl Probe<'_> {
         let Some(judged) = judged.filter(|judged| judged.standing != Standing::NotPromised) else {
             return Ok(TryResult::Undecided(format!("the system does not promise {property}")));
         };
+
+        // The run needs a verdict. In virtual time, one on this property is enough, because a small plan leaves the
+        // same other properties undecided in every run.
         let outcome = RunOutcome::with_exit(&run.record.judged, run.exit());
-        // In virtual time a small plan leaves the same other properties undecided in every run.
-        let is_of_others = self.settings.executor != Executor::Processes && judged.judgement == Judgement::Valid;
-        let is_excused = is_of_others && !outcome.never_started();
+        let is_virtual = self.settings.executor != Executor::Processes;
+        let is_excused = is_virtual && judged.judgement == Judgement::Valid && !outcome.never_started();
         if run.is_aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_excused {
             return Ok(TryResult::Undecided(reason(verdict)));
         }
+
+        // List the faults that had no effect, though the try needs them. A random plan needs only one to have had any.
         let effects = Effects::of(&run.record)?;
         let mut missed = effects.missed(self.plan);
         match self.needed {
@@ -149,8 +172,13 @@ impl Probe<'_> {
             _ if missed.len() < self.plan.faults.len() => missed.clear(),
             _ => {}
         }
-        let change = self.changed_test(run).filter(|_| outcome != RunOutcome::Failed);
-        if let Some(why) = change.or_else(|| self.failing_background(run)) {
+
+        if outcome != RunOutcome::Failed
+            && let Some(why) = self.changed_test(run)
+        {
+            return Ok(TryResult::Undecided(why));
+        }
+        if let Some(why) = self.failing_background(run) {
             return Ok(TryResult::Undecided(why));
         }
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
@@ -158,23 +186,11 @@ impl Probe<'_> {
             let instead = missed.iter().flat_map(|fault| fault.aimed_at(&steps(self.plan, fault, &observed))).collect();
             return Ok(TryResult::StepGone { why: miss_in_words(first), instead });
         }
-        let has_served = match outcome {
-            RunOutcome::Held => true,
-            RunOutcome::Failed => verdict.counts.acknowledged > 0 || verdict.counts.invoked == 0,
-            _ => outcome.gap().is_some_and(Gap::is_of_faults),
-        };
-        Ok(match missed.first() {
-            _ if !has_served && outcome == RunOutcome::Failed => TryResult::Untested("no request succeeded".to_owned()),
-            _ if !has_served => TryResult::Untested(reason(verdict)),
-            Some(fault) => TryResult::Untested(miss_in_words(fault)),
-            None if self.needed.lacks_requests(self.plan) => {
-                TryResult::Untested("no client dequeued during the faults".to_owned())
-            }
-            None if run.record.judged.down.properties.contains(property) => {
-                TryResult::Untested("a node stayed down after another failure".to_owned())
-            }
-            None => self.unexercised(judged, run).map_or_else(|| self.clean(run), TryResult::Untested),
-        })
+
+        let untested = why_not_served(run, &outcome)
+            .or_else(|| missed.first().map(|fault| miss_in_words(fault)))
+            .or_else(|| self.unexercised(judged, run));
+        Ok(untested.map_or_else(|| self.clean(run), TryResult::Untested))
     }
 
     /// Why the test that failed can't show the failure any more. No other plan could make up for that.
@@ -183,21 +199,28 @@ impl Probe<'_> {
         if property != TESTS_PASS {
             return None;
         }
-        let of_load =
+
+        // A test that runs as load may fail during faults, unless its message matches `fail-on`. A reworded message
+        // would therefore look like a fix.
+        let tolerated =
             run.record.facts().reached.as_ref().map(|reached| reached.load_failures.clone()).unwrap_or_default();
-        let is_own = |failure: &&LoadFailure| has_run(shape, &failure.test, &[failure.case.clone()].into());
-        // Among many faults, the case may also fail in ways that have always been tolerated.
-        let is_alike = |failure: &&LoadFailure| {
-            self.plan.faults.len() == 1 || error.as_ref().is_some_and(|error| share_a_word(error, &failure.message))
-        };
-        if let Some(LoadFailure { message, .. }) = of_load.assertions().filter(is_own).find(is_alike) {
-            return Some(format!("`{shape}` still fails, with a message that `fail-on` does not match: {message:?}"));
+        for LoadFailure { test, case, message, .. } in tolerated.assertions() {
+            // Among many faults, the case may also fail in ways that have always been tolerated.
+            let is_alike =
+                self.plan.faults.len() == 1 || error.as_ref().is_some_and(|error| share_a_word(error, message));
+            if is_alike && has_run(shape, test, &[case.clone()].into()) {
+                return Some(format!(
+                    "`{shape}` still fails, with a message that `fail-on` does not match: {message:?}"
+                ));
+            }
         }
+
+        // The case is gone if its test has passed with other cases only.
         let tests = observed_in(run, &self.plan.nodes).tests;
         let has_other_cases =
             tests.iter().any(|(test, cases)| !cases.is_empty() && shape.starts_with(&format!("{test}: ")));
         let is_gone =
-            has_other_cases && of_load.is_empty() && !tests.iter().any(|(test, cases)| has_run(shape, test, cases));
+            has_other_cases && tolerated.is_empty() && !tests.iter().any(|(test, cases)| has_run(shape, test, cases));
         is_gone.then(|| format!("`{shape}` was skipped or did not run; if it was renamed, drop this failure"))
     }
 
@@ -210,6 +233,7 @@ impl Probe<'_> {
         Some(format!("the background request `{kind}` no longer succeeds"))
     }
 
+    /// The result of a clean try. If remote calls were recorded, it names further calls to aim the faults at.
     fn clean(&self, run: &ExecutedRun) -> TryResult {
         let mut similar = Vec::new();
         if self.plan.surroundings.proxy_calls {
@@ -224,6 +248,13 @@ impl Probe<'_> {
     /// Why a run did not exercise the property in the way that failed; `None` if it did.
     fn unexercised(&self, judged: &PropertyVerdict, run: &ExecutedRun) -> Option<String> {
         let Cause { property, shape, signature, .. } = self.saved;
+        if self.needed.lacks_requests(self.plan) {
+            return Some("no client dequeued during the faults".to_owned());
+        }
+        if run.record.judged.down.properties.contains(property) {
+            return Some("a node stayed down after another failure".to_owned());
+        }
+
         let observed = || observed_in(run, &self.plan.nodes);
         let is_exercised = match property.as_str() {
             _ if judged.standing != Standing::Promised || judged.judgement == Judgement::Unknown => false,
@@ -237,11 +268,11 @@ impl Probe<'_> {
                 let is_checked = observed().assertions.iter().any(|message| is_shape_of(shape, message));
                 return (!is_checked).then(|| format!("the assertion \"{shape}\" was never evaluated"));
             }
-            // Its remark counts the missing elements that dequeues without a reply excuse.
+            // Here the checker's reason says that elements are missing, but that dequeues without a reply excuse them.
             "acknowledged-survives" if self.plan.workload == "queue" && judged.reason.is_some() => {
                 return judged.reason.clone();
             }
-            // Every restart exercises it, but its count only has requests.
+            // Every restart exercises this property, but `exercised` only counts requests.
             "recovers" => true,
             // The checkers of broadcasts count only the deliveries that a fault disturbed.
             _ => judged.exercised > 0 || self.plan.faults.is_empty() && run.record.verdict().counts.deliveries > 0,
@@ -250,31 +281,50 @@ impl Probe<'_> {
     }
 }
 
+/// Why the system did not serve its clients in a run; `None` if it did.
+fn why_not_served(run: &ExecutedRun, outcome: &RunOutcome) -> Option<String> {
+    let verdict = run.record.verdict();
+    match outcome {
+        RunOutcome::Held => None,
+        RunOutcome::Failed if verdict.counts.acknowledged > 0 || verdict.counts.invoked == 0 => None,
+        RunOutcome::Failed => Some("no request succeeded".to_owned()),
+        // All that the run lacks is faults with an effect.
+        _ if outcome.gap().is_some_and(Gap::is_of_faults) => None,
+        _ => Some(reason(verdict)),
+    }
+}
+
 /// Whether a shape of `tests-pass` names this test as a whole, or one of these cases of it.
 fn has_run(shape: &str, test: &str, passed: &BTreeSet<String>) -> bool {
     let test =
         test.char_indices().nth(TEST_NAME_MAX).map_or(test.to_owned(), |(end, _)| format!("{}...", &test[..end]));
     let Some(part) = shape.strip_prefix(&format!("{test}: ")) else { return shape == test };
+    // These words and exit statuses are about the whole test.
     if ["timeout", "more cases"].contains(&part) || ProcessStatus::parse(part) != ProcessStatus::Other {
         return true;
     }
+
     passed.iter().map(|case| format!("{test}: {case}")).any(|now| {
         is_shape_of(shape, &now) || without_suite(TESTS_PASS, &now).is_some_and(|now| is_shape_of(shape, &now))
     })
 }
 
-/// Whether two messages of failed assertions have a telling word in common.
+/// Whether two messages of failed assertions have a significant word in common.
 fn share_a_word(one: &str, other: &str) -> bool {
-    let words =
-        |text| str::split(text, |c: char| !c.is_alphabetic()).filter(|word| word.len() > 3 && !word.contains("ssert"));
-    words(one).any(|word| words(other).any(|its| its == word))
+    significant_words(one).any(|word| significant_words(other).any(|other_word| other_word == word))
 }
 
+/// The words of a message, without short ones and forms of "assert" or "Assert".
+fn significant_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphabetic()).filter(|word| word.len() > 3 && !word.contains("ssert"))
+}
+
+/// Whether a shape is this text, as the checkers cut it.
 fn is_shape_of(shape: &str, text: &str) -> bool {
     shape.chars().eq(text.chars().take(SHAPE_MAX))
 }
 
-/// The steps that a fault could have hit. A run without conditions records them for no particular node or scene.
+/// The steps that a fault could have hit: those of its node, while it was armed.
 fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
     let (from_us, awaited_node) = match &fault.when {
         When::AtUs(at_us) => (*at_us, None),
@@ -289,6 +339,8 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
         _ => awaited_node,
     };
     let node = node.filter(|node| plan.nodes.contains(node));
+
+    // Steps are recorded by scene (a section of the plan). The fault is armed until a scene lifts it.
     let first = plan.scenes.iter().filter(|scene| scene.at_us <= from_us).count();
     let scenes = first..=plan.scenes.iter().position(|scene| scene.lifts.contains(&fault.id)).unwrap_or(usize::MAX);
     let mut events = Vec::new();
@@ -297,6 +349,8 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
             events.push((step.at_us, step.event.as_str(), step.times));
         }
     }
+
+    // A run without conditions records only which behaviours it saw, for no particular node or scene.
     if observed.steps.is_empty() {
         let spots = observed.sightings.iter().map(|sighting| &sighting.spot);
         events.extend(

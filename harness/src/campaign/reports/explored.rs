@@ -1,4 +1,8 @@
-//! The counts of explored crash states, in words.
+//! The part of a campaign's reports that describes *explorations*: systematic crash tests of a store.
+//!
+//! An exploration makes *recordings*, runs whose disk calls are logged, with a *crash point* before each sync and each
+//! change. It then restarts the store on each *state*, the files that a crash at such a point can leave. A *cell* is
+//! one system under one set of faults. `harmless` escapes control characters, since file names come from the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,43 +17,60 @@ use crate::runner::sources::worklist::{Counts, Table};
 /// The most kinds of file in the text.
 const FILES: usize = 16;
 
-/// The counts of a campaign that consists of explorations.
+/// The total counts of a campaign; `None` unless all its cells were explored.
 pub(super) fn of_all(summary: &Summary) -> Option<Explored> {
-    let is_explored = |cell: &CellSummary| cell.reached.as_ref().is_some_and(|reached| reached.explored.is_some());
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached))?
-        .explored
-        .filter(|_| summary.matrix.iter().all(is_explored))
+    if summary.matrix.iter().any(|cell| exploration(cell).is_none()) {
+        return None;
+    }
+    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached))?.explored
 }
 
-/// A title and some lines for each combination that was explored.
+fn exploration(cell: &CellSummary) -> Option<&Explored> {
+    cell.reached.as_ref()?.explored.as_ref()
+}
+
+/// A title and some lines for each cell that was explored.
 pub(super) fn in_words(summary: &Summary) -> Vec<(String, Vec<String>)> {
-    let of_cell = |cell: &CellSummary| {
-        let explored = cell.reached.as_ref()?.explored.as_ref()?;
-        Some((format!("crash states of {} under {}", cell.system, cell.under), lines(explored)))
-    };
-    summary.matrix.iter().filter_map(of_cell).collect()
+    let mut sections = Vec::new();
+    for cell in &summary.matrix {
+        if let Some(explored) = exploration(cell) {
+            sections.push((format!("crash states of {} under {}", cell.system, cell.under), lines(explored)));
+        }
+    }
+    sections
 }
 
-/// The same for a terminal.
+/// The tables and the lines of all explored cells, for a terminal.
 pub(super) fn text(summary: &Summary) -> String {
-    let section = |(title, lines): &(String, Vec<String>)| {
+    let mut text: String = tables(summary).iter().map(Table::text).collect();
+    for (title, lines) in in_words(summary) {
         let lines: String = lines.iter().map(|line| format!("  {}\n", wrap(&harmless(line), 4))).collect();
-        format!("\n{}:\n{lines}", harmless(title))
-    };
-    tables(summary).iter().map(Table::text).chain(in_words(summary).iter().map(section)).collect()
+        text += &format!("\n{}:\n{lines}", harmless(&title));
+    }
+    text
 }
 
-/// The outcomes of each combination, by period and fault.
+/// A table for each explored cell, with the outcomes by fault and by period of the store's life, such as closing.
 pub(super) fn tables(summary: &Summary) -> Vec<Table> {
-    let counts = |(fault, &Items { listed, tried, held, failed, not_met }): (&String, &Items)| {
-        (fault.clone(), Counts { held, failed, not_met, not_tried: listed.saturating_sub(tried), ..Counts::default() })
-    };
-    let of_cell = |cell: &CellSummary| {
-        let items = &cell.reached.as_ref()?.explored.as_ref()?.items;
-        let cells = items.iter().map(|(period, faults)| (period.clone(), faults.iter().map(counts).collect()));
-        (!items.is_empty()).then(|| Table::of_cells(cell.system.clone(), cells.collect()))
-    };
-    summary.matrix.iter().filter_map(of_cell).collect()
+    summary.matrix.iter().filter_map(table).collect()
+}
+
+fn table(cell: &CellSummary) -> Option<Table> {
+    let periods = &exploration(cell)?.items;
+    if periods.is_empty() {
+        return None;
+    }
+
+    let rows = periods.iter().map(|(period, faults)| {
+        let row = faults.iter().map(|(fault, items)| (fault.clone(), outcome_counts(items)));
+        (period.clone(), row.collect())
+    });
+    Some(Table::of_cells(cell.system.clone(), rows.collect()))
+}
+
+/// Converts the counts of one fault in one period to an entry of a table.
+fn outcome_counts(&Items { listed, tried, held, failed, not_met }: &Items) -> Counts {
+    Counts { held, failed, not_met, not_tried: listed.saturating_sub(tried), ..Counts::default() }
 }
 
 /// The faults that never had an effect.
@@ -74,64 +95,75 @@ fn patterns(explored: &Explored) -> BTreeMap<String, BTreeSet<&str>> {
 /// Whether a name is this pattern with a hash or a temporary name in place of one `*`.
 fn is_instance(name: &str, pattern: &str) -> bool {
     pattern.match_indices('*').any(|(at, _)| {
-        let (before, after) = (&pattern[..at], &pattern[at + 1..]);
+        let before = &pattern[..at];
+        let after = &pattern[at + 1..];
         let Some(word) = name.strip_prefix(before).and_then(|rest| rest.strip_suffix(after)) else { return false };
-        let has_prefix = before.rsplit('/').next().is_some_and(|start| start.contains(char::is_alphabetic));
+
         let is_hash = word.len() >= 2 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-        is_hash || has_prefix && word.len() >= 6 && word.bytes().all(|byte| byte.is_ascii_alphanumeric())
+        // A temporary name is a fixed prefix and a random part, as in `tmpAb3xYz`.
+        let has_prefix = before.rsplit('/').next().is_some_and(|start| start.contains(char::is_alphabetic));
+        let is_temporary = has_prefix && word.len() >= 6 && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        is_hash || is_temporary
     })
 }
 
 /// How far the recordings got, and what an OK does not cover.
 fn coverage(explored: &Explored) -> Vec<String> {
     let files = patterns(explored);
-    let named = files
-        .iter()
-        .take(FILES)
-        .map(|(file, calls)| format!("{file} ({})", Vec::from_iter(calls.iter().copied()).join(", ")));
-    let named = Vec::from_iter(
-        named.chain((files.len() > FILES).then(|| format!("{} more in campaign.json", files.len() - FILES))),
-    );
+    if files.is_empty() {
+        return Vec::new();
+    }
+
+    let mut named = Vec::new();
+    for (file, calls) in files.iter().take(FILES) {
+        named.push(format!("{file} ({})", Vec::from_iter(calls.iter().copied()).join(", ")));
+    }
+    if files.len() > FILES {
+        named.push(format!("{} more in campaign.json", files.len() - FILES));
+    }
+
     let requests = match explored.most_requests {
         0 => String::new(),
         most => counted(most, "request", "requests") + " and ",
     };
-    let (left_out, missed): (Vec<_>, Vec<_>) =
-        untried(explored).into_iter().partition(|name| explored.left_out.contains(*name));
-    let lines = [
-        (true, format!("maximum per recording: {requests}{} on disk", shown(explored.most_bytes))),
-        (true, format!("files touched: {}", named.join("; "))),
-        (
-            !left_out.is_empty(),
-            format!(
-                "not tried: {}; add them to --nemesis, or to `survives` to try them by default",
-                left_out.join(", ")
-            ),
-        ),
-        (!missed.is_empty(), format!("not tried: {}; no call that they apply to was tested", missed.join(", "))),
-        (
-            explored.kinds_tried < explored.kinds,
-            format!(
-                "not tried: {} of the {} kinds of crash point",
-                explored.kinds.saturating_sub(explored.kinds_tried),
-                explored.kinds
-            ),
-        ),
-        (explored.closed == 0 && explored.most_requests > 0, "not tried: closing the store".to_owned()),
-        (
-            explored.thinned > 0,
-            format!(
-                "not tried: some of the most common crash points in {}",
-                counted(explored.thinned, "long recording", "long recordings")
-            ),
-        ),
+    let mut lines = vec![
+        format!("maximum per recording: {requests}{} on disk", shown(explored.most_bytes)),
+        format!("files touched: {}", named.join("; ")),
     ];
-    lines.into_iter().filter(|(applies, _)| *applies && !files.is_empty()).map(|(_, line)| line).collect()
+    lines.extend(omissions(explored));
+    lines
 }
 
+/// A line for each thing that an exploration has not tried.
+fn omissions(explored: &Explored) -> Vec<String> {
+    let mut lines = Vec::new();
+    let (unrequested, missed): (Vec<_>, Vec<_>) =
+        untried(explored).into_iter().partition(|name| explored.left_out.contains(*name));
+    if !unrequested.is_empty() {
+        let names = unrequested.join(", ");
+        lines.push(format!("not tried: {names}; add them to --nemesis, or to `survives` to try them by default"));
+    }
+    if !missed.is_empty() {
+        lines.push(format!("not tried: {}; no call that they apply to was tested", missed.join(", ")));
+    }
+
+    if explored.kinds_tried < explored.kinds {
+        let untried = explored.kinds - explored.kinds_tried;
+        lines.push(format!("not tried: {untried} of the {} kinds of crash point", explored.kinds));
+    }
+    if explored.closed == 0 && explored.most_requests > 0 {
+        lines.push("not tried: closing the store".to_owned());
+    }
+    if explored.thinned > 0 {
+        let recordings = counted(explored.thinned, "long recording", "long recordings");
+        lines.push(format!("not tried: some of the most common crash points in {recordings}"));
+    }
+    lines
+}
+
+/// Describes one exploration: its size, its coverage, and the states that did not simply pass.
 fn lines(explored: &Explored) -> Vec<String> {
     let Explored { states, with_loss, in_first_start, deeper, exhausted, .. } = explored;
-    let faults = explored.faults.iter().map(|(name, count)| format!("{name} {count}"));
     let mut lines = vec![
         format!(
             "{}: {with_loss} with unsynced data lost, {in_first_start} during the first start, {deeper} after \
@@ -145,14 +177,19 @@ fn lines(explored: &Explored) -> Vec<String> {
             counted(explored.recordings, "recording", "recordings"),
         ),
     ];
-    let is_idle =
+
+    let wrote_nothing =
         explored.recordings > 0 && explored.points == 0 && explored.undecided == 0 && explored.failures.is_empty();
-    lines.extend(
-        is_idle.then(|| "nothing was written to {data}, which is $TEMBLOR_DATA_DIR; is the data elsewhere?".to_owned()),
-    );
-    lines.extend((!explored.faults.is_empty()).then(|| format!("faults: {}", Vec::from_iter(faults).join(", "))));
+    if wrote_nothing {
+        lines.push("nothing was written to {data}, which is $TEMBLOR_DATA_DIR; is the data elsewhere?".to_owned());
+    }
+    if !explored.faults.is_empty() {
+        let faults = Vec::from_iter(explored.faults.iter().map(|(name, count)| format!("{name} {count}")));
+        lines.push(format!("faults: {}", faults.join(", ")));
+    }
     lines.extend(coverage(explored));
-    let rest = [
+
+    let caveats = [
         (explored.stopped, "the store stayed down after an error, which is allowed without `recovers-from`"),
         (
             explored.unconfirmed,
@@ -160,9 +197,10 @@ fn lines(explored: &Explored) -> Vec<String> {
         ),
         (explored.undecided, "a state could not be checked"),
     ];
-    let times = |count: &u64| counted(count, "time", "times");
-    lines.extend(rest.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{}: {what}", times(count))));
-    lines.extend(explored.failures.iter().map(|(cause, count)| format!("{}: {cause}", times(count))));
+    let failures = explored.failures.iter().map(|(cause, count)| (*count, cause.as_str()));
+    for (count, what) in caveats.into_iter().filter(|(count, _)| *count > 0).chain(failures) {
+        lines.push(format!("{}: {what}", counted(count, "time", "times")));
+    }
     lines
 }
 

@@ -1,4 +1,8 @@
-//! The result of a campaign for people: the matrix, and each distinct failure with a line and a command.
+//! Renders a campaign's summary as text: the matrix, the coverage, each distinct failure, and a closing verdict.
+//!
+//! The *matrix* has a *cell* for each system and set of faults. A *regression* is a saved failure of an earlier
+//! campaign. A *search* tries *items*: a fault in a *situation* of the cluster, perhaps aimed at a *step* such as a
+//! disk call. An *exploration* tests a store's crash states. `harmless` escapes the control characters of node output.
 
 mod markdown;
 
@@ -12,9 +16,10 @@ use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use crate::campaign::pool::disk_quota;
+use crate::campaign::records::entry::Entries;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
-use crate::campaign::records::record::{Line, RegressionLine, Today};
+use crate::campaign::records::record::{Line, Today};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::records::{journal, migration, reached};
 use crate::campaign::regression::earlier;
@@ -36,12 +41,15 @@ const ITEMS: usize = 2;
 
 /// The matrix and the result of the campaign. `folder` is the folder of the runs, for the commands.
 pub fn text(summary: &Summary, folder: &Path) -> String {
+    // Explorations have tables of their own instead of the matrix.
     let mut text = if explored::of_all(summary).is_some() { String::new() } else { matrix(summary) };
     if !summary.left_out.is_empty() {
-        let those = counted(summary.left_out.len(), "combination", "combinations");
+        let count = counted(summary.left_out.len(), "combination", "combinations");
         let _ =
-            writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside the fault model (see campaign.json)"), 0));
+            writeln!(text, "\n{}", wrap(&format!("{count} skipped: outside the fault model (see campaign.json)"), 0));
     }
+
+    // The coverage: which versions were tested, what the runs reached, and what a pass does not prove.
     text.extend(coverage::versions(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
@@ -49,18 +57,9 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     let lists = [coverage::load_failures(summary), coverage::kept_runs(summary, folder)];
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
     text.extend(coverage::caveats(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
-    for (at, failure) in summary.failures.iter().enumerate() {
-        let is_first = shown_with(summary, at).is_none();
-        let (headline, details) = (harmless(&headline_at(summary, at)), harmless(&details(failure)));
-        let _ = writeln!(text, "{}{}\n  {}", if is_first { "\n" } else { "" }, wrap(&headline, 0), wrap(&details, 2));
-        text.extend(items(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
-        text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
-        let triage = summary.triage_of(failure);
-        for command in suggested_commands(failure, folder, &triage, triage.needs_replay()) {
-            let _ = writeln!(text, "  {command}");
-        }
-        text.extend(data_directory(failure, folder).map(|data| format!("  data directory: {data}\n")));
-    }
+
+    // The failures, and then the regressions that did not fail.
+    text.extend((0..summary.failures.len()).map(|at| failure_text(summary, at, folder)));
     let earlier = earlier::lines(&summary.regressions, &summary.failures);
     if !earlier.is_empty() {
         text.push('\n');
@@ -68,6 +67,8 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     for line in earlier {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
+
+    // Advice, notes on the files and journal lines that were not kept, and the verdict.
     text.push_str(&next_steps(summary, folder));
     text.extend(disk_quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     text.extend(coverage::only_counted(summary, folder).iter().map(|line| format!("\n{}\n", wrap(line, 0))));
@@ -75,9 +76,32 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     text.trim_start_matches('\n').to_owned()
 }
 
+/// The paragraph on the failure at this position. A failure at the same step as another continues that one's paragraph.
+fn failure_text(summary: &Summary, at: usize, folder: &Path) -> String {
+    let failure = &summary.failures[at];
+    let separator = if shown_with(summary, at).is_none() { "\n" } else { "" };
+    let headline = wrap(&harmless(&headline_at(summary, at)), 0);
+    let details = wrap(&harmless(&details(failure)), 2);
+    let mut text = String::new();
+    let _ = writeln!(text, "{separator}{headline}\n  {details}");
+    text.extend(items(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
+    text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
+
+    let triage = summary.triage_of(failure);
+    for command in suggested_commands(failure, folder, &triage, triage.needs_replay()) {
+        let _ = writeln!(text, "  {command}");
+    }
+    text.extend(data_directory(failure, folder).map(|data| format!("  data directory: {data}\n")));
+    text
+}
+
 /// The path of the files that a crash has left, if an exploration has found the failure.
 pub(crate) fn data_directory(failure: &FailureSummary, folder: &Path) -> Option<String> {
-    let run = Some(folder.join(failure.folder.as_ref()?)).filter(|run| run.join(ACCOUNT).exists())?;
+    let run = folder.join(failure.folder.as_ref()?);
+    let is_explored = run.join(ACCOUNT).exists();
+    if !is_explored {
+        return None;
+    }
     Some(quoted(&run.join(DATA).display().to_string()))
 }
 
@@ -96,7 +120,7 @@ fn coverage(summary: &Summary) -> String {
     if lines.is_empty() { lines } else { format!("\nreached:\n{lines}") }
 }
 
-/// The position of the failure at the same step below which the one at this position is shown.
+/// The position of the earlier failure that this one is shown below, because both appeared at the same step.
 pub(super) fn shown_with(summary: &Summary, failure: usize) -> Option<usize> {
     let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.failed_items);
     all.filter(|items| items.failure == failure).find_map(|items| items.shown_with)
@@ -138,21 +162,24 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     if !summary.failures.is_empty() || is_interrupted {
         return text;
     }
-    let is_open = |line: &&RegressionLine| matches!(line.today, Today::Unclear | Today::Untried);
+
+    let open =
+        Vec::from_iter(summary.regressions.iter().filter(|line| matches!(line.today, Today::Unclear | Today::Untried)));
     let has_undecided = summary.exit != 0
         && [RunMark::Undecided.name(), UNSTARTED].iter().any(|result| summary.runs.contains_key(*result));
-    if !has_undecided && !summary.regressions.iter().any(|line| is_open(&line)) {
+    if !has_undecided && open.is_empty() {
         return text;
     }
+
+    // Don't suggest dropping a regression whose system never started: a broken build does not make it obsolete.
     let entries = journal::read_entries(&folder.join("runs.jsonl")).unwrap_or_default();
-    // A broken build makes no regression obsolete.
-    let never_started =
-        |name: &str| entries.regressions().any(|(line, state)| line.name == name && state == RetryState::NeverStarted);
-    if let Some(open) = summary.regressions.iter().filter(is_open).find(|line| !never_started(&line.name)) {
+    if let Some(open) = open.iter().find(|line| !retry_never_started(&entries, &line.name)) {
         let name = quoted(&open.name);
         let _ = writeln!(text, "to drop a regression that is obsolete:");
         let _ = writeln!(text, "  temblor regressions verify {name} --close --force{}", regressions_option(folder));
     }
+
+    // Point to one kept run without a verdict: the earliest of those whose kind of doubt ranks first.
     let undecided = entries.lines().iter().filter_map(|line| match line {
         Line::Run(run) => Some((run.undecided()?.doubt, run.folder.as_ref()?, run.reason())),
         _ => None,
@@ -167,6 +194,11 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     text
 }
 
+fn retry_never_started(entries: &Entries, regression: &str) -> bool {
+    entries.regressions().any(|(line, state)| line.name == regression && state == RetryState::NeverStarted)
+}
+
+/// The verdict in capitals, followed by the failures or else by what was tested.
 fn verdict(summary: &Summary) -> String {
     let word = match summary.outcome.as_str() {
         "clean" => "OK",
@@ -178,6 +210,8 @@ fn verdict(summary: &Summary) -> String {
         _ => "INCONCLUSIVE",
     };
     let earlier = earlier::counts(&summary.regressions, &summary.failures);
+    let reasons = summary.reasons.join("; ");
+
     if summary.outcome == "violation" {
         let together = match (0..summary.failures.len()).filter_map(|at| shown_with(summary, at)).count() {
             0 => String::new(),
@@ -185,28 +219,37 @@ fn verdict(summary: &Summary) -> String {
         };
         let news =
             std::iter::once(all_news(&summary.failures) + &together).chain(earlier).collect::<Vec<_>>().join(", ");
-        return format!("{word}: {news}; {}", summary.reasons.join("; "));
+        return format!("{word}: {news}; {reasons}");
     }
-    let reasons = summary.reasons.join("; ");
+
     let earlier = match earlier.as_slice() {
         [] => String::new(),
         earlier => format!("; regressions: {}", earlier.join(", ")),
     };
-    let of = summary.asked.map_or(String::new(), |asked| format!(" of {asked}"));
-    let runs = if summary.finished == 1 { "run" } else { "runs" };
-    let parts: Vec<String> = summary.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
-    let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
     let reasons = if reasons.is_empty() { reasons } else { format!("; {reasons}") };
-    let done = explored::of_all(summary).map_or(format!("{}{of} {runs}{parts}", summary.finished), |all| {
-        match explored::untried(&all).join(", ") {
-            untried if untried.is_empty() || all.states == 0 => reached::in_brief(&all),
-            untried => format!("{}; not tried: {untried}", reached::in_brief(&all)),
-        }
-    });
-    format!("{word}: {done}{reasons}{earlier}")
+    format!("{word}: {}{reasons}{earlier}", amount_tested(summary))
 }
 
-/// `2 new failures, 1 back again, 4 known`.
+/// How much a campaign has tested: its crash states if it only explores, or else its runs by result.
+fn amount_tested(summary: &Summary) -> String {
+    if let Some(total) = explored::of_all(summary) {
+        let states = reached::in_brief(&total);
+        let untried = explored::untried(&total).join(", ");
+        return if untried.is_empty() || total.states == 0 {
+            states
+        } else {
+            format!("{states}; not tried: {untried}")
+        };
+    }
+
+    let of_asked = summary.asked.map_or(String::new(), |asked| format!(" of {asked}"));
+    let runs = if summary.finished == 1 { "run" } else { "runs" };
+    let results: Vec<String> = summary.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
+    let results = if results.is_empty() { String::new() } else { format!(": {}", results.join(", ")) };
+    format!("{}{of_asked} {runs}{results}", summary.finished)
+}
+
+/// Counts the failures by whether they are new: `2 new failures, 1 back again, 4 known`.
 fn all_news(failures: &[FailureSummary]) -> String {
     let mut counts = Vec::new();
     for (word, one, many) in [
@@ -223,7 +266,7 @@ fn all_news(failures: &[FailureSummary]) -> String {
     if counts.is_empty() { "no witness".to_owned() } else { counts.join(", ") }
 }
 
-/// Whether an earlier campaign has found a failure, in a word.
+/// Whether an earlier campaign has found a failure. It is "back again" if it resembles a regression whose plan passed.
 pub fn news(failure: &FailureSummary) -> &'static str {
     match (failure.is_new, &failure.back) {
         (true, _) => "new",
@@ -239,24 +282,17 @@ pub fn headline(failure: &FailureSummary) -> String {
 
 /// Which system broke which promise, and how often.
 pub fn details(failure: &FailureSummary) -> String {
-    let FailureSummary { system, property, was, .. } = failure;
+    let FailureSummary { system, property, .. } = failure;
+    // A shape is the way in which the property broke, and after a colon the faults that this needs.
     let shape = match failure.shape.strip_suffix(NEEDS_FAULTS) {
         Some(shape) => format!("{shape}, needs faults"),
         // These quote the name of a test case or of an assertion.
         None if [TESTS_PASS, ASSERTIONS_HOLD].contains(&property.as_str()) => failure.shape.clone(),
         None => failure.shape.replacen(": ", ", needs ", 1),
     };
-    let changed = match (&failure.back, failure.is_changed) {
-        _ if failure.was_hidden => {
-            "; the last campaign also violated this property, but another failure hid it".to_owned()
-        }
-        (None, false) => String::new(),
-        (None, true) => "; the program has changed since this failure was found".to_owned(),
-        (Some(_), is_changed) => {
-            let changed = if is_changed { " and the program has changed since" } else { "" };
-            format!("; the plan of the regression, {was}, passed this time{changed}, so this may be another bug")
-        }
-    };
+    let changed = history_clause(failure);
+
+    // No ordinary run had the failure.
     if failure.count == 0 {
         let plan = match (failure.is_new, &failure.folder) {
             (true, Some(_)) => "a replay of another failure",
@@ -265,6 +301,7 @@ pub fn details(failure: &FailureSummary) -> String {
         };
         return format!("{system}: {property} ({shape}), only in {plan}{changed}");
     }
+
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
     let scenarios =
         if failure.scenarios.is_empty() { String::new() } else { format!(" of {}", failure.scenarios.join(", ")) };
@@ -281,7 +318,21 @@ pub fn details(failure: &FailureSummary) -> String {
     format!("{system}: {property} ({shape}){also}, in {times}{scenarios}{size}{changed}{unshrunk}")
 }
 
-/// The name that `temblor regressions verify` takes.
+/// A clause on how a failure relates to earlier campaigns; empty if there is nothing to add.
+fn history_clause(failure: &FailureSummary) -> String {
+    if failure.was_hidden {
+        "; the last campaign also violated this property, but another failure hid it".to_owned()
+    } else if failure.back.is_some() {
+        let changed = if failure.is_changed { " and the program has changed since" } else { "" };
+        format!("; the plan of the regression, {}, passed this time{changed}, so this may be another bug", failure.was)
+    } else if failure.is_changed {
+        "; the program has changed since this failure was found".to_owned()
+    } else {
+        String::new()
+    }
+}
+
+/// A line with the name of a failure's regression, which `temblor regressions verify` takes.
 pub fn kept_as(failure: &FailureSummary) -> Option<String> {
     let words = if failure.is_new && failure.count == 0 && failure.folder.is_none() {
         "found while retrying regression"
@@ -291,7 +342,7 @@ pub fn kept_as(failure: &FailureSummary) -> Option<String> {
     failure.regression.as_ref().map(|name| format!("{words} {name}"))
 }
 
-/// The commands that show and repeat a failure, for the folder where the campaign began; `folder` is that of the campaign.
+/// The commands that show and repeat a failure. `folder` is that of the campaign, as seen from where it began.
 pub fn commands(failure: &FailureSummary, folder: &Path) -> Vec<String> {
     suggested_commands(failure, folder, &migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()), true)
 }
@@ -312,54 +363,84 @@ fn suggested_commands(failure: &FailureSummary, folder: &Path, triage: &TriageSt
     commands
 }
 
-/// The matrix as text.
+/// The matrix as text. If its columns do not fit side by side, they are split into blocks.
 fn matrix(summary: &Summary) -> String {
-    let (matrix, result) = (Matrix::new(&summary.matrix), |cell: &CellSummary| summary.result_of(cell));
-    let Matrix { rows, heads, .. } = &matrix;
-    let names = names(rows);
-    let name_width = names.iter().map(|name| columns(name)).max().unwrap_or(0).min(NAME_MAX);
-    let wide = summary.matrix.iter().map(|cell| result(cell).len()).max().unwrap_or(4);
+    let matrix = Matrix::new(&summary.matrix);
+    let names = row_names(&matrix.rows);
+    let layout = Layout {
+        name_width: names.iter().map(|name| columns(name)).max().unwrap_or(0).min(NAME_MAX),
+        result_width: summary.matrix.iter().map(|cell| summary.result_of(cell).len()).max().unwrap_or(4),
+    };
+
     let mut text = String::new();
-    // If the columns do not fit side by side, they are split into blocks.
-    let mut rest = heads.as_slice();
-    while !rest.is_empty() {
-        let mut used = name_width;
-        let fits = rest.iter().take_while(|head| {
-            used += 2 + columns(head).max(wide);
-            used <= WIDTH
-        });
-        let (block, others) = rest.split_at(fits.count().max(1));
-        rest = others;
-        let pad = |cell: &str, head: &str| {
-            let width = columns(head).max(wide);
-            format!("  {cell}{}", " ".repeat(width.saturating_sub(columns(cell))))
-        };
-        let line = |name: &str, cells: String| {
-            let name = clipped(name, name_width);
-            let space = " ".repeat(name_width.saturating_sub(columns(&name)));
-            format!("{}\n", format!("{name}{space}{cells}").trim_end())
-        };
-        text.push_str(&line("", block.iter().map(|head| pad(head, head)).collect()));
-        for (row, name) in rows.iter().zip(&names) {
-            let of = |head: &&str| matrix.at(row, head);
-            if block.iter().any(|head| of(head).is_some()) {
-                let cells = block.iter().map(|head| pad(&of(head).map_or(String::new(), result), head));
-                text.push_str(&line(name, cells.collect()));
+    let mut remaining = matrix.heads.as_slice();
+    while !remaining.is_empty() {
+        let (heads, rest) = remaining.split_at(layout.fitting_columns(remaining));
+        remaining = rest;
+
+        text += &layout.line("", heads, str::to_owned);
+        for (row, name) in matrix.rows.iter().zip(&names) {
+            if heads.iter().any(|head| matrix.at(row, head).is_some()) {
+                text += &layout.line(name, heads, |head| {
+                    matrix.at(row, head).map_or(String::new(), |cell| summary.result_of(cell))
+                });
             }
         }
-        if !rest.is_empty() {
+        if !remaining.is_empty() {
             text.push('\n');
         }
     }
     text
 }
 
+/// The widths of the names and of the widest result in the matrix, in terminal columns.
+struct Layout {
+    name_width: usize,
+    result_width: usize,
+}
+
+impl Layout {
+    fn column_width(&self, head: &str) -> usize {
+        columns(head).max(self.result_width)
+    }
+
+    /// How many of the columns with these headings fit into a line; at least one.
+    fn fitting_columns(&self, heads: &[&str]) -> usize {
+        let mut used = self.name_width;
+        for (count, head) in heads.iter().enumerate() {
+            used += 2 + self.column_width(head);
+            if used > WIDTH {
+                return count.max(1);
+            }
+        }
+        heads.len()
+    }
+
+    /// A line with a name, and the content for each heading.
+    fn line(&self, name: &str, heads: &[&str], content: impl Fn(&str) -> String) -> String {
+        let mut line = padded(&clipped(name, self.name_width), self.name_width);
+        for head in heads {
+            line += "  ";
+            line += &padded(&content(head), self.column_width(head));
+        }
+        format!("{}\n", line.trim_end())
+    }
+}
+
+fn padded(text: &str, width: usize) -> String {
+    text.to_owned() + &" ".repeat(width.saturating_sub(columns(text)))
+}
+
 /// The names of the rows. Below an algorithm, the same one over another layer only names that layer.
-fn names(rows: &[&str]) -> Vec<String> {
-    let algorithm = |row: &str| row.split(" over ").next().map(str::to_owned);
-    let name = |(at, row): (usize, &&str)| match row.split_once(" over ") {
-        Some((of, layer)) if at > 0 && algorithm(rows[at - 1]).as_deref() == Some(of) => format!("  over {layer}"),
-        _ => (*row).to_owned(),
-    };
-    rows.iter().enumerate().map(name).collect()
+fn row_names(rows: &[&str]) -> Vec<String> {
+    let mut names = Vec::new();
+    let mut algorithm_above = None;
+    for row in rows {
+        names.push(match row.split_once(" over ") {
+            Some((algorithm, layer)) if algorithm_above == Some(algorithm) => format!("  over {layer}"),
+            _ => (*row).to_owned(),
+        });
+        algorithm_above = row.split(" over ").next();
+    }
+    names
 }

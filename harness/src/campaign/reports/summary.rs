@@ -1,15 +1,22 @@
-//! The summary: the result of a campaign, computed only from the lines of its journal. Place and time are separate, so the
-//! result does not depend on the number of shards.
+//! The summary of a campaign (`campaign.json`), from which all its reports are rendered.
+//!
+//! It is computed only from the journal's lines and the *outline*, which names the campaign's combinations. Machines
+//! and times are kept apart in [`Here`], so the result does not depend on how the runs were split into *shards*.
+//!
+//! The *matrix* has a *cell* for each *place*: a system and a set of faults. A *mark* is a result in one word. A cell's
+//! `reached` has its coverage and further details. A *regression* is a saved failure of an earlier campaign.
 
+mod cells;
 mod failed_starts;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::cells::{any_workload, matrix, without_run};
 use self::failed_starts::Schedule;
 use super::coverage::unreached;
 use crate::campaign::pool::disk_quota::DroppedLine;
@@ -22,14 +29,12 @@ use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{CanaryLine, Ended, Line, RegressionLine, RunLine, Today};
-use crate::campaign::records::run_numbers::RunNumbers;
-use crate::campaign::records::status::{RunMark, combine};
+use crate::campaign::records::status::RunMark;
 pub use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::shard::Shard;
 use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
-use crate::runner::engine::outcome::{Doubt, RunOutcome};
 
 /// The format version of `campaign.json`.
 pub const FORMAT: u32 = 1;
@@ -45,11 +50,11 @@ pub(super) const UNSTARTED: &str = "failed to start";
 pub struct Summary {
     /// [`FORMAT`].
     pub format: u32,
-    /// The campaign.
+    /// The name of the campaign.
     pub name: String,
-    /// The hash of its file.
+    /// The hash of the campaign file.
     pub hash: String,
-    /// Every plan came from it.
+    /// The seed from which all plans are derived.
     pub seed: u64,
     /// The result: `clean`, `violation`, `inconclusive`, `nothing`, `failed`.
     pub outcome: String,
@@ -74,7 +79,7 @@ pub struct Summary {
     /// Failures of earlier campaigns.
     #[serde(serialize_with = "crate::campaign::records::migration::with_marks")]
     pub regressions: Vec<RegressionLine>,
-    /// Combinations outside a model.
+    /// The combinations that were skipped, because they are outside a system's fault model.
     pub left_out: Vec<String>,
     /// Combinations without a run, if all shards are known.
     #[serde(default)]
@@ -82,20 +87,20 @@ pub struct Summary {
     /// The actions and named events that no run reached.
     #[serde(default)]
     pub unreached: Vec<Unreached>,
-    /// Where and when.
+    /// Where and when the campaign ran.
     pub here: Here,
 }
 
 /// The results of one system with one set of faults.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CellSummary {
-    /// What ran.
+    /// The system under test.
     pub system: String,
     /// The faults.
     pub under: String,
     /// The result.
     pub mark: RunMark,
-    /// Why it proves nothing, if so.
+    /// Why the cell proves nothing, if so.
     #[serde(default)]
     pub why: String,
     /// The number of runs with each result.
@@ -132,25 +137,38 @@ pub struct Here {
 }
 
 impl CellSummary {
-    /// What its runs came to, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
+    /// The result of the cell's runs, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
     pub fn result(&self) -> String {
         self.result_as(self.mark.sign())
     }
 
-    /// The same with this word for its mark. The fraction counts the runs that the word applies to, and leaves out recordings.
+    /// Like [`CellSummary::result`], with this word for the mark. The fraction counts the runs with that mark.
     fn result_as(&self, word: &str) -> String {
-        let of = |result: &str| self.runs.get(result).copied().unwrap_or(0);
-        let all = self.runs.values().sum::<u64>() - of(RECORDED);
-        let green = of(RunMark::Held.name()) + of(RunMark::Found.name()) + of(EXPECTED);
-        match self.mark {
-            _ if all == 0 && of(RECORDED) > 0 => RECORDED.to_owned(),
-            _ if all == 0 => "no run".to_owned(),
-            RunMark::Violation => format!("{} of {} failed", of(self.mark.name()), all + of(RECORDED)),
-            RunMark::Undecided if of(UNSTARTED) == all => UNSTARTED.to_owned(),
-            _ if all == 1 => word.to_owned(),
-            RunMark::Idle => format!("{word} {all}/{all}"),
-            mark => format!("{word} {}/{all}", if self.is_green() { green } else { of(mark.name()) }),
+        // Runs that only recorded steps test nothing, so they count only in a failure rate.
+        let recordings = self.count(RECORDED);
+        let all = self.runs.values().sum::<u64>() - recordings;
+        if all == 0 {
+            return if recordings > 0 { RECORDED } else { "no run" }.to_owned();
         }
+
+        let matching = match self.mark {
+            RunMark::Idle => all,
+            RunMark::Held | RunMark::Found => {
+                self.count(RunMark::Held.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)
+            }
+            mark => self.count(mark.name()),
+        };
+        match self.mark {
+            RunMark::Violation => format!("{matching} of {} failed", all + recordings),
+            RunMark::Undecided if self.count(UNSTARTED) == all => UNSTARTED.to_owned(),
+            _ if all == 1 => word.to_owned(),
+            _ => format!("{word} {matching}/{all}"),
+        }
+    }
+
+    /// The number of the cell's runs with this result.
+    fn count(&self, result: &str) -> u64 {
+        self.runs.get(result).copied().unwrap_or(0)
     }
 
     /// Why the cell proves nothing, if that has a reason of its own.
@@ -158,6 +176,7 @@ impl CellSummary {
         self.reached.as_ref()?.reason
     }
 
+    /// Whether the cell passed: all properties held, or the planted bug was found.
     pub(crate) fn is_green(&self) -> bool {
         matches!(self.mark, RunMark::Held | RunMark::Found)
     }
@@ -169,7 +188,7 @@ impl Summary {
         Self::of_entries(outline, seed, &migration::entries(lines), shards)
     }
 
-    /// Like [`Summary::new`], for lines that have their state.
+    /// Like [`Summary::new`], for entries: lines with the typed state behind their sentences.
     pub(crate) fn of_entries(outline: &Outline, seed: u64, entries: &Entries, shards: &[Shard]) -> Self {
         let lines = entries.lines();
         let all = entries.runs();
@@ -177,6 +196,7 @@ impl Summary {
         let asked = outline.runs.map(|runs| shards.iter().map(|shard| shard.share(runs)).sum());
         let regressions = regressions(entries, shards);
         let DistinctFailures { failures, items, wordings, triages } = distinct_failures(&all, entries, &regressions);
+
         let mut summary = Self {
             format: FORMAT,
             name: outline.name.clone(),
@@ -191,7 +211,7 @@ impl Summary {
             plans: format!("{:016x}", entries.plans_hash()),
             matrix: matrix(outline, &all, shards),
             failures,
-            canaries: once(lines.iter().filter_map(|line| match line {
+            canaries: last_by_name(lines.iter().filter_map(|line| match line {
                 Line::Canary(canary) => Some((canary.executor.clone(), canary.clone())),
                 _ => None,
             })),
@@ -201,6 +221,9 @@ impl Summary {
             unreached: unreached(&runs),
             here: here(&all, lines, shards),
         };
+
+        // Each detail of a failure is stored in the cell of the run that showed it: the faults that triggered it, its
+        // other wordings, and how far it was replayed and shrunk.
         let place_of = |k: u64| runs.iter().find(|run| run.k == k).map(|run| outline.place(run));
         for items in items {
             if let Some(reached) = summary.reached_at(place_of(items.run)) {
@@ -220,20 +243,22 @@ impl Summary {
         for run in &runs {
             summary.add_undecided(run, outline.place(run));
         }
+
         let exit = summary.decide(&all, &Schedule { outline, finished: &entries.counts().finished, shards });
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary
     }
 
-    /// Lists a run if it has no verdict. If its cell is left out, another workload of its system lists it.
+    /// Lists a run in its cell if it has no verdict. If the matrix lacks that cell, the run goes to another workload of
+    /// its system, or else to the first cell.
     fn add_undecided(&mut self, run: &RunLine, place: (&str, &str)) {
         let Some(why) = run.undecided() else { return };
-        let distance = |cell: &&mut CellSummary| {
-            let its = (cell.system.as_str(), cell.under.as_str());
-            (its != place, any_workload(its) != any_workload(place))
-        };
-        if let Some(cell) = self.matrix.iter_mut().min_by_key(distance) {
+        let closest = self.matrix.iter_mut().min_by_key(|cell| {
+            let cell_place = (cell.system.as_str(), cell.under.as_str());
+            (cell_place != place, any_workload(cell_place) != any_workload(place))
+        });
+        if let Some(cell) = closest {
             cell.reached.get_or_insert_default().undecided.add(why, run.folder.clone());
         }
     }
@@ -243,7 +268,7 @@ impl Summary {
         Some(cell.reached.get_or_insert_default())
     }
 
-    /// How far the examination of one of its failures has got.
+    /// How far one of the summary's failures has been replayed and shrunk.
     pub(crate) fn triage_of(&self, failure: &FailureSummary) -> TriageState {
         let position = self.failures.iter().position(|known| known == failure);
         let mut triages = self.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.triages);
@@ -280,6 +305,7 @@ pub fn word(exit: Exit) -> &'static str {
     }
 }
 
+/// The number of runs with each result. One line may be the sum of many runs.
 fn counts(all: &[Runs<'_>]) -> BTreeMap<String, u64> {
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for Runs { line: run, count } in all {
@@ -295,13 +321,14 @@ fn counts(all: &[Runs<'_>]) -> BTreeMap<String, u64> {
     counts
 }
 
-/// What became of earlier failures, by name. One shard runs a plan, the others don't.
+/// The result of each regression, in the order of their names. All shards record a line, but only one runs the plan.
 fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
-    // Of the lines about one failure, the last one that says the most counts.
+    // The most informative line is sorted last, and wins: a result, or else a reason other than "another shard".
     let mut all = Vec::from_iter(entries.regressions());
     all.sort_cold_by_key(|(line, state)| (line.today != Today::NotRun, *state != RetryState::OtherShard));
+
     let has_all_shards = shards.len() > 1 && shards.len() as u64 == shards[0].of;
-    once(all.into_iter().map(|(line, state)| {
+    last_by_name(all.into_iter().map(|(line, state)| {
         let mut line = line.clone();
         if state == RetryState::OtherShard && has_all_shards {
             line.today = Today::Untried;
@@ -312,114 +339,11 @@ fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
 }
 
 /// The last line for each name, in the order of names.
-fn once<T>(named: impl Iterator<Item = (String, T)>) -> Vec<T> {
+fn last_by_name<T>(named: impl Iterator<Item = (String, T)>) -> Vec<T> {
     named.collect::<BTreeMap<String, T>>().into_values().collect()
 }
 
-/// A place in the matrix, without the workload in its row: `etcd (lock, my-etcd)` is the same as `etcd (watch, my-etcd)`.
-fn any_workload<'a>((row, under): (&'a str, &'a str)) -> [&'a str; 3] {
-    let (system, details) = row.rsplit_once(" (").unwrap_or((row, ""));
-    [system, details.split_once(", ").map_or("", |(_, program)| program), under]
-}
-
-/// The places in which a search has tested one of several workloads. The others may have had no turn.
-fn searched<'a>(outline: &'a Outline, all: &[Runs<'a>]) -> BTreeSet<[&'a str; 3]> {
-    let is_searched = |run: &RunLine| run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some());
-    let counts = |run: &RunLine| {
-        is_searched(run)
-            && mark_in_cell(run, true) != RunMark::Idle
-            && run.system.contains(&format!(" ({}", run.workload))
-    };
-    all.iter().map(|runs| runs.line).filter(|run| counts(run)).map(|run| any_workload(outline.place(run))).collect()
-}
-
-/// The combinations without a run; unknown if a shard is missing.
-fn without_run(outline: &Outline, runs: &[Runs<'_>], finished: &RunNumbers, shards: &[Shard]) -> Vec<String> {
-    let all_shards = shards.first().is_some_and(|shard| shards.len() as u64 == shard.of);
-    if !all_shards || runs.is_empty() {
-        return Vec::new();
-    }
-    let ran = finished.cells(outline.cells.len());
-    let searched = searched(outline, runs);
-    let missing = outline
-        .cells
-        .iter()
-        .enumerate()
-        .filter(|(at, cell)| !ran.contains(at) && !searched.contains(&any_workload(cell.place())));
-    missing.map(|(_, cell)| format!("{} under {} ({})", cell.row, cell.under, cell.on)).collect()
-}
-
-/// What a run adds to its cell. Whether there are too many failed starts or late runs is decided for the whole campaign.
-fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
-    match run.outcome() {
-        RunOutcome::Expected => RunMark::Held,
-        RunOutcome::Undecided(Doubt::Host | Doubt::Expected) => RunMark::Idle,
-        outcome if outcome.never_started() && has_cell_started => RunMark::Idle,
-        _ => run.mark,
-    }
-}
-
-/// A cell without a run only counts as missing if one of its runs belongs to these shards.
-fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> Vec<CellSummary> {
-    let mut places: Vec<(&str, &str)> = Vec::new();
-    let mut expected = BTreeSet::new();
-    let (cells, most) = (outline.cells.len(), outline.runs.unwrap_or(u64::MAX));
-    for (at, cell) in outline.cells.iter().enumerate() {
-        let place = cell.place();
-        // One round of all shards shows whether a cell belongs to these.
-        let turns = (at as u64..most).step_by(cells).take(shards.first().map_or(1, |shard| shard.of) as usize);
-        if turns.into_iter().any(|k| shards.iter().any(|shard| shard.has(k))) {
-            expected.insert(place);
-        }
-        if !places.contains(&place) {
-            places.push(place);
-        }
-    }
-    let all_shards = shards.first().is_some_and(|shard| shards.len() as u64 == shard.of);
-    let mut placed: BTreeMap<_, Vec<Runs<'_>>> = BTreeMap::new();
-    runs.iter().for_each(|runs| placed.entry(outline.place(runs.line)).or_default().push(*runs));
-    let others: Vec<_> = placed.keys().copied().filter(|place| !places.contains(place)).collect();
-    let (mut matrix, searched) = (Vec::new(), searched(outline, runs));
-    for place in places.into_iter().chain(others) {
-        let all = placed.remove(&place).unwrap_or_default();
-        let here = Vec::from_iter(all.iter().map(|runs| runs.line));
-        let has_started =
-            searched.contains(&any_workload(place)) || here.iter().any(|run| !run.outcome().never_started());
-        let mark_of = |run: &RunLine| mark_in_cell(run, has_started);
-        let mark = here.iter().map(|run| mark_of(run)).reduce(combine);
-        // A part of the runs need not test everything.
-        let mark = match mark {
-            None | Some(RunMark::Idle) if searched.contains(&any_workload(place)) => continue,
-            None if expected.contains(&place) && all_shards => RunMark::Missed,
-            None => continue,
-            Some(RunMark::Idle) if !all_shards && here.iter().all(|run| run.mark == RunMark::Idle) => continue,
-            Some(mark) => mark,
-        };
-        let sum = |of: fn(&RunLine) -> &BTreeMap<String, u64>| {
-            let mut sum: BTreeMap<String, u64> = BTreeMap::new();
-            for (name, count) in here.iter().flat_map(|run| of(run)) {
-                let sum = sum.entry(name.clone()).or_default();
-                *sum = sum.saturating_add(*count);
-            }
-            sum
-        };
-        let (bites, exercised) = (sum(|run| &run.bites), sum(|run| &run.exercised));
-        let proves = matches!(mark, RunMark::Held | RunMark::Found | RunMark::Violation);
-        let example = here
-            .iter()
-            .filter(|run| mark_of(run) == mark && !proves)
-            .min_by_key(|run| (run.mark != mark, run.is_recording()));
-        let why = example.map_or(String::new(), |run| run.why.clone());
-        let (system, under) = (place.0.to_owned(), place.1.to_owned());
-        let mut reached = Reached::sum(here.iter().map(|run| &run.reached));
-        if let Some(reached) = &mut reached {
-            reached.reason = example.and_then(|run| run.reason()).filter(|reason| *reason != MarkReason::Other);
-        }
-        matrix.push(CellSummary { system, under, mark, why, runs: counts(&all), bites, exercised, reached });
-    }
-    matrix
-}
-
+/// Collects the facts that depend on where and when the campaign ran.
 fn here(all: &[Runs<'_>], lines: &[Line], shards: &[Shard]) -> Here {
     let mut here = Here { temblor: env!("CARGO_PKG_VERSION").to_owned(), dropped: dropped(lines), ..Here::default() };
     for line in lines {
@@ -432,6 +356,7 @@ fn here(all: &[Runs<'_>], lines: &[Line], shards: &[Shard]) -> Here {
     for shard in shards {
         here.shards.insert(shard.to_string(), total(all.iter().filter(|runs| shard.has(runs.line.k))));
     }
+
     let runs = Vec::from_iter(all.iter().map(|runs| runs.line));
     here.again = runs.iter().map(|run| u64::from(run.again)).sum();
     here.took_ms = runs.iter().map(|run| run.took_ms).fold(0, u64::saturating_add);

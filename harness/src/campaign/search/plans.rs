@@ -112,7 +112,7 @@ impl Scenes {
         let search = cell.system.search.as_ref().expect("the combination is searched");
         let overhead = self.overhead.unwrap_or(OVERHEAD);
         let mut chance = Generator::new(mix(seed, &[PURPOSE]));
-        let mut wishes = cell.wishes_of(round)?;
+        let mut wishes = cell.plan_options(round)?;
         // Each scene waits for the system, so a longer plan has more overhead.
         let left_us = u64::try_from(left.saturating_sub(overhead).as_micros() * 2 / 3).unwrap_or(u64::MAX);
         let low_rate = (wishes.rate / LOW_PART).max(LOW_MIN).min(wishes.rate);
@@ -191,7 +191,7 @@ impl Source for Variants {
         let length_max_us = self.length_max_us(cell, left);
         let original = |seed: u64| {
             let (_, varied) = vary(cell.system.asks(), cell.system.is_judged_as_statistic(), seed);
-            let mut wishes = shortened(cell.wishes_of(mix(seed, &[PURPOSE]) >> 8)?, length_max_us);
+            let mut wishes = shortened(cell.plan_options(mix(seed, &[PURPOSE]) >> 8)?, length_max_us);
             // In real time, the search has made room for a run of the usual length.
             let longest_us = (cell.executor == Executor::Processes).then_some(wishes.length_us);
             if let Some(plan) = maybe_storm(cell, &wishes, longest_us, seed)? {
@@ -210,7 +210,7 @@ impl Source for Variants {
         let planner = Planner {
             system: &cell.system,
             executor: cell.executor,
-            wishes: shortened(cell.wishes_of(0)?, length_max_us),
+            wishes: shortened(cell.plan_options(0)?, length_max_us),
             original: &original,
         };
         // One fault at a time, and upgrades in their order, would not survive a variation.

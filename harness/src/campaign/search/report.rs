@@ -1,4 +1,10 @@
-//! What a search has explored: its behaviours over time, and what it never reached. `search.json` has it, for the text and the page.
+//! The report on what a search has covered and what it never reached: `search.json`, and its text and HTML forms.
+//!
+//! A *search* picks each plan by what earlier runs have shown. It measures coverage in *behaviours*: distinct log lines
+//! and disk calls. Its *worklist* has *items*, each a fault in a *situation* of the cluster. *Screening* starts a node
+//! alone on the files that a crash could leave, to find promising items. Random plans consist of *scenes*, whose
+//! options are covered in pairs. A *cell* is one system under one set of faults, a *shard* is one machine's share of
+//! the runs, and a *session* is one start or resumption.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -19,6 +25,7 @@ use crate::campaign::records::entry::{Entries, Runs};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::Line;
 use crate::campaign::records::status::RunMark;
+use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::host::files::read_within;
 use crate::host::sort::SortCold;
@@ -32,11 +39,12 @@ pub(super) const ITEMS: &str = "worklist.jsonl";
 /// How many names a list shows, and how much of each, in columns.
 const NAMED: usize = 5;
 const NAME_MAX: usize = 60;
-/// The parts of the time in the text, and the size of the chart.
+/// The text counts the new behaviours in this many equal parts of the search's time.
 const PARTS: u64 = 5;
+/// The width and height of the chart, in pixels.
 const CHART: (u64, u64) = (600, 140);
 
-/// The content of that file.
+/// The content of `search.json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Exploration {
@@ -44,9 +52,9 @@ pub(crate) struct Exploration {
     took_ms: u64,
     /// The behaviours that are known, those of earlier searches included.
     behaviours: u64,
-    /// Each run with new ones: its end in ms, its number, and how many. In a long search, neighbours are added up.
+    /// For each run with new behaviours: its end in ms, its number, and how many. A long search adds up adjacent runs.
     new: Vec<(u64, u64, u64)>,
-    /// The pairs of the grammar that scenes have had.
+    /// How many pairs of scene options were tried.
     pairs: u64,
     /// The behaviours of real systems that a fault was aimed at.
     aimed_at: u64,
@@ -65,7 +73,7 @@ pub(crate) struct Exploration {
     faults_not_tried: BTreeSet<String>,
     /// The runs that tried an item.
     item_runs: u64,
-    /// The items that they tried.
+    /// The tries of items. One run may have several.
     item_tries: u64,
     screening: Screening,
     /// The runs that were cut short when the time was up, with what each waited for.
@@ -76,13 +84,15 @@ pub(crate) struct Exploration {
 }
 
 impl Searcher {
-    /// Writes that file for the campaign with this journal.
+    /// Writes `search.json` for the campaign with this journal.
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, entries: &Entries) -> Result<()> {
         let (mut report, learned, rows) = self.explored(definition)?;
         if let Some(earlier) = Exploration::read(folder.path()) {
-            report.unite_faults(&earlier);
+            report.merge_ineffective_faults(&earlier);
             report.invalid_draws.extend(earlier.invalid_draws);
         }
+
+        // A shard also leaves what it has learned, for `temblor merge`.
         if self.shard.of > 1 {
             folder.write(OF_SHARD, &(serde_json::to_string(&learned)? + "\n"))?;
         }
@@ -92,30 +102,41 @@ impl Searcher {
     /// The report of this session, what is known about its systems, and the items.
     pub(super) fn explored(&self, definition: &Definition) -> Result<(Exploration, Learned, Vec<Row>)> {
         let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
-        let (mut report, mut rows) = (Exploration { cut: cut.clone(), ..Exploration::default() }, Vec::new());
+        let mut report = Exploration { cut: cut.clone(), ..Exploration::default() };
         report.invalid_draws.extend(known.invalid_draws.iter().cloned());
+
+        // Each cell has its sources of plans, which list their items as rows.
         let cells = Vec::from_iter(sources.keys().map(|at| &definition.cells[*at]));
+        let mut rows = Vec::new();
         for (cell, sources) in cells.iter().zip(sources.values_mut()) {
             rows.extend(sources.iter_mut().flat_map(|source| source.rows(known, cell)));
         }
+        let has_worklist = !rows.is_empty();
+
+        // List what was not covered of each real system.
         for cell in &cells {
             let Some(real) = cell.system.real() else { continue };
-            let (system, allowed) = (cell.system.name(), planner(cell)?.faults());
-            let named = |text: &str| {
-                if cells.iter().all(|of| of.system.name() == system) {
-                    text.to_owned()
-                } else {
-                    format!("{system}: {text}")
-                }
-            };
-            report.situations_left_out.extend(omissions::situations(cell).filter(|_| !rows.is_empty()).map(named));
-            report.left_out.extend(omissions::of(cell, &allowed, !rows.is_empty()).iter().map(|text| named(text)));
-            for name in allowed.into_iter().filter(|name| !effective.contains(&(system.clone(), *name))) {
-                let is_planned = planned.contains(&(system.clone(), name));
-                if is_planned { &mut report.without_effect } else { &mut report.faults_not_tried }.insert(named(name));
+            let system = cell.system.name();
+            let allowed = planner(cell)?.faults();
+            if has_worklist {
+                report
+                    .situations_left_out
+                    .extend(omissions::situations(cell).map(|text| labelled(text, &system, &cells)));
             }
+            for text in omissions::of(cell, &allowed, has_worklist) {
+                report.left_out.insert(labelled(&text, &system, &cells));
+            }
+            for fault in allowed.into_iter().filter(|fault| !effective.contains(&(system.clone(), *fault))) {
+                if planned.contains(&(system.clone(), fault)) {
+                    report.without_effect.insert(labelled(fault, &system, &cells));
+                } else {
+                    report.faults_not_tried.insert(labelled(fault, &system, &cells));
+                }
+            }
+            // Begin with all of the system's workloads; `add_runs` removes those that ran.
             report.workloads_not_run.extend(real.description.adapter.asks.iter().map(|name| name.get_ref().clone()));
         }
+
         let mut learned = known.snapshot();
         let left = known.screeners.values().map(|screener| screener.left()).sum();
         report.screening = Screening::of(&learned, &known.screeners.keys().cloned().collect(), left);
@@ -124,18 +145,25 @@ impl Searcher {
     }
 }
 
+/// Prefixes a text with the name of its system, if the cells have several systems.
+fn labelled(text: &str, system: &str, cells: &[&Cell]) -> String {
+    if cells.iter().all(|cell| cell.system.name() == system) { text.to_owned() } else { format!("{system}: {text}") }
+}
+
 impl Exploration {
     /// The report on all shards, without what [`Exploration::write`] adds.
     pub(super) fn of_shards(shards: Vec<Self>, learned: &Learned, rows: &[Row]) -> Self {
         let mut all = Self::default();
+        // These lists only shrink as shards are added, so they begin as those of the first.
+        if let Some(first) = shards.first() {
+            all.without_effect.clone_from(&first.without_effect);
+            all.faults_not_tried.clone_from(&first.faults_not_tried);
+            all.workloads_not_run.clone_from(&first.workloads_not_run);
+        }
+
         let mut left = 0_u64;
-        for (position, shard) in shards.into_iter().enumerate() {
-            if position == 0 {
-                all.without_effect.clone_from(&shard.without_effect);
-                all.faults_not_tried.clone_from(&shard.faults_not_tried);
-                all.workloads_not_run.clone_from(&shard.workloads_not_run);
-            }
-            all.unite_faults(&shard);
+        for shard in shards {
+            all.merge_ineffective_faults(&shard);
             all.left_out.extend(shard.left_out);
             all.situations_left_out.extend(shard.situations_left_out);
             all.cut.extend(shard.cut);
@@ -148,15 +176,17 @@ impl Exploration {
         all
     }
 
-    /// Keeps the faults that had no effect in another shard or session either.
-    fn unite_faults(&mut self, other: &Self) {
-        let idle =
-            &(&self.without_effect | &self.faults_not_tried) & &(&other.without_effect | &other.faults_not_tried);
+    /// Keeps the faults that had no effect in another shard or session either. "Not tried" means that neither did.
+    fn merge_ineffective_faults(&mut self, other: &Self) {
+        let ineffective_here = &self.without_effect | &self.faults_not_tried;
+        let ineffective_there = &other.without_effect | &other.faults_not_tried;
+        let ineffective = &ineffective_here & &ineffective_there;
+
         self.faults_not_tried = &self.faults_not_tried & &other.faults_not_tried;
-        self.without_effect = &idle - &self.faults_not_tried;
+        self.without_effect = &ineffective - &self.faults_not_tried;
     }
 
-    /// Adds what the journal, the memories and the items say, and writes the files.
+    /// Completes the report from the journal, what was learned, and the items. Then writes it and the list of items.
     pub(super) fn write(
         mut self,
         folder: &CampaignFolder,
@@ -165,24 +195,14 @@ impl Exploration {
         mut rows: Vec<Row>,
     ) -> Result<()> {
         self.add_runs(entries);
-        for memory in learned.systems.values() {
-            self.behaviours += memory.behaviours.len() as u64;
-            self.pairs += memory.pairs.len() as u64;
-            self.aimed_at += memory.behaviours.values().filter(|known| known.spot.tries > 0).count() as u64;
-            let missed = memory.behaviours.iter().filter(|(_, known)| known.last_run <= memory.search.1);
-            self.not_seen_again.extend(missed.map(|(name, _)| name.clone()));
-        }
-        let files = || learned.systems.values().flat_map(|memory| &memory.files);
-        let is_hit = |file: &String| files().any(|(its, (_, hit))| its == file && *hit > 0);
-        self.files_not_hit = BTreeSet::from_iter(files().map(|(file, _)| file).filter(|file| !is_hit(file)))
-            .into_iter()
-            .cloned()
-            .collect();
+        self.add_learned(learned);
+
         // Of the rows that several shards have for an item, the one with the most evidence stays.
         let mut seen = BTreeSet::new();
         rows.sort_cold_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
         rows.retain(|row| seen.insert((row.system.clone(), row.situation.clone(), row.item.clone())));
         self.worklist = Table::of(&rows);
+
         if !rows.is_empty() {
             let lines: Result<String, _> =
                 rows.iter().map(|row| serde_json::to_string(row).map(|line| line + "\n")).collect();
@@ -191,13 +211,38 @@ impl Exploration {
         folder.write(FILE, &(serde_json::to_string_pretty(&self)? + "\n"))
     }
 
+    /// Adds the behaviours and files that this and earlier searches have seen of each system.
+    fn add_learned(&mut self, learned: &Learned) {
+        for memory in learned.systems.values() {
+            self.behaviours += memory.behaviours.len() as u64;
+            self.pairs += memory.pairs.len() as u64;
+            self.aimed_at += memory.behaviours.values().filter(|known| known.spot.tries > 0).count() as u64;
+            let (_, runs_before_search) = memory.search;
+            let missed = memory.behaviours.iter().filter(|(_, known)| known.last_run <= runs_before_search);
+            self.not_seen_again.extend(missed.map(|(name, _)| name.clone()));
+        }
+
+        let mut files = BTreeSet::new();
+        let mut hit_files = BTreeSet::new();
+        for (file, (_, hits)) in learned.systems.values().flat_map(|memory| &memory.files) {
+            files.insert(file);
+            if *hits > 0 {
+                hit_files.insert(file);
+            }
+        }
+        self.files_not_hit = files.difference(&hit_files).copied().cloned().collect();
+    }
+
+    /// Adds the runs of a journal, with the new behaviours of all its sessions on one time axis.
     fn add_runs(&mut self, entries: &Entries) {
         // The sessions of one shard follow each other, and shards run at the same time.
         let shards = entries.lines().iter().filter_map(|line| match line {
             Line::Began(began) => Some(began.shard.as_str()),
             _ => None,
         });
-        let (mut last_shard, mut latest_ms) = ("", 0_u64);
+        let mut last_shard = "";
+        let mut latest_ms = 0_u64;
+        // Sessions are numbered from 1. Number 0 has any runs that precede the first `Began`.
         for (session, shard) in [""].into_iter().chain(shards).enumerate() {
             let before_ms = if shard == last_shard { latest_ms } else { 0 };
             let timeline = entries.counts().sessions.get(&session).cloned().unwrap_or_default();
@@ -206,44 +251,48 @@ impl Exploration {
             self.took_ms = self.took_ms.max(latest_ms);
             self.new.extend(timeline.new.iter().map(|(at_ms, k, new)| (before_ms.saturating_add(*at_ms), *k, *new)));
         }
+        self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
+
         for Runs { line: run, count } in entries.runs() {
             self.runs += count;
-            self.item_runs += if run.item().is_some() { count } else { 0 };
-            let tries = run.item().map_or(0, |item| item.episodes.unwrap_or(1) as u64);
-            self.item_tries = self.item_tries.saturating_add(tries.saturating_mul(count));
-            self.workloads_not_run.retain(|name| *name != run.workload || run.mark == RunMark::Idle);
+            if let Some(item) = run.item() {
+                self.item_runs += count;
+                let tries = item.episodes.unwrap_or(1) as u64;
+                self.item_tries = self.item_tries.saturating_add(tries.saturating_mul(count));
+            }
+            // An idle run has tested nothing.
+            if run.mark != RunMark::Idle {
+                self.workloads_not_run.retain(|name| *name != run.workload);
+            }
         }
-        self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
         self.workloads_not_run.sort();
         self.workloads_not_run.dedup();
     }
 
-    /// The counts of its worklist, if it has one, those of screening, and the draws that it avoided.
+    /// Lines on the progress of the worklist and of screening, and on the variants that failed to start.
     pub(crate) fn items_in_words(&self) -> Vec<String> {
+        let mut lines = Vec::new();
         let total = &self.worklist.total;
-        let counts =
-            (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()));
-        let rest_ms = self
-            .took_ms
-            .saturating_mul(total.not_tried)
-            .checked_div(self.item_tries.max(self.item_runs))
-            .filter(|ms| *ms > 0);
-        let rest = rest_ms.map(|ms| format!("at this rate, the items not tried would take about {}", roughly(ms)));
+        if *total != Counts::default() {
+            lines.push(format!("all items: {}; {ITEMS} lists them", total.in_words()));
+        }
+        lines.extend(self.worklist.levels_in_words());
+
+        let tried = self.item_tries.max(self.item_runs);
+        let remaining_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(tried).unwrap_or(0);
+        if remaining_ms > 0 {
+            lines.push(format!("at this rate, the items not tried would take about {}", roughly(remaining_ms)));
+        }
+
         let unmet = self.worklist.unmet_situations();
-        let unmet = (!unmet.is_empty()).then(|| {
+        if !unmet.is_empty() {
             let names = first_listed(unmet.iter().map(|name| format!("\"{name}\"")), unmet.len());
-            format!("situations that were never met: {names}; see troubleshooting.md")
-        });
-        let invalid = self.invalid_draws.iter().map(InvalidDraw::in_words);
-        counts
-            .into_iter()
-            .chain(self.worklist.levels_in_words())
-            .chain(rest)
-            .chain(unmet)
-            .chain(self.screening.sentences())
-            .chain(invalid)
-            .map(|line| harmless(&line))
-            .collect()
+            lines.push(format!("situations that were never met: {names}; see troubleshooting.md"));
+        }
+
+        lines.extend(self.screening.sentences());
+        lines.extend(self.invalid_draws.iter().map(InvalidDraw::in_words));
+        lines.iter().map(|line| harmless(line)).collect()
     }
 
     /// The runs that were cut short, in words.
@@ -271,38 +320,43 @@ impl Exploration {
     /// What an OK does not cover.
     fn gaps(&self) -> Vec<String> {
         let mut lines = self.items_in_words();
-        lines.extend(self.worklist.mentions("HTTP/2 turn").then(|| {
-            "HTTP/2 is not decoded, so faults hit whole exchanges (turns) and no error status was injected".to_owned()
-        }));
-        lines.extend(self.worklist.mentions("TLS turn").then(|| {
-            "TLS is not decrypted, so faults hit whole exchanges (turns) and no error status was injected".to_owned()
-        }));
+        if self.worklist.mentions("HTTP/2 turn") {
+            lines.push(
+                "HTTP/2 is not decoded, so faults hit whole exchanges (turns) and no error status was injected"
+                    .to_owned(),
+            );
+        }
+        if self.worklist.mentions("TLS turn") {
+            lines.push(
+                "TLS is not decrypted, so faults hit whole exchanges (turns) and no error status was injected"
+                    .to_owned(),
+            );
+        }
+
         let lists = [
             ("workloads that were not tried", self.workloads_not_run.clone()),
             ("faults that were not tried", self.faults_not_tried.iter().cloned().collect()),
             ("faults that never had an effect", self.without_effect.iter().cloned().collect()),
         ];
-        lines.extend(
-            lists
-                .iter()
-                .filter(|(_, names)| !names.is_empty())
-                .map(|(what, names)| format!("{what}: {}", names.join(", "))),
-        );
+        for (what, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {
+            lines.push(format!("{what}: {}", names.join(", ")));
+        }
         lines.extend(self.left_out.iter().map(|text| format!("`all` left out {text}")));
         lines.extend(self.situations_left_out.iter().map(|text| format!("the worklist left out {text}")));
+
         lines.extend(self.cut.iter().take(NAMED).map(|text| format!("cut short when the search ended: {text}")));
-        lines.extend(
-            self.cut.len().checked_sub(NAMED + 1).map(|more| format!("{} more were cut short; see {FILE}", more + 1)),
-        );
+        if self.cut.len() > NAMED {
+            lines.push(format!("{} more were cut short; see {FILE}", self.cut.len() - NAMED));
+        }
         lines.iter().map(|line| harmless(line)).collect()
     }
 
-    /// That of the campaign in this folder, if it is a search with any run.
+    /// Reads the report of the campaign in this folder, if that is a search with any run.
     pub(crate) fn of(folder: &Path) -> Option<Self> {
         Self::read(folder).filter(|read| read.runs > 0 || !read.cut.is_empty())
     }
 
-    /// That of the campaign in this folder, if it is a search.
+    /// Reads the report of the campaign in this folder, if that is a search.
     pub(crate) fn read(folder: &Path) -> Option<Self> {
         serde_json::from_str(&read_within(folder, FILE).ok()?).ok()
     }
@@ -312,30 +366,34 @@ impl Exploration {
         self.new.iter().filter(|(at_ms, ..)| *at_ms <= until_ms).map(|(.., new)| *new).fold(0, u64::saturating_add)
     }
 
+    /// The new behaviours in one of the [`PARTS`] of the search's time, counted from 1.
+    fn new_in_part(&self, part: u64) -> u64 {
+        let part_ms = (self.took_ms / PARTS).saturating_add(1);
+        self.new_until(part_ms.saturating_mul(part)) - self.new_until(part_ms.saturating_mul(part - 1))
+    }
+
+    /// The lines of the report: what was covered, and then what was not.
     fn sentences(&self) -> Vec<String> {
-        let time = |ms: u64| clock(Duration::from_millis(ms));
-        let (all, new) = (counted(self.behaviours, "behaviour", "behaviours"), self.new_until(u64::MAX));
+        let all = counted(self.behaviours, "behaviour", "behaviours");
+        let new = self.new_until(u64::MAX);
         let mut lines = vec![match self.new.last() {
             Some((at_ms, k, _)) => format!(
                 "{all}, {new} of them new; the last new one came in run {k}, at {} of {}",
-                time(*at_ms),
-                time(self.took_ms)
+                clock(Duration::from_millis(*at_ms)),
+                clock(Duration::from_millis(self.took_ms))
             ),
             None if self.behaviours == 0 => "no log lines or disk calls were observed".to_owned(),
             None => format!("{all}, none of them new"),
         }];
-        let until = |part: u64| (self.took_ms / PARTS).saturating_add(1).saturating_mul(part);
-        let each = (1..=PARTS).map(|part| (self.new_until(until(part)) - self.new_until(until(part - 1))).to_string());
-        lines.extend(
-            (new > 0)
-                .then(|| format!("new behaviours in each fifth of the search: {}", Vec::from_iter(each).join(", "))),
-        );
-        let pairs = counted(self.pairs, "pair", "pairs");
-        lines.extend(
-            (self.pairs > 0).then(|| {
-                format!("{pairs} of scene options tried; faults targeted {} of the behaviours", self.aimed_at)
-            }),
-        );
+        if new > 0 {
+            let counts = Vec::from_iter((1..=PARTS).map(|part| self.new_in_part(part).to_string()));
+            lines.push(format!("new behaviours in each fifth of the search: {}", counts.join(", ")));
+        }
+        if self.pairs > 0 {
+            let pairs = counted(self.pairs, "pair", "pairs");
+            lines.push(format!("{pairs} of scene options tried; faults targeted {} of the behaviours", self.aimed_at));
+        }
+
         let never = [
             ("seen in earlier searches only", &self.not_seen_again),
             ("files that no targeted fault has hit", &self.files_not_hit),
@@ -350,25 +408,35 @@ impl Exploration {
         lines
     }
 
-    /// For the summary.
+    /// The report as a part of the campaign's text summary.
     pub(crate) fn text(&self) -> String {
-        self.sentences()
-            .iter()
-            .fold(self.worklist.text() + "\nexplored:\n", |text, line| text + "  " + &wrap(line, 4) + "\n")
+        let mut text = self.worklist.text() + "\nexplored:\n";
+        for line in self.sentences() {
+            text += &format!("  {}\n", wrap(&line, 4));
+        }
+        text
     }
 
-    /// For the page.
+    /// The SVG points of a staircase that rises with each new behaviour, up to `total` at the end of the search.
+    fn chart_points(&self, total: u64) -> String {
+        let (width, height) = CHART;
+        let mut points = format!("0,{height}");
+        let mut sum = 0_u64;
+        for (at_ms, _, new) in self.new.iter().chain([&(self.took_ms, 0, 0)]) {
+            let x = scaled(*at_ms, self.took_ms, width);
+            let y_before = height - scaled(sum, total, height);
+            sum = sum.saturating_add(*new);
+            let y_after = height - scaled(sum, total, height);
+            points += &format!(" {x},{y_before} {x},{y_after}");
+        }
+        points
+    }
+
+    /// The report as a section of the campaign's HTML page.
     pub(crate) fn section(&self) -> Markup {
         let (width, height) = CHART;
-        let (all, mut sum, mut points) = (self.new_until(u64::MAX), 0_u64, format!("0,{height}"));
-        let scaled = |part: u64, whole: u64, size: u64| {
-            (u128::from(part.min(whole)) * u128::from(size) / u128::from(whole.max(1))) as u64
-        };
-        for (at_ms, _, new) in self.new.iter().chain([&(self.took_ms, 0, 0)]) {
-            let (x, before) = (scaled(*at_ms, self.took_ms, width), height - scaled(sum, all, height));
-            sum = sum.saturating_add(*new);
-            points += &format!(" {x},{before} {x},{}", height - scaled(sum, all, height));
-        }
+        let all = self.new_until(u64::MAX);
+        let points = self.chart_points(all);
         let title = format!("New behaviours over time: {all} in {}", clock(Duration::from_millis(self.took_ms)));
         html! {
             section {
@@ -389,6 +457,12 @@ impl Exploration {
     }
 }
 
+/// The fraction `part / whole` of `size`, and at most `size`.
+fn scaled(part: u64, whole: u64, size: u64) -> u64 {
+    (u128::from(part.min(whole)) * u128::from(size) / u128::from(whole.max(1))) as u64
+}
+
+/// A duration in whole minutes or, from two hours on, in hours.
 fn roughly(ms: u64) -> String {
     match ms.div_ceil(60_000) {
         minutes @ ..120 => counted(minutes, "minute", "minutes"),

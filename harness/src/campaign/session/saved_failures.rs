@@ -1,4 +1,8 @@
-//! The regressions of a campaign: those of earlier ones run first, and its own are tidied in the end.
+//! Handles a campaign's *regressions*, the saved failures: retries them before its runs, and updates them afterwards.
+//!
+//! A *try* is one run of a regression, and is *clean* if it passed and could have shown the failure. A *policy* chooses
+//! the tries of one regression, whose result is called `today`. A regression is in the *scope* of a *cell* (a system
+//! under a set of faults) if the cell could have found it. *Shards* are the machines that share the campaign.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -38,7 +42,7 @@ use crate::store::record::RunRecord;
 /// Why an earlier failure was not tried again.
 const INTERRUPTED: &str = "the campaign was interrupted";
 const FAILED_FAST: &str = "--fail-fast stopped at an earlier one";
-/// In a search, the first clean try of each open failure may take so many times the share for retries.
+/// In a search, the first clean tries of the open failures may take this multiple of the time share for retries.
 const REQUIRED_SHARES: u32 = 4;
 
 /// The part of a campaign's time in which required tries begin, in percent.
@@ -62,7 +66,7 @@ pub(super) fn deadlines(definition: &Definition, time: Option<Duration>) -> Dead
     }
 }
 
-/// Tries the saved failures in this campaign's scope, and records what became of all. Returns whether one has returned.
+/// Tries the regressions in scope, and records a line for every regression. Returns whether one has returned.
 pub(super) fn try_regressions(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
@@ -73,44 +77,68 @@ pub(super) fn try_regressions(
         .into_iter()
         .map(|(regression, cell)| (cell, policy(context, regression, cell, retries)))
         .unzip();
-    let made = retries.make(&mut policies);
-    let has_returned = |policy: &&RetryPolicy| policy.today() == Today::Fails && !policy.is_expected();
-    let reported =
-        Vec::from_iter(policies.iter().filter(has_returned).map(|policy| policy.regression.property.clone()));
+    // An error is returned only after the results so far are recorded.
+    let time_needed = retries.make(&mut policies);
+
+    // If a try has violated another property, report that too, unless a returned regression already does.
+    let returned = policies.iter().filter(|policy| policy.today() == Today::Fails && !policy.is_expected());
+    let reported = Vec::from_iter(returned.map(|policy| policy.regression.property.clone()));
     for policy in &mut policies {
         if policy.beside.iter().any(|other| !reported.contains(&other.property)) {
             policy.report_other_violation();
         }
     }
+
     for (policy, cell) in policies.iter().zip(cells) {
         let regression = &policy.regression;
+        if policy.is_expected() {
+            record_retry(context, journal, policy, unrun_line(regression, Today::NotRun, why_not(Scope::Expected)))?;
+            continue;
+        }
+
         let mut line = policy.line();
-        match line.today {
-            _ if policy.is_expected() => line = without(regression, Today::NotRun, why_not(Scope::Expected)),
-            Today::Unclear | Today::Untried if context.is_interrupted() => {
-                line = without(regression, Today::Untried, INTERRUPTED)
-            }
-            Today::Unclear | Today::Untried if !reported.is_empty() && retries.fails_fast => {
-                line = without(regression, Today::NotRun, FAILED_FAST);
-            }
-            Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(context.definition, *needed))),
-            _ => (retries.progress)(&format!("regression {}: {}", line.name, earlier::in_words(&line))),
+        let lacks_result = matches!(line.today, Today::Unclear | Today::Untried);
+        if lacks_result && context.is_interrupted() {
+            line = unrun_line(regression, Today::Untried, INTERRUPTED);
+        } else if lacks_result && !reported.is_empty() && retries.fails_fast {
+            line = unrun_line(regression, Today::NotRun, FAILED_FAST);
+        } else if line.today != Today::Untried {
+            (retries.progress)(&format!("regression {}: {}", line.name, earlier::in_words(&line)));
+        } else if let Ok(needed) = &time_needed {
+            line.why += &advice(context.definition, *needed);
         }
-        if !policy.is_expected() {
-            line.identity.system = cell.what();
-        }
-        let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
-        let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
-        journal.append_entry(&Entry::regression(line, state))?;
-        // The regressions may be read-only, and the verdict stands without these files.
-        let saved = policy.save(&context.definition.regressions);
-        let kept = if is_violation { keep_run(context, policy) } else { Ok(()) };
-        saved.and(kept).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+        // With the cell's name for the system, the failures of this campaign's runs can be matched with it.
+        line.identity.system = cell.what();
+        record_retry(context, journal, policy, line)?;
     }
-    made.map(|_| !reported.is_empty())
+    time_needed.map(|_| !reported.is_empty())
 }
 
-/// The saved failures that this shard has to try; those for which the last campaigns had no time come first. It records the others.
+/// Records the result of a regression's tries in the journal, saves its progress, and keeps its failed run.
+fn record_retry(
+    context: &CampaignContext<'_>,
+    journal: &mut Journal,
+    policy: &RetryPolicy,
+    line: RegressionLine,
+) -> Result<()> {
+    let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
+    let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
+    journal.append_entry(&Entry::regression(line, state))?;
+
+    // The regressions may be read-only, and the verdict stands without these files.
+    let saved = policy.save(&context.definition.regressions);
+    let kept = if is_violation { keep_run(context, policy) } else { Ok(()) };
+    if let Err(error) = saved.and(kept) {
+        warn(&error);
+    }
+    Ok(())
+}
+
+fn warn(error: &anyhow::Error) {
+    note(&format!("warning: {error:#}"));
+}
+
+/// The regressions that this shard has to try, the longest postponed first. The others are recorded as skipped.
 fn due<'a>(
     context: &CampaignContext<'a>,
     journal: &mut Journal,
@@ -118,45 +146,54 @@ fn due<'a>(
 ) -> Result<Vec<(Regression, &'a Cell)>> {
     let Definition { cells, regressions: saved, name, .. } = context.definition;
     let mut all = regressions::load_for(cells, saved)?;
-    // All shards count in the same order.
+    // The regressions in scope are dealt out to the shards in turn, so all shards must see them in the same order.
     all.sort_cold_by_key(|regression| (regression.is_real(), regression.plan.length_us));
+
     let mut turn = 0;
     let mut due = Vec::new();
     for regression in all {
         let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(context, &regression, cell)?, cell)));
         let nearest = scopes.min_by_key(|(scope, _)| *scope);
         let is_own = context.shard.has(turn);
-        turn += u64::from(matches!(nearest, Some((Scope::Within, _))));
+        if matches!(nearest, Some((Scope::Within, _))) {
+            turn += 1;
+        }
         if is_settled(&regression.name(), lines) {
             continue;
         }
-        let mut line = match (nearest, regression.system()) {
-            (Some((Scope::Within, cell)), _) if is_own => {
-                due.push((regression, cell));
-                continue;
-            }
-            (Some((scope, _)), _) => without(&regression, Today::NotRun, why_not(scope)),
-            (None, _) if remembered::is_used(context) => {
-                without(&regression, Today::NotRun, why_not(Scope::OtherOptions))
-            }
-            (None, Ok(_)) => without(&regression, Today::NotRun, "not part of this campaign"),
-            (None, Err(error)) => without(&regression, Today::Unclear, &format!("{error:#}")),
-        };
         match nearest {
-            Some((Scope::Within | Scope::OtherFaults, cell)) => line.identity.system = cell.what(),
-            // No failure of this campaign may be taken for it, or the next one would not try that either.
-            _ if cells.iter().any(|cell| is_same_system(&cell.what(), &line.identity.system)) => {
-                line.identity.system += ", out of scope";
-            }
-            _ => {}
+            Some((Scope::Within, cell)) if is_own => due.push((regression, cell)),
+            _ => journal.append_entry(&skipped_entry(context, &regression, nearest))?,
         }
-        let state =
-            if matches!(nearest, Some((Scope::Within, _))) { RetryState::OtherShard } else { RetryState::Other };
-        journal.append_entry(&Entry::regression(line, state))?;
     }
+
     let before = folder::before(context.folder.path(), name);
     due.sort_cold_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &before)));
     Ok(due)
+}
+
+/// The journal entry of a regression that this shard does not try. `nearest` is the best cell of its system, if any.
+fn skipped_entry(context: &CampaignContext<'_>, regression: &Regression, nearest: Option<(Scope, &Cell)>) -> Entry {
+    let mut line = match (nearest, regression.system()) {
+        (Some((scope, _)), _) => unrun_line(regression, Today::NotRun, why_not(scope)),
+        // The folder of a search has only failures of its own system.
+        (None, _) if remembered::is_used(context) => {
+            unrun_line(regression, Today::NotRun, why_not(Scope::OtherOptions))
+        }
+        (None, Ok(_)) => unrun_line(regression, Today::NotRun, "not part of this campaign"),
+        (None, Err(error)) => unrun_line(regression, Today::Unclear, &format!("{error:#}")),
+    };
+
+    // Failures are matched with regressions by the system's name. A failure must not be filed under a regression that
+    // is out of scope, or the next campaign would not try it either.
+    if let Some((Scope::Within | Scope::OtherFaults, cell)) = nearest {
+        line.identity.system = cell.what();
+    } else if context.definition.cells.iter().any(|cell| is_same_system(&cell.what(), &line.identity.system)) {
+        line.identity.system += ", out of scope";
+    }
+
+    let state = if matches!(nearest, Some((Scope::Within, _))) { RetryState::OtherShard } else { RetryState::Other };
+    Entry::regression(line, state)
 }
 
 /// Whether this campaign tried or found a failure before it was resumed.
@@ -170,6 +207,7 @@ fn is_settled(name: &str, lines: &[Line]) -> bool {
     })
 }
 
+/// Why this shard does not run a regression with this scope.
 fn why_not(scope: Scope) -> &'static str {
     match scope {
         Scope::Within => "another shard runs it",
@@ -179,6 +217,7 @@ fn why_not(scope: Scope) -> &'static str {
     }
 }
 
+/// The policy for the tries of a regression in a cell.
 fn policy(
     context: &CampaignContext<'_>,
     mut regression: Regression,
@@ -186,11 +225,13 @@ fn policy(
     retries: &RetryRunner<'_>,
 ) -> RetryPolicy {
     let Definition { regressions: folder, base, .. } = context.definition;
+    // Settings that the regression's file lacks are looked up in nearby results.
     let results = [results_near(folder), results_near(context.folder.path())].concat();
     regression.recover_settings(&results, Some(&cell.settings()));
+
     let mut effort = Effort { checks_faults: !retries.fails_fast, ..regression.effort() };
     if retries.deadlines.optional.is_none() {
-        // Nothing else would bound the tries of a rare failure. They add up over campaigns.
+        // Without a deadline, nothing else would bound the tries of a rare failure. They add up over campaigns.
         effort.passes = Some(regression.attempts());
     }
     let earlier = RegressionState::read(folder, &regression.name());
@@ -198,13 +239,15 @@ fn policy(
     if !remembered::is_used(context) {
         return RetryPolicy::new(regression, Some(folder), &settings, earlier, effort);
     }
+
+    // All searches of a system share their regressions, so this one keeps to the faults that it was asked for.
     let is_in_scope = |plan: &Plan| remembered::scope_of_plan(&regression, plan, cell) == Scope::Within;
     let mut restricted = regression.clone();
     remembered::restrict_new_plans(&mut restricted, cell);
     RetryPolicy::within(&is_in_scope, restricted, Some(folder), &settings, earlier, effort)
 }
 
-/// How to give a campaign enough time for tries that take so long.
+/// Advises how to give a campaign enough time for tries that take as long as `needed`.
 fn advice(definition: &Definition, needed: Duration) -> String {
     match required_percent(definition) {
         0 => "; raise `regressions-share`".to_owned(),
@@ -222,60 +265,86 @@ fn keep_run(context: &CampaignContext<'_>, policy: &RetryPolicy) -> Result<()> {
     if !path.join(REPORT).exists() {
         return Ok(());
     }
-    // The commands on its page name its folder.
+
+    // Rewrite the run's HTML page, because the commands on it name the folder.
     let history = History::open(&path)?;
     page::write(&history, &history.judge(&policy.regression.judged_by)?, &path, &path.join(REPORT))
 }
 
-/// The line of one whose plan has not run.
-fn without(regression: &Regression, today: Today, why: &str) -> RegressionLine {
-    let (name, identity) = (regression.name(), regression.identity());
-    RegressionLine { name, identity, today, is_changed: false, why: why.to_owned() }
+/// The line of a regression whose plan has not run.
+fn unrun_line(regression: &Regression, today: Today, why: &str) -> RegressionLine {
+    RegressionLine {
+        name: regression.name(),
+        identity: regression.identity(),
+        today,
+        is_changed: false,
+        why: why.to_owned(),
+    }
 }
 
-/// One failure has one regression: the others that this session wrote for it go. Its lines in the journal begin after this many others.
-pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, others: usize) -> Result<()> {
+/// Updates the regressions after the last run. The first `earlier_lines` of the journal are from earlier sessions.
+pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, earlier_lines: usize) -> Result<()> {
     let summary = Summary::of_entries(&Outline::of(context.definition), context.seed, entries, &[context.shard]);
-    let kept: BTreeSet<&String> = summary.failures.iter().filter_map(|failure| failure.regression.as_ref()).collect();
-    let written = entries.lines()[others..].iter().filter_map(|line| match line {
+    let written = Vec::from_iter(entries.lines()[earlier_lines..].iter().filter_map(|line| match line {
         Line::Triage(triage) if triage.is_new => triage.regression.as_ref(),
         _ => None,
-    });
-    let folder = &context.definition.regressions;
-    // A fix has to hold under the faults of the other runs too.
-    for mut regression in regressions::load(folder)? {
-        let (name, known) = (regression.name(), regression.under.len());
-        // A file in the form of 621c35f stays as it is.
-        let is_bare =
-            known == 0 && regression.symptoms.is_empty() && regression.found.is_none() && regression.program.is_none();
-        if is_bare && !written.clone().any(|new| *new == name) {
-            continue;
-        }
-        let failures = summary.failures.iter().filter(|failure| failure.regression.as_ref() == Some(&name));
-        regression.under.extend(failures.flat_map(|failure| failure.under.clone()));
-        // The user may have renamed its file.
-        if regression.under.len() > known && folder.join(format!("{name}.json")).exists() {
-            regression.keep(folder)?;
-        }
+    }));
+    add_seen_faults(context, &summary, &written)?;
+
+    // Each distinct failure keeps one regression. Delete the duplicates that this session has written.
+    let kept: BTreeSet<&String> = summary.failures.iter().filter_map(|failure| failure.regression.as_ref()).collect();
+    for name in written.into_iter().filter(|name| !kept.contains(name)) {
+        regressions::forget(&context.definition.regressions, name)?;
     }
-    written.filter(|name| !kept.contains(name)).try_for_each(|name| regressions::forget(folder, name))?;
+
     for failure in &summary.failures {
-        reopen(context, failure, &summary.regressions).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+        if let Err(error) = reopen(context, failure, &summary.regressions) {
+            warn(&error);
+        }
     }
+
+    // A new failure that no ordinary run had may not be saved yet.
     let mut found: Vec<String> = kept.into_iter().cloned().collect();
     for failure in summary.failures.iter().filter(|failure| failure.is_new && failure.count == 0) {
         match save_from_retry(context, failure, &summary.regressions) {
             Ok(name) => found.extend(name),
-            Err(error) => note(&format!("warning: {error:#}")),
+            Err(error) => warn(&error),
         }
     }
+
+    // A search keeps its regressions outside its folder, but `temblor merge` needs them inside.
     if remembered::is_used(context) {
         remembered::export(context, &summary.regressions, &found)?;
     }
     Ok(())
 }
 
-/// Saves a new failure that only the retry of another one showed, since that may pass next time, or be deleted. Returns its name.
+/// Adds to each regression the faults under which this campaign has seen it, because a fix has to hold under all of
+/// them. `written` names the regressions that this session has created.
+fn add_seen_faults(context: &CampaignContext<'_>, summary: &Summary, written: &[&String]) -> Result<()> {
+    let folder = &context.definition.regressions;
+    for mut regression in regressions::load(folder)? {
+        let name = regression.name();
+        let known = regression.under.len();
+        // A file in the early format (commit 621c35f), which has none of these fields, stays as it is.
+        let is_bare =
+            known == 0 && regression.symptoms.is_empty() && regression.found.is_none() && regression.program.is_none();
+        if is_bare && !written.contains(&&name) {
+            continue;
+        }
+
+        let failures = summary.failures.iter().filter(|failure| failure.regression.as_ref() == Some(&name));
+        regression.under.extend(failures.flat_map(|failure| failure.under.clone()));
+        // If the user has renamed the file, saving would create a second one.
+        if regression.under.len() > known && folder.join(format!("{name}.json")).exists() {
+            regression.keep(folder)?;
+        }
+    }
+    Ok(())
+}
+
+/// Saves a new failure that only the retry of another regression showed, since that may pass next time, or be deleted.
+/// Returns the name of the new regression.
 fn save_from_retry(
     context: &CampaignContext<'_>,
     failure: &FailureSummary,
@@ -286,9 +355,10 @@ fn save_from_retry(
     let Some(line) = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name)) else {
         return Ok(None);
     };
-    // In virtual time, the same retry shows it again.
+    // Only failures on real processes need saving. In virtual time, the same retry shows the failure again.
     let retried = saved.iter().find(|saved| saved.name() == line.name && saved.is_real());
     let Some((retried, symptom)) = retried.zip(line.other_symptom()) else { return Ok(None) };
+
     let run = context.folder.below(&CampaignFolder::run_of_saved(&line.name));
     let regression = Regression {
         property: symptom.property.clone(),
@@ -304,9 +374,12 @@ fn save_from_retry(
         ..retried.clone()
     };
     let name = regression.name();
-    if !regression.keep(folder)? {
+    let is_new = regression.keep(folder)?;
+    if !is_new {
         situations::keep_latest(folder, &name, &regression.plan)?;
     }
+
+    // Record what later tries are compared with: which faults had an effect, and the signature of a failed test.
     let mut progress = RegressionState::read(folder, &name).reopened();
     progress.learn_from_run(&regression.plan, &run);
     if let Ok(record) = RunRecord::open(&run, &regression.judged_by)
@@ -318,12 +391,14 @@ fn save_from_retry(
     Ok(Some(name))
 }
 
-/// If a run showed a known failure that its saved plans did not, its clean tries are void, and the next campaign gets that plan too.
+/// If a run showed a known failure that its saved plans did not, voids the regression's clean tries, and adds the run's
+/// plan to it.
 fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[RegressionLine]) -> Result<()> {
     let known = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name));
     let Some(RegressionLine { name, .. }) = known.filter(|line| line.today != Today::Fails && failure.count > 0) else {
         return Ok(());
     };
+
     let folder = &context.definition.regressions;
     let mut progress = RegressionState::read(folder, name).reopened();
     let saved = regressions::load(folder)?.into_iter().find(|saved| saved.name() == *name);
@@ -335,6 +410,7 @@ fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[Re
         situations::keep_latest(folder, name, &run.plan)?;
         progress.learn_from_run(&run.plan, &run.folder);
     }
-    // Even unchanged, it has to replace the clean tries that another shard is adding.
+
+    // Write the state even if it is unchanged: it has to replace the clean tries that another shard is adding.
     progress.write(folder, name)
 }

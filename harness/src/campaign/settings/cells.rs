@@ -1,4 +1,8 @@
-//! Cells: the combinations of a campaign, and the plans of their runs.
+//! *Cells*: the combinations of system, faults, cluster size and executor in a campaign, and the plans of their runs.
+//!
+//! The system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real* system such as
+//! etcd. In each *round*, every cell gets one run. A cell may be part of a *search*, which learns from earlier runs,
+//! or have a *planted* bug, which checks that temblor finds it.
 
 use std::ops::RangeInclusive;
 
@@ -27,8 +31,8 @@ use crate::systems::upgrade::VERSION;
 const BUGS: &str = "bugs";
 /// Separates the random choice of a size from all others.
 const SIZES: u64 = 0x53_49_5A_45_53;
-/// The sizes of a search, each with its odds. Three nodes have no spare one to cover for a mistake. Five are the fewest of which a leader
-/// and a follower are a minority.
+/// The cluster sizes of a search, each with its odds. Three nodes have no spare one to cover for a mistake. Five are
+/// the fewest of which a leader and a follower are a minority.
 const SEARCHED_SIZES: [(u16, usize); 5] = [(3, 19), (4, 4), (5, 7), (6, 1), (7, 1)];
 
 /// One algorithm with one set of faults, one size and one executor.
@@ -36,7 +40,7 @@ const SEARCHED_SIZES: [(u16, usize); 5] = [(3, 19), (4, 4), (5, 7), (6, 1), (7, 
 pub struct Cell {
     /// The name of its scenario; empty if the file gives none.
     pub scenario: String,
-    /// What runs.
+    /// The system under test.
     pub system: System,
     /// The command that starts its nodes.
     pub launch: Launch,
@@ -48,11 +52,11 @@ pub struct Cell {
     pub faults: Vec<String>,
     /// The sizes of the clusters; each run has one of them.
     pub nodes: RangeInclusive<u16>,
-    /// What they run on.
+    /// Whether the nodes run on real processes or in virtual time.
     pub executor: Executor,
     /// The workloads, which take turns.
     pub workloads: Vec<&'static str>,
-    /// What each plan is drawn from, with the workload and the faults of its run.
+    /// The options for drawing plans. Each run adds its workload and the faults.
     pub wishes: Wishes,
     /// The topology that plain nodes receive.
     pub topology: Topology,
@@ -65,7 +69,7 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// The version of its real system, and that of the upgrade, after the system's name.
+    /// The name and version of a real system, and the version that it is upgraded to.
     pub(crate) fn tested_version(&self) -> Option<String> {
         let old = self.launch.real.as_ref()?.build_in_words();
         let new = self.launch.upgrade.as_ref().and_then(|new| Some(new.real.as_ref()?.build_in_words()));
@@ -73,7 +77,7 @@ impl Cell {
         Some(format!("{}: {old}{upgrade}", self.system.algorithm()))
     }
 
-    /// How its plans are run.
+    /// How the cell's plans are run.
     pub(crate) fn settings(&self) -> RunSettings {
         RunSettings {
             system: self.system.clone(),
@@ -88,7 +92,7 @@ impl Cell {
     /// The cell of a past run.
     ///
     /// # Errors
-    /// What ran is not there any more, or may not be started.
+    /// The run's system or program is gone, or the user has not allowed it to start.
     pub fn of(past: &PastRun, consent: Consent) -> Result<Self> {
         let system = past.system()?;
         let nodes = system.main_size(&past.plan.nodes);
@@ -110,7 +114,7 @@ impl Cell {
         })
     }
 
-    /// An algorithm with a planted bug.
+    /// The cell of an algorithm with a planted bug.
     ///
     /// # Errors
     /// This program's own file can't be found.
@@ -136,7 +140,7 @@ impl Cell {
         })
     }
 
-    /// The plan of its run in this round, from 0, with this seed.
+    /// The plan of the cell's run in this round, from 0, with this seed.
     ///
     /// # Errors
     /// The system's model does not allow what is asked for.
@@ -144,46 +148,48 @@ impl Cell {
         if let Some(entry) = self.planted {
             return demonstration(entry);
         }
-        let mut plan = draw_for(self.executor, &self.system, self.nodes_of(seed), &self.wishes_of(round)?, seed)?;
+        let mut plan = draw_for(self.executor, &self.system, self.nodes_of(seed), &self.plan_options(round)?, seed)?;
         plan.topology = self.topology;
         plan.limit_clients(self.clients_max);
         Ok(plan)
     }
 
-    /// What the plan of this round is drawn from.
-    pub(crate) fn wishes_of(&self, round: u64) -> Result<Wishes> {
-        let (workload, nemesis) =
-            (self.workload(round).to_owned(), self.system.with_upgrade(&self.faults, self.foreign.as_ref())?);
+    /// The options for drawing the plan of this round.
+    pub(crate) fn plan_options(&self, round: u64) -> Result<Wishes> {
+        let workload = self.workload(round).to_owned();
+        let nemesis = self.system.with_upgrade(&self.faults, self.foreign.as_ref())?;
         Ok(Wishes { workload, nemesis, ..self.wishes.clone() })
     }
 
     /// The nodes of the run with this seed.
     pub(crate) fn nodes_of(&self, seed: u64) -> Vec<String> {
-        match &self.system.search {
-            Some(search) if !search.table.node_names.is_empty() => search.table.node_names.clone(),
-            Some(search)
-                if search.table.maelstrom
-                    && self.foreign.is_some()
-                    && self.system.real().is_none()
-                    && self.nodes.len() > 1 =>
-            {
-                (0..self.size(seed)).map(|number| format!("n{number}")).collect()
+        if let Some(search) = &self.system.search {
+            if !search.table.node_names.is_empty() {
+                return search.table.node_names.clone();
             }
-            _ => self.system.node_names(self.size(seed)),
+            // Maelstrom numbers its nodes from 0.
+            let is_maelstrom_node = search.table.maelstrom && self.foreign.is_some() && self.system.real().is_none();
+            let has_random_size = self.nodes.len() > 1;
+            if is_maelstrom_node && has_random_size {
+                return (0..self.size(seed)).map(|number| format!("n{number}")).collect();
+            }
         }
+        self.system.node_names(self.size(seed))
     }
 
-    /// The number of nodes in the run with this seed.
+    /// The number of nodes in the run with this seed: weighted in a search with the default sizes, otherwise uniform.
     fn size(&self, seed: u64) -> u16 {
+        let random = mix(seed, &[SIZES]);
         if self.system.search.is_some() && self.nodes == (3..=7) {
             let sizes: Vec<u16> = SEARCHED_SIZES.iter().flat_map(|(size, odds)| vec![*size; *odds]).collect();
-            return sizes[(mix(seed, &[SIZES]) % sizes.len() as u64) as usize];
+            return sizes[(random % sizes.len() as u64) as usize];
         }
-        let sizes = u64::from(self.nodes.end() - self.nodes.start()) + 1;
-        self.nodes.start() + (mix(seed, &[SIZES]) % sizes) as u16
+
+        let choices = u64::from(self.nodes.end() - self.nodes.start()) + 1;
+        self.nodes.start() + (random % choices) as u16
     }
 
-    /// Its sizes in words: `5 nodes`, `3 to 7 nodes`.
+    /// The cluster sizes in words: `5 nodes`, `3 to 7 nodes`.
     pub fn sizes(&self) -> String {
         match (self.nodes.start(), self.nodes.end()) {
             (least, most) if least == most => counted(usize::from(*least), "node", "nodes"),
@@ -191,48 +197,58 @@ impl Cell {
         }
     }
 
-    /// Only a chat tests causal order, so it comes first if that is promised.
+    /// The workload of a round. Only `chat` tests causal order, so the rotation begins with it if that is promised.
     fn workload(&self, round: u64) -> &'static str {
         let chat = self.workloads.iter().position(|name| *name == "chat" && self.system.promises("causal-order"));
         let at = (chat.unwrap_or(0) as u64 + round) % self.workloads.len() as u64;
         self.workloads[at as usize]
     }
 
-    /// Its faults as one word, for the title of a column.
+    /// The cell's faults as one word, for the title of a column.
     pub fn under(&self) -> String {
         self.faults.join(",")
     }
 
     /// The system's name for people: `fifo over eager`, with a bug, a workload or a program if there is one to name.
     pub fn what(&self) -> String {
-        let bug = self.system.bug().filter(|_| self.planted.is_none());
-        let bug = bug.map_or(String::new(), |bug| format!(" with {bug}"));
-        let more: Vec<&str> = self.system.served().into_iter().chain(self.program.as_deref()).collect();
-        let more = if more.is_empty() { String::new() } else { format!(" ({})", more.join(", ")) };
-        format!("{}{bug}{more}", self.system.name())
+        let bug = match self.system.bug() {
+            Some(bug) if self.planted.is_none() => format!(" with {bug}"),
+            _ => String::new(),
+        };
+        let workload = self.system.served();
+        let details: Vec<&str> = workload.into_iter().chain(self.program.as_deref()).collect();
+        let details = if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) };
+        format!("{}{bug}{details}", self.system.name())
     }
 
-    /// Its row in the matrix: what runs, with the name of the scenario.
+    /// The cell's row in the matrix of results: the system, with the name of the scenario.
     pub fn row(&self) -> String {
         in_scenario(&self.scenario, &self.what())
     }
 
     /// The fault classes that must have an effect for a run to count. A search needs them only in some of its runs.
     pub fn classes(&self) -> Vec<&'static str> {
-        let named =
-            self.faults.iter().filter(|name| !matches!(name.as_str(), "none" | "all") && self.system.search.is_none());
-        // A fault may be aimed: `kill:db.patroni`.
-        let named = named.filter_map(|name| name.split(':').next());
-        let class = |name: &str| {
-            let of_class = || faults::FAULTS.iter().find(|fault| fault.class == name);
-            let is_action = || self.system.setting(Vec::new()).features.actions.iter().any(|of| of.name == name);
-            let of_action = || faults::find("action").filter(|_| is_action());
-            of_action().or_else(|| faults::find(name)).or_else(of_class).map(|fault| fault.class)
-        };
-        named.filter_map(class).chain(self.has_upgrade().then_some(VERSION)).collect()
+        let mut classes = Vec::new();
+        if self.system.search.is_none() {
+            let named = self.faults.iter().filter(|name| !matches!(name.as_str(), "none" | "all"));
+            classes.extend(named.filter_map(|entry| self.fault_class(entry)));
+        }
+        if self.has_upgrade() {
+            classes.push(VERSION);
+        }
+        classes
     }
 
-    /// Whether its nodes are upgraded.
+    /// The class of an entry of `--nemesis`, which names one of the system's own actions, a fault, or a class.
+    fn fault_class(&self, entry: &str) -> Option<&'static str> {
+        // A fault may have a target: `kill:db.patroni`.
+        let name = entry.split(':').next()?;
+        let is_action = self.system.setting(Vec::new()).features.actions.iter().any(|action| action.name == name);
+        let fault = faults::find(if is_action { "action" } else { name });
+        fault.or_else(|| faults::FAULTS.iter().find(|fault| fault.class == name)).map(|fault| fault.class)
+    }
+
+    /// Whether the nodes are upgraded to another program during a run.
     pub(crate) fn has_upgrade(&self) -> bool {
         self.foreign.as_ref().is_some_and(|node| node.upgrade_to.is_some())
     }
@@ -241,7 +257,7 @@ impl Cell {
 /// The plan that shows a planted bug.
 ///
 /// # Errors
-/// There are none for bugs of the table.
+/// The bug has no valid demonstration, which is never so for a bundled bug.
 pub fn demonstration(entry: &BugEntry) -> Result<Plan> {
     let text = demonstrations::find(entry.name).context("every bug has a demonstration")?;
     Plan::parse(text).with_context(|| format!("the demonstration of {}", entry.name))

@@ -14,7 +14,7 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
     cell.system.fails_unexercised = keys.fail_unexercised;
     let Some(spanned) = &keys.search else {
         if cell.system.real().is_some() {
-            let wishes = cell.wishes_of(0).map_err(|error| Mistake { message: error.to_string(), span: None })?;
+            let wishes = cell.plan_options(0).map_err(|error| Mistake { message: error.to_string(), span: None })?;
             cell.wishes.length_us = generator::length_us(
                 &cell.system,
                 cell.system.node_names(*cell.nodes.start()),

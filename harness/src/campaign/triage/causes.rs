@@ -1,4 +1,11 @@
-//! Causes: which failures of a campaign are the same bug, and which of them earlier campaigns have found.
+//! Groups the failures of a campaign by bug, together with the *regressions* (saved failures) that failed again.
+//!
+//! Failures are compared by their *identity*: the system, the violated properties (*symptoms*), and the kinds of fault
+//! needed. An identity is *small* if its plan was shrunk, and *explains* another with its symptom and at least its
+//! faults. Failures of real systems are compared by their *cause* instead, which includes the error of a crash or test.
+//!
+//! A *triage* is the result of replaying and shrinking a failure. A *repeat* is a run with a frequent failure that got
+//! none. An *exploration* tests a store's crash states, and names the causes of its failures itself.
 
 mod group;
 
@@ -21,27 +28,28 @@ use crate::store::ranking::is_outage;
 #[derive(Clone)]
 struct Case<'a> {
     run: &'a RunLine,
-    /// How many runs that line stands for.
+    /// How many runs the line stands for.
     count: u64,
+    /// The run's first violation.
     failure: &'a FailureLine,
-    /// The one of its failures that is meant.
+    /// The failure that this case is about. A run may have several.
     cause: Cause,
     triage: Option<&'a TriageLine>,
-    /// The state of that triage.
+    /// How far the triage has got.
     state: Option<&'a TriageState>,
-    /// Whether its folder was removed, or never kept.
+    /// Whether the run's folder was removed, or never kept.
     is_dropped: bool,
 }
 
 /// Where a failure was seen.
-enum Sight<'a> {
+enum Occurrence<'a> {
     Run(Case<'a>),
     Regression(&'a RegressionLine),
 }
 
 /// Failures with one cause.
 struct Group<'a> {
-    /// That of the first, which needs the least.
+    /// The identity of the first member, which needs the fewest faults.
     identity: Identity,
     cases: Vec<Case<'a>>,
     regressions: Vec<&'a RegressionLine>,
@@ -58,7 +66,9 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
 #[derive(Default)]
 pub(crate) struct DistinctFailures {
     pub failures: Vec<FailureSummary>,
+    /// The targeted faults of a search that triggered the failures.
     pub items: Vec<FailedItems>,
+    /// Witnesses that are worded differently from a failure's example.
     pub wordings: Vec<Wording>,
     pub triages: Vec<FailureTriage>,
 }
@@ -85,6 +95,7 @@ pub(crate) fn distinct_failures(
         let first_run = failure.runs.iter().min().copied();
         (!failure.is_new, failure.back.is_none(), failure.count == 0, is_outage(&failure.property), first_run)
     });
+
     let steps = Vec::from_iter(all.iter().map(|(_, group)| group.steps()));
     let mut distinct = DistinctFailures::default();
     for (at, (position, shown_with)) in by_step(&steps).into_iter().enumerate() {
@@ -100,6 +111,7 @@ pub(crate) fn distinct_failures(
         distinct.failures.push(failure);
     }
 
+    // Add the failures that only appeared while another was replayed.
     for (line, state) in entries.triages() {
         for other in &state.replay_failures {
             // A later run may have had it too.
@@ -111,9 +123,11 @@ pub(crate) fn distinct_failures(
     distinct
 }
 
-/// The order in which to show failures with these steps. One that shares a step with an earlier one follows it, and gets its new position.
+/// Orders failures so that those at the same step (the call or log line at which a fault struck) follow the first.
+/// Returns the old position of each, with the new position of the failure that it follows.
 fn by_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usize>)> {
-    let (mut order, mut open) = (Vec::new(), VecDeque::from_iter(0..steps.len()));
+    let mut order = Vec::new();
+    let mut open = VecDeque::from_iter(0..steps.len());
     while let Some(first) = open.pop_front() {
         let at = order.len();
         order.push((first, None));
@@ -131,7 +145,8 @@ pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
     first.filter_map(Case::into_example).collect()
 }
 
-/// For each failure, the next run that may have another bug, because it may do without a fault that the failure was shown to need.
+/// The next *outlier* of each failure: a run that may fail without a fault that the failure was shown to need, and so
+/// may have another bug.
 pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
     if entries.triages().all(|(_, state)| state.needed_faults.is_empty()) {
         return Vec::new();
@@ -150,82 +165,104 @@ pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
 /// Each failure of each run.
 fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
     // A later line about the same failure of a run replaces the earlier one.
-    let key = |triage: &TriageLine| (triage.k, split_error(&triage.shape).1.map(str::to_owned));
-    let triages: BTreeMap<_, _> = entries.triages().map(|(triage, state)| (key(triage), (triage, state))).collect();
+    let mut triages = BTreeMap::new();
+    for (triage, state) in entries.triages() {
+        let (_, error) = split_error(&triage.shape);
+        triages.insert((triage.k, error.map(str::to_owned)), (triage, state));
+    }
     let dropped: BTreeSet<u64> =
         dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
-    let causes = runs.iter().flat_map(|runs| runs.line.causes().into_iter().map(move |cause| (*runs, cause)));
-    let cases = causes.filter_map(|(Runs { line: run, count }, cause)| {
-        let failure = run.failure.as_ref()?;
-        let (triage, state) = triages.get(&(run.k, cause.error.clone())).copied().unzip();
+
+    let mut cases = Vec::new();
+    for &Runs { line: run, count } in runs {
+        let Some(failure) = &run.failure else { continue };
         let is_dropped = dropped.contains(&run.k) || run.is_repeat();
-        Some(Case { run, count, failure, cause, triage, state, is_dropped })
-    });
-    cases.collect()
+        for cause in run.causes() {
+            let (triage, state) = triages.get(&(run.k, cause.error.clone())).copied().unzip();
+            cases.push(Case { run, count, failure, cause, triage, state, is_dropped });
+        }
+    }
+    cases
 }
 
+/// Groups the failures of these runs, and the regressions that failed again. Each group has its best example first.
 fn groups<'a>(runs: &[Runs<'a>], entries: &'a Entries, regressions: &'a [RegressionLine]) -> Vec<Group<'a>> {
     let (repeats, cases): (Vec<_>, Vec<_>) = cases(runs, entries).into_iter().partition(|case| case.run.is_repeat());
-    let cases = cases.into_iter().map(Sight::Run);
-    let fails = |line: &&RegressionLine| matches!(line.today, Today::Fails | Today::FailsOtherwise);
-    // If the journal lacks the shape of an earlier failure, a run that led to the same file has it.
-    let identity = |sight: &Sight<'_>| match sight {
-        Sight::Regression(line) if line.identity.symptom.shape == UNRECORDED => {
-            cases.clone().find(|case| case.is_kept_as(&line.name)).as_ref().unwrap_or(sight).identity()
-        }
-        _ => sight.identity(),
-    };
-    let mut sights: Vec<(Identity, Sight<'_>)> = regressions
-        .iter()
-        .filter(fails)
-        .map(Sight::Regression)
-        .chain(cases.clone())
-        .map(|sight| (identity(&sight), sight))
-        .collect();
-    // A saved failure joins the first cause that fits, and that should be one which an earlier exploration has seen.
-    let has_retries = regressions.iter().any(|line| fails(&line));
-    let new_causes = if has_retries { new_explored_causes(&sights) } else { BTreeSet::new() };
-    let is_new_cause = |sight: &Sight<'_>| match sight {
-        Sight::Run(case) => case.explored_cause().is_some_and(|cause| new_causes.contains(cause)),
-        Sight::Regression(_) => false,
-    };
-    sights.sort_cold_by_key(|(identity, sight)| (is_new_cause(sight), sight.rank(identity)));
-    let mut groups: Vec<Group<'_>> = Vec::new();
-    for (identity, sight) in sights {
-        let cause = if let Sight::Run(case) = &sight { case.explored_cause() } else { None };
-        let has_cause = |group: &Group<'_>| {
-            group.cases.iter().all(|case| case.explored_cause().zip(cause).is_none_or(|(its, cause)| its == cause))
-        };
-        let by_cause = identity.error().is_some() || matches!(&sight, Sight::Run(case) if case.has_cause());
-        let is_it = |group: &Group<'_>| has_cause(group) && is_same(&group.identity, &identity, by_cause);
-        let at = groups.iter().position(is_it).unwrap_or_else(|| {
-            groups.push(Group { identity: identity.clone(), cases: Vec::new(), regressions: Vec::new() });
-            groups.len() - 1
-        });
-        // A failure that was kept without its error stands for only one.
-        if groups[at].identity.error().is_none() && identity.error().is_some() {
-            groups[at].identity.symptom = identity.symptom;
-        }
-        match sight {
-            Sight::Run(case) => groups[at].cases.push(case),
-            Sight::Regression(line) => groups[at].regressions.push(line),
-        }
+
+    let mut groups = Vec::new();
+    for (identity, occurrence) in ordered_occurrences(cases, regressions) {
+        add_occurrence(&mut groups, identity, occurrence);
     }
     for repeat in repeats {
         add_repeat(&mut groups, repeat);
     }
-    groups.iter_mut().for_each(Group::sort_cases);
+
+    for group in &mut groups {
+        group.sort_cases();
+    }
     groups
 }
 
-/// Nobody has shrunk a repeat, so it joins the failure that has most runs like it.
+/// The cases and the failing regressions with their identities, in the order in which they found or join groups.
+fn ordered_occurrences<'a>(cases: Vec<Case<'a>>, regressions: &'a [RegressionLine]) -> Vec<(Identity, Occurrence<'a>)> {
+    let failing = regressions.iter().filter(|line| matches!(line.today, Today::Fails | Today::FailsOtherwise));
+    let mut occurrences =
+        Vec::from_iter(failing.map(|line| (regression_identity(line, &cases), Occurrence::Regression(line))));
+
+    // A regression joins the first group that fits, which should not be a cause that was explored for the first time
+    // today. So those causes go last.
+    let mut new_causes = BTreeSet::new();
+    if !occurrences.is_empty() {
+        new_causes.extend(cases.iter().filter_map(Case::new_explored_cause).map(str::to_owned));
+    }
+
+    occurrences.extend(cases.into_iter().map(|case| (case.identity(), Occurrence::Run(case))));
+    occurrences.sort_cold_by_key(|(identity, occurrence)| {
+        let is_new_cause = occurrence.explored_cause().is_some_and(|cause| new_causes.contains(cause));
+        (is_new_cause, occurrence.rank(identity))
+    });
+    occurrences
+}
+
+/// The identity of a failing regression. If the journal lacks its shape, a run that was saved to the same file has it.
+fn regression_identity(line: &RegressionLine, cases: &[Case<'_>]) -> Identity {
+    if line.identity.symptom.shape == UNRECORDED
+        && let Some(case) = cases.iter().find(|case| case.is_saved_as(&line.name))
+    {
+        return case.identity();
+    }
+    line.shown()
+}
+
+/// Adds a failure to the first group that is the same bug, or else to a new group.
+fn add_occurrence<'a>(groups: &mut Vec<Group<'a>>, identity: Identity, occurrence: Occurrence<'a>) {
+    let explored_cause = occurrence.explored_cause();
+    let by_cause = identity.error().is_some() || matches!(&occurrence, Occurrence::Run(case) if case.has_cause());
+    let existing = groups.iter().position(|group| {
+        explored_cause.is_none_or(|cause| !group.has_other_explored_cause(cause))
+            && is_same(&group.identity, &identity, by_cause)
+    });
+    let at = existing.unwrap_or(groups.len());
+    if existing.is_none() {
+        groups.push(Group { identity: identity.clone(), cases: Vec::new(), regressions: Vec::new() });
+    }
+
+    // A failure that was saved without its error matches any error. It adopts the first, and stands only for that.
+    let group = &mut groups[at];
+    if group.identity.error().is_none() && identity.error().is_some() {
+        group.identity.symptom = identity.symptom;
+    }
+    match occurrence {
+        Occurrence::Run(case) => group.cases.push(case),
+        Occurrence::Regression(line) => group.regressions.push(line),
+    }
+}
+
+/// Adds a repeat to the first group with the most runs like it. It was not shrunk, so its identity is only a fallback.
 fn add_repeat<'a>(groups: &mut Vec<Group<'a>>, repeat: Case<'a>) {
-    let is_alike = |case: &&Case<'_>| {
-        !case.run.is_repeat() && case.run.system == repeat.run.system && case.cause.is(&repeat.cause)
-    };
-    let alike = groups.iter().enumerate().map(|(at, group)| (group.cases.iter().filter(is_alike).count(), Reverse(at)));
-    let at = match alike.max() {
-        Some((1.., Reverse(at))) => Some(at),
+    let counts = groups.iter().map(|group| group.count_alike(&repeat)).enumerate();
+    let at = match counts.min_by_key(|(_, count)| Reverse(*count)) {
+        Some((at, count)) if count > 0 => Some(at),
         _ => groups.iter().position(|group| group.identity.is_cause_of(&repeat.identity())),
     };
     match at {
@@ -234,40 +271,56 @@ fn add_repeat<'a>(groups: &mut Vec<Group<'a>>, repeat: Case<'a>) {
     }
 }
 
-/// The causes that explorations have found for the first time.
-fn new_explored_causes(sights: &[(Identity, Sight<'_>)]) -> BTreeSet<String> {
-    let new_cause = |sight: &Sight<'_>| match sight {
-        Sight::Run(case) => case.new_explored_cause().map(str::to_owned),
-        Sight::Regression(_) => None,
-    };
-    sights.iter().filter_map(|(_, sight)| new_cause(sight)).collect()
-}
-
+/// Whether `other` is the `known` failure. They are compared by cause if that is known for either.
 fn is_same(known: &Identity, other: &Identity, by_cause: bool) -> bool {
     if by_cause || known.error().is_some() { known.is_cause_of(other) } else { known.explains(other) }
 }
 
-impl Sight<'_> {
-    fn identity(&self) -> Identity {
+impl Group<'_> {
+    /// Whether an exploration has attributed a member to another cause than this one.
+    fn has_other_explored_cause(&self, cause: &str) -> bool {
+        self.cases.iter().filter_map(Case::explored_cause).any(|other| other != cause)
+    }
+
+    /// How many members have the system and the cause of a repeat, without being repeats themselves.
+    fn count_alike(&self, repeat: &Case<'_>) -> usize {
+        let examined = self.cases.iter().filter(|case| !case.run.is_repeat());
+        examined.filter(|case| case.run.system == repeat.run.system && case.cause.is(&repeat.cause)).count()
+    }
+}
+
+/// The order of grouping, by these fields in turn. The simplest failures go first, because they explain the others.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_unshrunk: bool,
+    /// A long run may show several bugs, so among unshrunk failures the known regressions go first.
+    is_unshrunk_run: bool,
+    kinds_of_fault: usize,
+    is_regression: bool,
+    /// The number of symptoms, if the failure is unshrunk.
+    symptoms: usize,
+    run_number: u64,
+}
+
+impl Occurrence<'_> {
+    fn explored_cause(&self) -> Option<&str> {
         match self {
-            Sight::Run(case) => case.identity(),
-            Sight::Regression(line) => line.shown(),
+            Occurrence::Run(case) => case.explored_cause(),
+            Occurrence::Regression(_) => None,
         }
     }
 
-    fn is_kept_as(&self, name: &str) -> bool {
-        matches!(self, Sight::Run(Case { triage: Some(triage), .. }) if triage.regression.as_deref() == Some(name))
-    }
-
-    /// The first ones explain the others. Long runs may show several bugs, so known ones come before them.
-    fn rank(&self, identity: &Identity) -> (bool, bool, usize, bool, usize, u64) {
-        let (is_run, k) = match self {
-            Sight::Run(case) => (true, case.run.k),
-            Sight::Regression(_) => (false, 0),
-        };
-        let is_long = !identity.is_small;
-        let shows = if is_long { identity.shows.len() } else { 0 };
-        (is_long, is_long && is_run, identity.needs.len(), !is_run, shows, k)
+    fn rank(&self, identity: &Identity) -> Rank {
+        let is_unshrunk = !identity.is_small;
+        let is_regression = matches!(self, Occurrence::Regression(_));
+        Rank {
+            is_unshrunk,
+            is_unshrunk_run: is_unshrunk && !is_regression,
+            kinds_of_fault: identity.needs.len(),
+            is_regression,
+            symptoms: if is_unshrunk { identity.shows.len() } else { 0 },
+            run_number: if let Occurrence::Run(case) = self { case.run.k } else { 0 },
+        }
     }
 }
 
@@ -287,20 +340,27 @@ impl<'a> Case<'a> {
         classes.iter().all(|class| self.run.bites.contains_key(class))
     }
 
+    fn is_saved_as(&self, regression: &str) -> bool {
+        self.triage.is_some_and(|triage| triage.regression.as_deref() == Some(regression))
+    }
+
+    /// Whether the most suspicious faults of the run have been tried alone.
     fn is_isolated(&self) -> bool {
         self.state.is_some_and(|state| state.is_isolated)
     }
 
-    /// The cause that an exploration has found. Crashes differ only by their errors, as their regressions do.
+    /// The cause that an exploration has named; `None` for a crash, since crashes differ only by their errors.
     fn explored_cause(&self) -> Option<&str> {
-        self.run.cause().filter(|_| self.cause.crash().is_none())
+        let cause = self.run.cause()?;
+        if self.cause.crash().is_some() { None } else { Some(cause) }
     }
 
-    /// That cause, if its regression had no plan for it before this run.
+    /// The explored cause, if the regression had no plan for it before this run.
     fn new_explored_cause(&self) -> Option<&str> {
-        self.explored_cause().filter(|_| self.state.is_some_and(|state| state.is_first_in_situation))
+        if self.state?.is_first_in_situation { self.explored_cause() } else { None }
     }
 
+    /// Whether the run's causes were recorded, as they are for real systems and the user's programs.
     fn has_cause(&self) -> bool {
         !self.run.recorded_causes().is_empty()
     }
@@ -312,7 +372,7 @@ impl<'a> Case<'a> {
             system: run.system.clone(),
             symptom: Symptom::of_cause(&self.cause),
             shows: shows.unwrap_or(&failure.symptoms).clone(),
-            // Nobody knows how little is enough.
+            // Without a triage, assume that the failure needs every kind of fault.
             needs: triage.map_or([Trouble::Messages, Trouble::Crashes].into(), |triage| triage.needs.clone()),
             is_small: triage.is_some_and(|triage| triage.reproduced.is_some()),
         }
@@ -320,7 +380,7 @@ impl<'a> Case<'a> {
 }
 
 impl RegressionLine {
-    /// The different failure that its plan shows today, which is then the only one in `shows`.
+    /// The different failure that the regression's plan shows today, which is then the only one in `shows`.
     pub(crate) fn other_symptom(&self) -> Option<&Symptom> {
         let Identity { symptom, shows, .. } = &self.identity;
         if self.today != Today::FailsOtherwise || shows.len() != 1 {
@@ -329,7 +389,7 @@ impl RegressionLine {
         shows.first().filter(|other| symptom.cause().compare(&other.cause()) == Likeness::Different)
     }
 
-    /// The failure that its plan shows today.
+    /// The failure that the regression's plan shows today.
     fn shown(&self) -> Identity {
         let symptom = self.other_symptom().unwrap_or(&self.identity.symptom).clone();
         Identity { symptom, ..self.identity.clone() }

@@ -1,8 +1,11 @@
-//! Triage: finds the smallest plan that fails like a given run, and the faults that it needs.
+//! Triage: finds the smallest plan that fails like a given run, and turns it into a *regression*, a saved failure.
 //!
-//! For a run on real processes, temblor tries the plan in `lockstep`, first as it is and then frame by frame. Smaller plans of
-//! temblor's own nodes run in `sim`, the fastest executor; those of other programs in `lockstep`. The budget is a number of
-//! plans, not a time, so the result is the same on every machine.
+//! For a run on real processes, temblor tries the plan in virtual time (`lockstep`), first as it is and then message by
+//! message. Smaller plans of temblor's own nodes run in `sim`, the fastest executor; those of other programs in
+//! `lockstep`. The budget is a number of plans, not a time, so the result is the same on every machine. A failure that
+//! virtual time can't show is saved with its whole plan, and replayed later.
+//!
+//! A *cell* is one system under one set of faults. A failure's *shape* is the way in which its property broke.
 
 pub mod causes;
 mod checkpoint;
@@ -43,7 +46,7 @@ use crate::store::ranking::violations;
 
 /// The folder for the smallest plan's run, inside that of the failed run.
 const SHRUNK: &str = "shrunk";
-/// The notes on shrinking that has not started or not finished. They name no cause, which may be the budget or an interrupt.
+/// The notes on shrinking that has not started or not finished, whether for lack of time or after an interrupt.
 const UNSHRUNK: &str = "not shrunk yet";
 const UNFINISHED: &str = "shrinking stopped early";
 /// Begins the note on a failure whose plan has not run again.
@@ -63,7 +66,7 @@ pub type Earlier = BTreeMap<String, Today>;
 /// Examines the failure of run `k`, which must have a folder.
 ///
 /// # Errors
-/// Its folder can't be read or written.
+/// The run's folder can't be read or written.
 pub fn triage(
     context: &CampaignContext<'_>,
     k: u64,
@@ -74,7 +77,7 @@ pub fn triage(
     of_cause(context, (k, cell), &failed.cause(), earlier, None).map(|(triaged, _)| triaged)
 }
 
-/// Like [`triage`] for one cause of the run, with the state for the journal. No smaller plan is tried after the `bound`.
+/// Like [`triage`] for one of the run's failures, with the state for the journal. No plan is tried after `bound`.
 pub(crate) fn of_cause(
     context: &CampaignContext<'_>,
     (k, cell): (u64, &Cell),
@@ -84,39 +87,22 @@ pub(crate) fn of_cause(
 ) -> Result<(Triaged, TriageState)> {
     let folder = context.folder.below(&CampaignFolder::run(k));
     let past = PastRun::open(&folder)?;
-    let failure = Failure { property: failed.property.clone(), shape: failed.shape.clone() };
-    let (scratch, base, error) = (context.scratch()?, &context.definition.base, failed.error.as_deref());
-    let new = |executor, plan| {
-        let shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
-        let new = Regression::new(cell, executor, base, &failure, &with_error(&shape, error), &failed.sentence, plan);
-        Regression { under: [cell.under()].into(), ..new }
-    };
+    let scratch = context.scratch()?;
     let mut line = TriageLine {
         k,
-        shape: with_error(&failed.shape, error),
+        shape: with_error(&failed.shape, failed.error.as_deref()),
         sentence: failed.sentence.clone(),
         ..TriageLine::default()
     };
-    let has_time = || bound.is_none_or(|bound| Instant::now() < bound);
-    let limit = Limit { plans: Some(context.definition.shrink), until: bound, interrupts: context.interrupts.clone() };
     let mut state = TriageState::default();
+
+    let limit = Limit { plans: Some(context.definition.shrink), until: bound, interrupts: context.interrupts.clone() };
     let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
         VirtualPlan::Found(executor, plan) => {
-            let below = shrunk_folder(context, &line, failed);
-            context.folder.remove(&below)?;
-            let path = context.folder.below(&below);
-            let runner = cell.settings().on(executor).runner()?;
-            let run = runner.run_at(&plan, &path, &Interrupts::none()).execution?.record;
-            let mut regression = new(executor, *plan);
-            regression.needs_faults = !regression.plan.faults.is_empty() && has_time();
-            regression.symptoms = violations(run.verdict()).into_iter().map(Symptom::of).collect();
-            if let Some((own, _)) = failed.find_in(&violations(run.verdict()), &run) {
-                (regression.sentence, line.folder) = (own.sentence, Some(below));
-            }
-            line.reproduced = Some(executor.name().to_owned());
-            line.shape.clone_from(&regression.shape);
-            line.sentence.clone_from(&regression.sentence);
-            if has_time() {
+            let mut regression = run_smallest(context, cell, failed, executor, *plan, &mut line)?;
+            // Only finished shrinking shows that the remaining faults are needed.
+            if bound.is_none_or(|bound| Instant::now() < bound) {
+                regression.needs_faults = !regression.plan.faults.is_empty();
                 state.set_shrinking(Shrinking::Finished, "");
             } else {
                 state.set_shrinking(Shrinking::Unfinished, UNFINISHED);
@@ -125,27 +111,75 @@ pub(crate) fn of_cause(
             regression
         }
         VirtualPlan::None(obstacle) => {
-            let regression = new(Executor::Processes, past.plan.clone());
+            let regression = new_regression(context, cell, failed, Executor::Processes, past.plan.clone());
             let regression = known(context, cell, &regression, earlier)?.unwrap_or(regression);
             state = state_on_processes(&regression, &obstacle, is_shrunk_later(context, cell));
-            line.unshrunk = often(&regression) + &state.shrinking_note;
+            line.unshrunk = failure_rate_note(&regression) + &state.shrinking_note;
             regression
         }
     };
+
     pick_free_name(context, cell, &mut regression, earlier)?;
     line.learn(&regression);
     line.was_hidden = was_hidden(context, cell, &failed.property);
     Ok((Triaged { line, regression }, state))
 }
 
-/// Gives a regression a name that no other failure has.
+/// Runs the smallest plan once more to keep its files, describes that run in `line`, and returns the plan's regression.
+fn run_smallest(
+    context: &CampaignContext<'_>,
+    cell: &Cell,
+    failed: &Cause,
+    executor: Executor,
+    plan: Plan,
+    line: &mut TriageLine,
+) -> Result<Regression> {
+    let folder = shrunk_folder(context, line, failed);
+    context.folder.remove(&folder)?;
+    let path = context.folder.below(&folder);
+    let runner = cell.settings().on(executor).runner()?;
+    let run = runner.run_at(&plan, &path, &Interrupts::none()).execution?.record;
+
+    let mut regression = new_regression(context, cell, failed, executor, plan);
+    regression.symptoms = violations(run.verdict()).into_iter().map(Symptom::of).collect();
+    if let Some((reproduced, _)) = failed.find_in(&violations(run.verdict()), &run) {
+        regression.sentence = reproduced.sentence;
+        line.folder = Some(folder);
+    }
+
+    line.reproduced = Some(executor.name().to_owned());
+    line.shape.clone_from(&regression.shape);
+    line.sentence.clone_from(&regression.sentence);
+    Ok(regression)
+}
+
+/// The regression for a plan that shows a failure on this executor.
+fn new_regression(
+    context: &CampaignContext<'_>,
+    cell: &Cell,
+    failed: &Cause,
+    executor: Executor,
+    plan: Plan,
+) -> Regression {
+    // A plan from virtual time is shrunk, so its faults help to identify the failure, and are added to the shape.
+    let failure = Failure { property: failed.property.clone(), shape: failed.shape.clone() };
+    let shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
+    let shape = with_error(&shape, failed.error.as_deref());
+
+    let regression =
+        Regression::new(cell, executor, &context.definition.base, &failure, &shape, &failed.sentence, plan);
+    Regression { under: [cell.under()].into(), ..regression }
+}
+
+/// Gives a regression a name that no other failure has, by raising the counter `before` at the end of the name.
 fn pick_free_name(
     context: &CampaignContext<'_>,
     cell: &Cell,
     regression: &mut Regression,
     earlier: &Earlier,
 ) -> Result<()> {
-    // A fixed or hidden failure keeps its file, so that its plan is tried again.
+    // A fixed or hidden failure keeps its file, so that its plan is tried again. But a hidden failure with the same
+    // error is this very one.
     while let Some(today @ (Today::Fixed | Today::FailsOtherwise)) = earlier.get(&regression.name()) {
         if *today != Today::Fixed && regression.identity().error().is_some() {
             break;
@@ -153,6 +187,7 @@ fn pick_free_name(
         regression.before += 1;
     }
 
+    // Also avoid the names of other systems' regressions.
     let Definition { cells, regressions, .. } = context.definition;
     let mut kept = regressions::load_for(cells, regressions)?;
     kept.retain(|one| !is_of_system(context, one, cell));
@@ -196,47 +231,54 @@ pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> boo
         && matches!(context.definition.budget, Budget::Time(_))
 }
 
-/// The folder for the smallest plan's run, relative to that of the campaign. A run with several crashes has one for each.
+/// The folder for the smallest plan's run, relative to the campaign's. A run with several crashes has one for each.
 fn shrunk_folder(context: &CampaignContext<'_>, line: &TriageLine, cause: &Cause) -> String {
     let usual = format!("{}/{SHRUNK}", CampaignFolder::run(line.k));
     let is_taken = line.folder.as_ref() != Some(&usual) && context.folder.below(&usual).exists();
-    match cause.crash().filter(|_| is_taken) {
-        Some(error) => format!("{usual}-{:08x}", of_bytes(error.as_bytes()) >> 32),
-        None => usual,
+    match cause.crash() {
+        Some(error) if is_taken => format!("{usual}-{:08x}", of_bytes(error.as_bytes()) >> 32),
+        _ => usual,
     }
 }
 
-/// Whether this promise broke in the last campaign too, but only along with another one. Then a fix has merely uncovered the failure.
+/// Whether the last campaign violated this property too, but along with another. Then a fix has merely uncovered it.
 fn was_hidden(context: &CampaignContext<'_>, cell: &Cell, property: &str) -> bool {
     let campaigns = before(context.folder.path(), &context.definition.name);
-    let failures = campaigns.first().and_then(|(_, last)| last["failures"].as_array()).into_iter().flatten();
-    let broken =
-        failures.filter(|failure| failure["system"] == cell.what()).filter_map(|failure| failure["also"].as_array());
-    broken.flatten().any(|name| name == property)
+    let Some(failures) = campaigns.first().and_then(|(_, summary)| summary["failures"].as_array()) else {
+        return false;
+    };
+
+    let of_system = failures.iter().filter(|failure| failure["system"] == cell.what());
+    let mut also_violated = of_system.filter_map(|failure| failure["also"].as_array()).flatten();
+    also_violated.any(|name| name == property)
 }
 
 impl TriageLine {
-    /// Takes over what a regression says.
+    /// Copies a regression's name, plan size, failure rate, symptoms and needed faults into the line.
     pub(crate) fn learn(&mut self, regression: &Regression) {
-        let (identity, plan) = (regression.identity(), &regression.plan);
+        let plan = &regression.plan;
         self.size = (plan.operations.len() + plan.rules.len(), plan.faults.len());
-        (self.regression, self.percent) = (Some(regression.name()), regression.percent());
-        (self.symptoms, self.needs) = (identity.shows, identity.needs);
+        self.regression = Some(regression.name());
+        self.percent = regression.percent();
+
+        let identity = regression.identity();
+        self.symptoms = identity.shows;
+        self.needs = identity.needs;
     }
 }
 
 /// How often a plan fails on real processes, for the beginning of a sentence.
-pub(crate) fn often(Regression { found, plan, .. }: &Regression) -> String {
+pub(crate) fn failure_rate_note(Regression { found, plan, .. }: &Regression) -> String {
     let Some(Tries { failed, of }) = found else { return UNREPLAYED.to_owned() };
-    let (runs, calm) =
-        (counted(of, "replay", "replays"), if plan.faults.is_empty() { " without any fault" } else { "" });
+    let runs = counted(of, "replay", "replays");
+    let without_faults = if plan.faults.is_empty() { " without any fault" } else { "" };
     match failed {
         0 => format!("not reproduced in {runs} on real processes; "),
-        _ => format!("fails in {failed} of {runs} on real processes{calm}; "),
+        _ => format!("fails in {failed} of {runs} on real processes{without_faults}; "),
     }
 }
 
-/// Tries new failures again that only real processes show, to learn how often they occur: each as long as there is time.
+/// Replays the new failures that only real processes show, while there is time, to learn how often they occur.
 ///
 /// # Errors
 /// The journal or the regressions can't be read or written.
@@ -244,7 +286,7 @@ pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Op
     follow_up_rest(context, journal, until, 1)
 }
 
-/// Whether a regression can stand for a combination's failures: the next campaign would try it, under any of its workloads.
+/// Whether a regression can stand for a cell's failures: it has the cell's system and options, under any workload.
 fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> bool {
     let cells = &context.definition.cells;
     let others =
@@ -253,10 +295,10 @@ fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &C
         .into_iter()
         .chain(others)
         .filter_map(|cell| scope(context, regression, cell))
-        .any(|scope| scope <= Scope::OtherFaults)
+        .any(|scope| matches!(scope, Scope::Within | Scope::OtherFaults))
 }
 
-/// The regression of the same failure, if there is one already. Then nobody has to learn how often it occurs.
+/// The existing regression of the same failure as `new`, if any. Its failure rate then need not be measured again.
 fn known(
     context: &CampaignContext<'_>,
     cell: &Cell,
@@ -264,28 +306,47 @@ fn known(
     earlier: &Earlier,
 ) -> Result<Option<Regression>> {
     let all = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
-    let of_cell = |regression: &Regression| Identity { system: cell.what(), ..regression.identity() };
-    let identity = of_cell(new);
-    let is_it = |known: &Regression| {
-        let (name, mut its) = (known.name(), of_cell(known));
-        let is_there = match earlier.get(&name) {
-            None | Some(Today::Fails) => true,
-            Some(Today::Fixed) => false,
-            Some(Today::FailsOtherwise) => its.error().is_some(),
-            Some(Today::NotSeen | Today::Unclear | Today::NotRun | Today::Untried) => {
-                has_causes(cell) && !its.is_small || its.resembles(&identity)
-            }
-        };
-        // An earlier release kept it without its error, but today's try of its plan may have shown that.
-        if its.error().is_none() && known.property == new.property && identity.error().is_some() {
-            let entries = journal::read_entries(&context.folder.journal()).unwrap_or_default();
-            let today = entries.regressions().filter(|(line, _)| line.name == name).last();
-            its = today.map_or(its, |(line, _)| line.identity.clone());
+    let identity = Identity { system: cell.what(), ..new.identity() };
+    Ok(all
+        .into_iter()
+        .find(|saved| is_same_failure(context, cell, saved, &identity, earlier) && is_of_system(context, saved, cell)))
+}
+
+/// Whether a saved regression is still open, and is the failure with the identity `new`.
+fn is_same_failure(
+    context: &CampaignContext<'_>,
+    cell: &Cell,
+    saved: &Regression,
+    new: &Identity,
+    earlier: &Earlier,
+) -> bool {
+    let name = saved.name();
+    let mut identity = Identity { system: cell.what(), ..saved.identity() };
+    // Failures of real systems and of the user's programs are compared by cause, which includes the error of a crash.
+    // The others are compared by the properties that they violate and the faults that they need.
+    let by_cause = has_causes(cell);
+
+    let is_open = match earlier.get(&name) {
+        None | Some(Today::Fails) => true,
+        Some(Today::Fixed) => false,
+        Some(Today::FailsOtherwise) => identity.error().is_some(),
+        // Today's retry has not confirmed it. So unless it is unshrunk and has a cause, it must resemble the new one.
+        Some(Today::NotSeen | Today::Unclear | Today::NotRun | Today::Untried) => {
+            by_cause && !identity.is_small || identity.resembles(new)
         }
-        let is_same = if has_causes(cell) { its.is_cause_of(&identity) } else { its.explains(&identity) };
-        is_there && is_same && is_of_system(context, known, cell)
     };
-    Ok(all.into_iter().find(is_it))
+    if !is_open {
+        return false;
+    }
+
+    // An earlier release saved it without its error, but today's retry may have shown that.
+    if identity.error().is_none() && saved.property == new.symptom.property && new.error().is_some() {
+        let entries = journal::read_entries(&context.folder.journal()).unwrap_or_default();
+        if let Some((line, _)) = entries.regressions().filter(|(line, _)| line.name == name).last() {
+            identity = line.identity.clone();
+        }
+    }
+    if by_cause { identity.is_cause_of(new) } else { identity.explains(new) }
 }
 
 /// The result of a search for a smaller plan.

@@ -157,7 +157,7 @@ impl RetryPolicy {
             Purpose::Step { fault, is_neighbour: true, .. } => format!("the saved plan passes, but with {fault}: "),
             Purpose::Step { saved, fault, .. } => format!("{}, but with {fault}: ", self.saved[*saved].doubt),
             Purpose::New(_) => "the saved plan passes, but a new one violates the same property: ".to_owned(),
-            Purpose::Calm => String::new(),
+            Purpose::WithoutFaults => String::new(),
         };
         let news = if self.earlier.fixed { "it was marked as fixed, but is back: " } else { "" };
         format!("{news}{place}{}", now.cause.sentence)

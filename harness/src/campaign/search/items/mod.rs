@@ -85,7 +85,7 @@ type Wanted<'a> = &'a dyn Fn(&Queued<'_>) -> bool;
 /// The planner for a combination with a real system.
 pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     let mut setting = cell.system.setting(cell.nodes_of(0));
-    let mut wishes = cell.wishes_of(0)?;
+    let mut wishes = cell.plan_options(0)?;
     if cell.faults.iter().any(|name| name.starts_with("all")) {
         leave_out_impossible(&mut setting);
     }

@@ -1,4 +1,11 @@
-//! What the reports say about the failures with one cause.
+//! Summarizes a *group* of failures that count as one bug: its best example, whether it is known, and its outliers.
+//!
+//! A group has *cases* (failures of runs) and *regressions* (saved failures that failed again). A case's *triage* is
+//! the result of replaying and shrinking it. To *isolate* a case is to try its most suspicious faults alone. That may
+//! yield a *proof*: the fault classes that it needs. An *outlier* may fail without those, and so be another bug.
+//!
+//! A search tries *items*: a fault in a *situation* of the cluster, perhaps aimed at a *step* such as a disk call. An
+//! *exploration* tests a store's crash states. A run's `bites` count the faults with an effect, by class.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,21 +21,64 @@ use crate::host::sort::SortCold;
 use crate::runner::engine::cause::wording;
 use crate::store::crashes::FIRST_START;
 
-/// So many runs of a failure are named.
+/// The most runs of a failure that its summary names.
 const NAMED: usize = 10;
 /// The most runs of one failure whose suspects are tried alone.
 const ISOLATED_MAX: usize = 3;
 
+/// How good a case is as the example of its group, by these fields in turn. The least is the best.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ExampleRank {
+    lacks_files: bool,
+    is_unreplayed: bool,
+    /// For a case of an exploration: whether it is in the first start, and the length of its history.
+    explored_size: Option<(bool, u64)>,
+    failure_percent: Reverse<u32>,
+    /// For a case of a real system or a user's program that virtual time has not reproduced.
+    unshrunk: Option<UnshrunkRank>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct UnshrunkRank {
+    /// A crash in the first start proves less.
+    is_first_start: bool,
+    /// `temblor explain` shows the first failure of a run.
+    is_later_failure: bool,
+    lacks_item: bool,
+    /// A short run is the quickest to shrink.
+    took_ms: u64,
+}
+
+impl ExampleRank {
+    fn new(case: &Case<'_>) -> Self {
+        let is_first_start = case.cause.shape == FIRST_START;
+        let is_explored = case.run.cause().is_some();
+        let is_unshrunk = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
+        Self {
+            lacks_files: case.is_dropped,
+            is_unreplayed: !case.state.is_some_and(|state| state.is_replayed),
+            explored_size: is_explored.then_some((is_first_start, case.run.ops)),
+            failure_percent: Reverse(case.triage.map_or(0, |triage| triage.percent)),
+            unshrunk: is_unshrunk.then(|| UnshrunkRank {
+                is_first_start,
+                is_later_failure: case.run.recorded_causes()[0] != case.cause,
+                lacks_item: case.run.item().is_none(),
+                took_ms: case.run.took_ms,
+            }),
+        }
+    }
+}
+
 impl<'g> Group<'g> {
-    /// The quickest run that no proof in this group explains, because it lacks a fault of each. If every run has the needed
-    /// faults, the one with most other faults is tried without them, once.
+    /// The quickest run that no proof in this group explains, because it lacks a fault of each. If every run has the
+    /// needed faults, the one with most other faults is tried without them, once.
     pub(super) fn next_outlier(&self) -> Option<&Case<'g>> {
         let isolated = self.cases.iter().filter(|case| case.is_isolated()).count();
         if self.proofs().next().is_none() || isolated >= ISOLATED_MAX {
             return None;
         }
 
-        // A crash is told apart by its own error.
+        // Crashes are no candidates, because their errors already tell them apart.
         let open = self.cases.iter().filter(|case| {
             !case.is_dropped && !case.is_isolated() && case.cause.crash().is_none() && case.triage.is_some()
         });
@@ -37,11 +87,13 @@ impl<'g> Group<'g> {
             return unexplained;
         }
 
-        let other_faults = |case: &&Case<'_>| -> u64 {
-            let is_needed = |class: &String| self.proofs().any(|faults| faults.contains(class));
-            case.run.bites.iter().filter(|(class, _)| !is_needed(class)).map(|(_, count)| count).sum()
-        };
-        open.filter(|case| other_faults(case) > 0).max_by_key(other_faults)
+        open.filter(|case| self.unneeded_hits(case) > 0).max_by_key(|case| self.unneeded_hits(case))
+    }
+
+    /// How often faults that no proof needs had an effect in a run.
+    fn unneeded_hits(&self, case: &Case<'_>) -> u64 {
+        let unneeded = case.run.bites.iter().filter(|(class, _)| !self.proofs().any(|faults| faults.contains(class)));
+        unneeded.map(|(_, hits)| hits).sum()
     }
 
     /// For each proof that could explain a run, the class of one fault that it needs.
@@ -63,76 +115,67 @@ impl<'g> Group<'g> {
 
     /// A clause for each outlier that was shrunk by itself, and has failed without the needed faults.
     fn outlier_notes(&self) -> String {
-        let outliers = self.cases.iter().filter_map(|case| Some((case, case.state?)));
-        outliers
-            .filter(|(_, state)| state.is_isolated && !state.is_replayed)
-            .filter(|(case, state)| self.lacks_needed_fault(case) || !state.failed_with.is_empty())
-            .map(|(case, state)| (case.run.k, state))
-            .map(|(k, state)| match state.shrinking {
-                Shrinking::Pending => format!("; run {k} failed without that, so it may be another bug"),
-                _ => format!("; run {k} failed without that, so it may be another bug: {}", state.shrinking_note),
-            })
-            .collect()
+        let mut notes = String::new();
+        for case in &self.cases {
+            let Some(state) = case.state else { continue };
+            // The example is replayed before it is isolated, but an outlier is not.
+            let is_outlier = state.is_isolated && !state.is_replayed;
+            let has_smaller_failure = !state.failed_with.is_empty();
+            if is_outlier && (self.lacks_needed_fault(case) || has_smaller_failure) {
+                notes += &format!("; run {} failed without that, so it may be another bug", case.run.k);
+                if state.shrinking != Shrinking::Pending {
+                    notes += &format!(": {}", state.shrinking_note);
+                }
+            }
+        }
+        notes
     }
 
-    /// Puts the best example first: the run that was replayed, or else the plan that fails most often, if its files are still there.
+    /// Puts the best example first.
     pub(super) fn sort_cases(&mut self) {
-        let size = |case: &Case<'_>| case.run.cause().map(|_| (case.cause.shape == FIRST_START, case.run.ops));
-        self.cases.sort_cold_by_key(|case| {
-            // A crash in the first start proves less, `explain` shows the first failure of a run, and a short run is the quickest to shrink.
-            let is_long = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
-            let effort = is_long.then(|| {
-                (
-                    case.cause.shape == FIRST_START,
-                    case.run.recorded_causes()[0] != case.cause,
-                    case.run.item().is_none(),
-                    case.run.took_ms,
-                )
-            });
-            let is_replayed = case.state.is_some_and(|state| state.is_replayed);
-            (case.is_dropped, !is_replayed, size(case), Reverse(case.triage.map_or(0, |triage| triage.percent)), effort)
-        });
+        self.cases.sort_cold_by_key(ExampleRank::new);
     }
 
-    /// The runs of items that are to blame for it.
-    fn of_items(&self) -> impl Iterator<Item = (&Case<'_>, &RunItem)> {
+    /// The cases whose run tried an item that is to blame for the failure, each with that item.
+    fn blamed_items(&self) -> impl Iterator<Item = (&Case<'_>, &RunItem)> {
         self.cases.iter().filter_map(|case| Some((case, case.run.item().filter(|item| !item.is_blocked)?)))
     }
 
-    /// The steps at which it appeared, each with its system and its situation.
+    /// The system, situation and step of each item that triggered the failure.
     pub(super) fn steps(&self) -> BTreeSet<(String, &str, &str)> {
         let mut steps = BTreeSet::new();
-        for (Case { run, .. }, item) in self.of_items() {
+        for (Case { run, .. }, item) in self.blamed_items() {
             let system = without_workload(&run.system, &run.workload);
             steps.extend(item.step.as_deref().map(|step| (system, item.situation.as_str(), step)));
         }
         steps
     }
 
-    /// Its items by situation; `failure` is its position in the summary.
+    /// The items that triggered the failure, by situation; `failure` is the group's position in the summary.
     pub(super) fn items(&self, failure: usize, is_known: bool) -> Vec<FailedItems> {
         let mut all: BTreeMap<&str, FailedItems> = BTreeMap::new();
-        for (case, item) in self.of_items() {
-            let (situation, run) = (item.situation.clone(), case.run.k);
+        for (case, item) in self.blamed_items() {
             let entry = all.entry(&item.situation).or_insert(FailedItems {
                 failure,
-                situation,
+                situation: item.situation.clone(),
                 is_new: false,
-                run,
+                run: case.run.k,
                 items: BTreeSet::new(),
                 shown_with: None,
             });
+            // Only for a known failure is a situation worth marking as new.
             entry.is_new |= is_known && case.state.is_some_and(|state| state.is_first_in_situation);
             entry.items.insert(item.text.clone());
         }
         all.into_values().collect()
     }
 
-    /// A witness for each wording but that of its example; `failure` is its position in the summary.
+    /// A witness for each wording but that of the `example`; `failure` is the group's position in the summary.
     pub(super) fn wordings(&self, failure: usize, example: &str) -> Vec<Wording> {
         // Crashes and tests are told apart by their errors already.
         let mut cases = Vec::from_iter(self.cases.iter().filter(|case| case.cause.error.is_none()));
         cases.sort_cold_by_key(|case| (case.is_dropped, case.run.k));
+
         let mut all: BTreeMap<String, Wording> = BTreeMap::new();
         for case in cases {
             let others = case.run.reached.iter().flat_map(|reached| &reached.other_witnesses);
@@ -141,6 +184,7 @@ impl<'g> Group<'g> {
                 all.entry(wording(sentence)).or_insert(first).count += case.count;
             }
         }
+
         // The example may be the shrunk form of a run with another wording.
         let original = self.cases.first().map(|case| case.cause.sentence.as_str());
         for sentence in original.into_iter().chain([example]) {
@@ -149,18 +193,24 @@ impl<'g> Group<'g> {
         all.into_values().collect()
     }
 
+    /// The group's entry in the campaign's summary. `regressions` are the results of all retries.
     pub(super) fn summary(&self, regressions: &[RegressionLine]) -> FailureSummary {
         let known = self.known(regressions);
-        let Some(Case { run, cause: failure, triage, state, is_dropped, .. }) = self.cases.first() else {
+        let Some(example) = self.cases.first() else {
             return of_regression(self.regressions[0], known.is_none());
         };
+        let Case { run, cause: failure, triage, .. } = example;
+
         let mut others: Vec<u64> = self.cases[1..].iter().map(|case| case.run.k).collect();
         others.sort_unstable();
         let scenarios = self.cases.iter().map(|case| &case.run.scenario).filter(|name| !name.is_empty());
         let symptoms = self.cases.iter().flat_map(|case| &case.failure.symptoms).map(|symptom| &symptom.property);
-        let also = self.cases.iter().map(|case| &case.failure.property).chain(symptoms);
-        let also = also.filter(|name| **name != failure.property);
+        let violated = self.cases.iter().map(|case| &case.failure.property).chain(symptoms);
+        let also = violated.filter(|name| **name != failure.property);
+
         let own = triage.and_then(|triage| triage.regression.as_ref());
+        let folder = triage.and_then(|triage| triage.folder.as_ref()).or(run.folder.as_ref());
+        // If the regression's plan has passed, and no error identifies it, this is only perhaps that failure again.
         let back = known.filter(|line| line.today == Today::NotSeen && line.identity.error().is_none());
         FailureSummary {
             system: run.system.clone(),
@@ -179,51 +229,72 @@ impl<'g> Group<'g> {
             runs: std::iter::once(run.k).chain(others).take(NAMED).collect(),
             seed: run.seed,
             reproduced: triage.and_then(|triage| triage.reproduced.clone()),
-            // The reports list the situations separately.
-            unshrunk: triage.zip(*state).map_or_else(String::new, |(triage, state)| {
-                triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk).to_owned()
-                    + &self.outlier_notes()
-            }),
+            unshrunk: self.triage_note(example),
             size: triage.map(|triage| triage.size),
-            folder: triage
-                .and_then(|triage| triage.folder.clone())
-                .or_else(|| run.folder.clone())
-                .filter(|_| !is_dropped),
+            folder: if example.is_dropped { None } else { folder.cloned() },
             regression: known.map(|line| &line.name).or(own).cloned(),
         }
     }
 
-    /// The failure of an earlier campaign that this one is: its plan still fails, or nobody knows whether it does.
+    /// The note on replaying and shrinking the example and the outliers.
+    fn triage_note(&self, example: &Case<'_>) -> String {
+        let (Some(triage), Some(state)) = (example.triage, example.state) else { return String::new() };
+        // The reports list the situations separately.
+        let note = triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk);
+        note.to_owned() + &self.outlier_notes()
+    }
+
+    /// The regression that this failure is: one whose plan still fails, or else a matching one that is not fixed.
     fn known<'a>(&'a self, regressions: &'a [RegressionLine]) -> Option<&'a RegressionLine> {
-        let fails = self.regressions.iter().copied().find(|line| line.today == Today::Fails);
-        let of_regressions = self.regressions.iter().map(|line| line.identity.clone());
-        let seen: Vec<Identity> = self.cases.iter().map(Case::identity).chain(of_regressions).collect();
-        let is_open = |line: &&RegressionLine| {
-            let is_open = matches!(line.today, Today::NotSeen | Today::NotRun | Today::Untried | Today::Unclear);
-            let resembles = || seen.iter().any(|identity| line.identity.resembles(identity));
-            match (line.identity.error(), self.cases.iter().any(Case::has_cause)) {
-                (Some(_), _) => line.today != Today::Fixed && line.identity.is_cause_of(&self.identity),
-                (None, true) if !line.identity.is_small => is_open && line.identity.is_cause_of(&self.identity),
-                (None, by_cause) => is_open && is_same(&line.identity, &self.identity, by_cause) && resembles(),
-            }
-        };
-        // Several causes of an exploration can share a regression, whose retry has joined only one of their groups.
-        let is_shared = |line: &&RegressionLine| {
-            let is_kept_as_it =
-                |case: &Case<'_>| case.triage.is_some_and(|triage| triage.regression.as_ref() == Some(&line.name));
-            line.today == Today::Fails
-                && self.cases.iter().all(|case| case.new_explored_cause().is_none())
-                && self.cases.iter().any(|case| case.explored_cause().is_some() && is_kept_as_it(case))
-        };
-        fails.or_else(|| regressions.iter().find(is_shared)).or_else(|| regressions.iter().find(is_open))
+        if let Some(member) = self.regressions.iter().find(|line| line.today == Today::Fails) {
+            return Some(member);
+        }
+        if let Some(shared) = regressions.iter().find(|line| self.shares_regression(line)) {
+            return Some(shared);
+        }
+
+        let mut members = Vec::from_iter(self.cases.iter().map(Case::identity));
+        members.extend(self.regressions.iter().map(|line| line.identity.clone()));
+        regressions.iter().find(|line| self.matches_unfixed(line, &members))
+    }
+
+    /// Whether this group is a known cause of an exploration that is saved in this failing regression. Several causes
+    /// can share a regression, whose retry has joined only one of their groups.
+    fn shares_regression(&self, line: &RegressionLine) -> bool {
+        line.today == Today::Fails
+            && self.cases.iter().all(|case| case.new_explored_cause().is_none())
+            && self.cases.iter().any(|case| case.explored_cause().is_some() && case.is_saved_as(&line.name))
+    }
+
+    /// Whether a regression that is not known to be fixed is this group, whose members have these identities.
+    fn matches_unfixed(&self, line: &RegressionLine, members: &[Identity]) -> bool {
+        // The error of a crash or test identifies a failure, whatever the saved plan shows today.
+        let saved = &line.identity;
+        if saved.error().is_some() {
+            return line.today != Today::Fixed && saved.is_cause_of(&self.identity);
+        }
+
+        let lacks_result = matches!(line.today, Today::NotSeen | Today::NotRun | Today::Untried | Today::Unclear);
+        if !lacks_result {
+            return false;
+        }
+
+        // An unshrunk failure with a recorded cause is matched by that. Any other must also resemble a member, by
+        // sharing a symptom or needing the same kinds of fault.
+        let by_cause = self.cases.iter().any(Case::has_cause);
+        if by_cause && !saved.is_small {
+            return saved.is_cause_of(&self.identity);
+        }
+        is_same(saved, &self.identity, by_cause) && members.iter().any(|member| saved.resembles(member))
     }
 }
 
+/// The names, sorted and without duplicates.
 fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
     names.collect::<BTreeSet<&String>>().into_iter().cloned().collect()
 }
 
-/// A failure that no run of this campaign showed, but the plan that is kept of it.
+/// The summary of a failure that only the retry of a regression showed.
 fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
     let Identity { system, symptom, .. } = regression.shown();
     let is_changed = !is_new && regression.is_changed;
@@ -236,6 +307,7 @@ pub(super) fn of_replay(k: u64, ReplayFailure { system, cause, regression }: &Re
     FailureSummary { folder, ..without_runs(system.clone(), Symptom::of_cause(cause), &cause.sentence, regression) }
 }
 
+/// The summary of a new failure that no ordinary run of the campaign had.
 fn without_runs(system: String, symptom: Symptom, sentence: &str, regression: &str) -> FailureSummary {
     FailureSummary {
         system,

@@ -1,0 +1,245 @@
+//! Shrinks the plan of a campaign's failure on real processes, within a time budget, and records the result.
+//!
+//! A failure is first *isolated*, by trying its most suspicious faults alone, and later shrunk fully. A *checkpoint*
+//! has the smallest failing plan so far, so a later stage or a resumed campaign continues from it. The result may
+//! replace the plan of the failure's *regression*, which later campaigns retry. An *outlier* is a further run with the
+//! same failure that may not need the same faults. A *neighbour* is a variation of a plan that has not failed again.
+
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use temblor_workloads::faults;
+use temblor_workloads::plan::Plan;
+
+use super::{Open, Stage};
+use crate::campaign::records::identity::Tries;
+use crate::campaign::records::line_state::Shrinking;
+use crate::campaign::regression::situations;
+use crate::campaign::triage::checkpoint::Checkpoint;
+use crate::campaign::triage::{UNFINISHED, UNSHRUNK, shrunk_folder};
+use crate::config::options::Executor;
+use crate::host::terminal::progress;
+use crate::host::text::counted;
+use crate::report::html::run::{self as page, REPORT};
+use crate::runner::engine::real_shrink::{Budget, RealSearch};
+use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
+use crate::runner::replay::PastRun;
+use crate::store::folder::move_run;
+use crate::store::history::History;
+use crate::store::ranking::violations;
+use crate::store::record::RunRecord;
+use crate::store::shrunk::{FailingFaults, Progress, SHRUNK, Shrunk};
+use crate::systems::System;
+
+impl Open<'_> {
+    /// Shrinks the failure with `width` runs at once, and records how far that got. An error only becomes a note.
+    pub(super) fn shrink(&mut self, stage: Stage, budget: Budget, width: usize) {
+        match self.try_shrink(stage, budget, width) {
+            Ok((shrinking, note)) => self.state.set_shrinking(shrinking, note),
+            Err(error) => self.state.set_shrinking(Shrinking::Skipped, format!("not shrunk: {error:#}")),
+        }
+
+        // An outlier gets one attempt.
+        if self.is_outlier && !self.context.is_interrupted() {
+            self.state.is_isolated = true;
+        }
+    }
+
+    /// Looks for a smaller plan, and returns the result with a note for the reports.
+    fn try_shrink(&mut self, stage: Stage, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
+        if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
+            return Ok(self.postponed());
+        }
+        let depth = self.depth(stage);
+        progress(&format!("run {}: shrinking its plan", self.run.k));
+
+        // Set up the search with what earlier stages have found out.
+        let cell = self.cell();
+        let past = self.past()?;
+        let scratch = self.context.scratch()?;
+        let runner = cell.settings().on(Executor::Processes).runner()?;
+        let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
+        let keep =
+            |plan: &Plan, failed_with: &FailingFaults| checkpoint.save(plan, &Progress::unconfirmed(failed_with));
+        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
+        let mut search = search.beside_others(width);
+        search.proven_plan = if self.state.needed_faults.is_empty() { None } else { self.shown_plan() };
+        search.failed_with = self.state.failed_with.clone().into();
+        let first = match self.first_plan(&mut search, &checkpoint, &past, &runner.settings.system) {
+            ControlFlow::Continue(plan) => plan,
+            ControlFlow::Break(result) => return Ok(result),
+        };
+
+        // `evidence` is the folder of a failed run of the smallest plan, with the counts of that plan's reruns.
+        // `is_proven` means that the plan was shown to need its faults.
+        let Smallest { plan, lacked_time, evidence, needs, is_proven, .. } = on_processes(&mut search, first, depth);
+        self.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
+        self.state.failed_with = search.failed_with.take();
+        let is_done =
+            depth != Depth::Suspects && !lacked_time && search.error.is_none() && !self.context.is_interrupted();
+
+        // Without reruns, a run of the plan that the reports already show adds nothing.
+        let is_shown = self.shown_plan().as_ref() == Some(&plan);
+        let Some((evidence, again)) = evidence.filter(|(_, again)| !is_shown || again.judged > 0) else {
+            return match search.error.take() {
+                Some(error) => Err(error),
+                None if is_done => Ok((Shrinking::Finished, "no smaller plan failed".to_owned())),
+                None => Ok(self.postponed()),
+            };
+        };
+
+        let progress = Progress { is_finished: is_done, is_proven, failed_with: self.state.failed_with.clone() };
+        Shrunk::write(&evidence, &plan, &self.cause.property, &progress)
+            .context("failed to write the smallest plan")?;
+        checkpoint.save(&plan, &progress);
+        self.show(&evidence)?;
+
+        // The failure rate includes the run that is the evidence.
+        let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
+        let verb = if plan == past.plan { "its plan has" } else { "shrunk to" };
+        let mut note = format!("{verb} {}", size_and_rate(&plan, tries));
+        self.state.needed_faults.clear();
+        if is_proven {
+            note += &self.note_needed_faults(&plan);
+        }
+        note.extend(needs.in_words().map(|needs| format!("; {needs}")));
+        self.adopt(plan, tries)?;
+
+        Ok(if is_done { (Shrinking::Finished, note) } else { self.stopped_early(depth, note) })
+    }
+
+    /// The result of shrinking that has made progress, but has not finished. Only a `Pending` one is continued.
+    fn stopped_early(&self, depth: Depth, note: String) -> (Shrinking, String) {
+        // An outlier is only isolated.
+        if self.is_outlier && !self.context.is_interrupted() {
+            return (Shrinking::Unfinished, note);
+        }
+        let goes_on_later = depth == Depth::Suspects || self.context.is_interrupted();
+        let shrinking = if goes_on_later { Shrinking::Pending } else { Shrinking::Unfinished };
+        (shrinking, format!("{note}; {UNFINISHED}"))
+    }
+
+    /// The failing plan with which shrinking begins, or the result if there is none.
+    fn first_plan(
+        &self,
+        search: &mut RealSearch<'_>,
+        checkpoint: &Checkpoint<'_>,
+        past: &PastRun,
+        system: &System,
+    ) -> ControlFlow<(Shrinking, String), Plan> {
+        let saved = checkpoint.load(system).filter(|plan| search.still_fails(plan));
+        if let Some(plan) = saved.or_else(|| self.shown_plan()) {
+            progress(&format!("run {}: resuming from {SHRUNK}", self.run.k));
+            return ControlFlow::Continue(plan);
+        }
+        if search.lacked_time || self.context.is_interrupted() {
+            return ControlFlow::Break(self.postponed());
+        }
+
+        // An outlier that has the faults of the known bug must first fail without them.
+        if !self.known_causes.is_empty() {
+            return match search.failing_without(&self.known_causes) {
+                Some(plan) => ControlFlow::Continue(plan),
+                None => {
+                    ControlFlow::Break((Shrinking::Skipped, "it did not fail without the needed faults".to_owned()))
+                }
+            };
+        }
+        if self.regression.percent() > 0 {
+            return ControlFlow::Continue(past.plan.clone());
+        }
+
+        // No replay of the original plan has failed.
+        let tries_of_saved = search.tried;
+        if let Some(plan) = search.failing_neighbour(past) {
+            checkpoint.save(&plan, &Progress::unconfirmed(&self.state.failed_with));
+            return ControlFlow::Continue(plan);
+        }
+        let note = match search.tried - tries_of_saved {
+            0 => "so it was not shrunk".to_owned(),
+            runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
+        };
+        ControlFlow::Break((Shrinking::Skipped, note))
+    }
+
+    fn depth(&self, stage: Stage) -> Depth {
+        match stage {
+            Stage::Isolate => Depth::Suspects,
+            _ if self.state.is_isolated => Depth::Rest,
+            _ => Depth::Full,
+        }
+    }
+
+    /// Records that the failure needs the faults of this plan, and returns a clause for the reports.
+    fn note_needed_faults(&mut self, plan: &Plan) -> String {
+        let names = Vec::from_iter(plan.faults.iter().map(|fault| faults::name_of(&fault.fault)));
+        self.state.needed_faults = names.iter().filter_map(|name| Some(faults::find(name)?.class.to_owned())).collect();
+        format!("; it needs the {}", names.join(" and the "))
+    }
+
+    /// Gives the regression a smaller plan, which has failed as often as `tries` says.
+    fn adopt(&mut self, plan: Plan, tries: Tries) -> Result<()> {
+        if self.is_outlier {
+            // Save it as a further plan of the regression, so that a fix of the other bug does not close this one.
+            let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
+            let situation = format!("run {} of seed {}", self.run.k, self.context.seed);
+            situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
+            return Ok(());
+        }
+
+        // Replace a reproducible plan only by one that mostly fails, or the failure would look fixed.
+        let has_returned = self.regression.percent() > 0;
+        if 2 * tries.failed > tries.of || !has_returned {
+            self.regression.plan = self.regression.adopted(plan);
+            // A neighbour that failed once must not look as if it always did, so the original's passes count too.
+            let passed = match self.regression.found {
+                Some(found) if !has_returned && tries.failed == 1 => found.of,
+                _ => 0,
+            };
+            self.regression.found = Some(Tries { of: tries.of + passed, ..tries });
+        }
+        Ok(())
+    }
+
+    /// The shrunk plan that the reports show, from an earlier stage or session. A larger plan must not replace it.
+    fn shown_plan(&self) -> Option<Plan> {
+        let below = shrunk_folder(self.context, &self.line, &self.cause);
+        let own = self.line.folder.as_ref().filter(|folder| **folder == below)?;
+        Some(PastRun::open(&self.context.folder.below(own)).ok()?.plan)
+    }
+
+    /// The result of shrinking that made no progress. It keeps the note on an earlier result.
+    fn postponed(&self) -> (Shrinking, String) {
+        let note = if self.line.folder.is_some() { self.state.shrinking_note.as_str() } else { UNSHRUNK };
+        (Shrinking::Pending, note.to_owned())
+    }
+
+    /// Makes the run in this folder the one that the reports show.
+    fn show(&mut self, run: &Path) -> Result<()> {
+        let below = shrunk_folder(self.context, &self.line, &self.cause);
+        // An interrupted session may have left a larger run of this failure.
+        if self.line.folder.as_ref() == Some(&below) {
+            self.context.folder.remove(&below)?;
+        }
+        let path = self.context.folder.below(&below);
+        move_run(run, &path)?;
+        self.line.folder = Some(below);
+
+        // Take the violation's wording from the smaller run, and write that run's HTML page.
+        let history = History::open(&path)?;
+        let record = RunRecord::judge(&path, &history, &self.regression.judged_by)?;
+        if let Some((own, _)) = self.cause.find_in(&violations(record.verdict()), &record) {
+            self.line.sentence = own.sentence;
+        }
+        page::write(&history, record.verdict(), &path, &path.join(REPORT))
+    }
+}
+
+/// Describes a plan: `3 operations and 1 fault, which failed in 5 of 5 runs`.
+fn size_and_rate(plan: &Plan, tries: Tries) -> String {
+    let operations = counted(plan.operations.len() + plan.rules.len(), "operation", "operations");
+    let faults = counted(plan.faults.len(), "fault", "faults");
+    format!("{operations} and {faults}, which failed in {} of {}", tries.failed, counted(tries.of, "run", "runs"))
+}
