@@ -1,4 +1,7 @@
-//! The command line: one subcommand a verb. `--help` of each teaches; everything it says is checked against what it does.
+//! Defines and parses temblor's command line, and hands it to the subcommand (*verb*) that it names.
+//!
+//! [`Cli`] is a public type, so new fields or variants would break its users. Newer verbs and flags are therefore added
+//! to the clap command at run time, and parsed separately. Tests check each `--help` against what the verb does.
 
 mod args;
 pub mod commands;
@@ -18,6 +21,7 @@ use self::args::examples::{
     REGRESSIONS_EXAMPLES, REPLAY_EXAMPLES, REPORT_EXAMPLES, RUN_EXAMPLES, SERVE_EXAMPLES, SHRINK_EXAMPLES,
     TEST_EXAMPLES,
 };
+use self::args::new::is_set;
 use self::args::search::SearchArgs;
 use self::args::up::ClusterVerb;
 use crate::systems::System;
@@ -127,7 +131,9 @@ pub enum Verb {
 /// The flags that [`Cli`] lacks.
 #[derive(Debug, Default)]
 struct Flags {
+    /// The flags for many runs and for searches, such as `run --for`.
     search: SearchArgs,
+    /// The further flags of `new system`.
     system: args::new::SystemFlags,
     /// `regressions verify --close --force`
     closes_unverified: bool,
@@ -149,40 +155,38 @@ struct Flags {
 
 impl Flags {
     /// The flags of a subcommand that can't search.
-    fn of(matches: &clap::ArgMatches) -> Self {
-        let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
-        let system = system.map(args::new::SystemFlags::of).unwrap_or_default();
-        let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| args::new::is_set(flags, "images"));
-        let exports_markdown = matches.subcommand_matches("export").is_some_and(args::report::is_markdown);
-        let creates_election = matches.subcommand_matches("new").is_some_and(args::new::is_election);
-        let schema =
-            matches.subcommand_matches("schema").and_then(|of| Output::find(args::added_values::typed(of, "what")?));
-        let is_verbose = matches.subcommand().is_some_and(|(_, flags)| args::new::is_set(flags, "verbose"));
-        let verify = matches.subcommand_matches("regressions").and_then(|verb| verb.subcommand_matches("verify"));
-        let closes_unverified = verify.is_some_and(|flags| args::new::is_set(flags, "force"));
-        Flags {
-            system,
-            closes_unverified,
-            is_verbose,
-            fails_untested: matches
-                .subcommand_matches("check")
-                .is_some_and(|flags| args::new::is_set(flags, "fail_untested")),
-            fails_unexercised: matches
-                .subcommand_matches("check")
-                .is_some_and(|flags| args::new::is_set(flags, "fail_unexercised")),
-            prunes_images,
-            exports_markdown,
-            creates_election,
-            schema,
-            ..Flags::default()
+    fn parse(matches: &clap::ArgMatches) -> Self {
+        let Some((verb, given)) = matches.subcommand() else { return Self::default() };
+        let mut flags = Self { is_verbose: is_set(given, "verbose"), ..Self::default() };
+        match verb {
+            "new" => {
+                if let Some((_, nested)) = given.subcommand() {
+                    flags.system = args::new::SystemFlags::of(nested);
+                }
+                flags.creates_election = args::new::is_election(given);
+            }
+            "check" => {
+                flags.fails_untested = is_set(given, "fail_untested");
+                flags.fails_unexercised = is_set(given, "fail_unexercised");
+            }
+            "regressions" => {
+                flags.closes_unverified =
+                    given.subcommand_matches("verify").is_some_and(|verify| is_set(verify, "force"));
+            }
+            "prune" => flags.prunes_images = is_set(given, "images"),
+            "export" => flags.exports_markdown = args::report::is_markdown(given),
+            "schema" => flags.schema = args::added_values::typed(given, "what").and_then(Output::find),
+            _ => {}
         }
+        flags
     }
 }
 
-/// What a command line asks for.
+/// A parsed command line.
 #[expect(clippy::large_enum_variant, reason = "a process has only one")]
-enum Asked {
+enum Parsed {
     Verb(Box<Cli>, Flags),
+    /// A verb that [`Cli`] lacks, such as `up` or `ctl`.
     OnCluster(Box<ClusterVerb>),
 }
 
@@ -191,20 +195,18 @@ const FIRST: &[&str] = &["run", "explore", "explain", "report", "replay", "shrin
 
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
-    let has_many = |verb: &clap::Command| ["run", "test", "plan"].contains(&verb.get_name());
-    ordered(extended().mut_subcommands(|verb| if has_many(&verb) { args::headings::grouped(verb) } else { verb }))
+    // The verbs with many flags list them under headings.
+    ordered(extended().mut_subcommands(|verb| match verb.get_name() {
+        "run" | "test" | "plan" => args::headings::grouped(verb),
+        _ => verb,
+    }))
 }
 
 /// The command line with the verbs and flags that [`Cli`] lacks.
 fn extended() -> clap::Command {
-    let extend = |verb: clap::Command| {
-        let about = verb.get_about().cloned().unwrap_or_default();
-        SearchArgs::augment_args(verb).about(about)
-    };
-    let command = Cli::command();
-    let about = command.get_about().cloned().unwrap_or_default();
-    ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
-        name if args::search::VERBS.contains(&name) => extend(verb),
+    let command = augmented(Cli::command(), ClusterVerb::augment_subcommands);
+    command.mut_subcommands(|verb| match verb.get_name() {
+        name if args::search::VERBS.contains(&name) => augmented(verb, SearchArgs::augment_args),
         "explain" | "report" => args::log_files::with_more_paths(verb),
         "new" => verb.mut_subcommands(args::new::extended),
         "export" => args::report::with_markdown(verb),
@@ -220,13 +222,17 @@ fn extended() -> clap::Command {
     })
 }
 
+/// Adds derived arguments or verbs to a command. The command keeps its description, which clap would replace.
+fn augmented(command: clap::Command, augment: fn(clap::Command) -> clap::Command) -> clap::Command {
+    let about = command.get_about().cloned().unwrap_or_default();
+    augment(command).about(about)
+}
+
+/// Splits the verbs in the help into the [`FIRST`] ones and the rest.
 fn ordered(command: clap::Command) -> clap::Command {
-    let line = |verb: &clap::Command| {
-        format!("  {:<12} {}\n", verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default())
-    };
-    let first: String = FIRST.iter().filter_map(|name| command.find_subcommand(name)).map(line).collect();
-    let is_other = |verb: &&clap::Command| !verb.is_hide_set() && !FIRST.contains(&verb.get_name());
-    let others: String = command.get_subcommands().filter(is_other).map(line).collect();
+    let first: String = FIRST.iter().filter_map(|name| command.find_subcommand(name)).map(help_line).collect();
+    let others = command.get_subcommands().filter(|verb| !verb.is_hide_set() && !FIRST.contains(&verb.get_name()));
+    let others: String = others.map(help_line).collect();
     let template = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:\n{first}\nMore commands:\n{others}\n\
          Options:\n{{options}}{{after-help}}"
@@ -234,10 +240,14 @@ fn ordered(command: clap::Command) -> clap::Command {
     command.help_template(template)
 }
 
+fn help_line(verb: &clap::Command) -> String {
+    format!("  {:<12} {}\n", verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default())
+}
+
 /// Does what this process's command line asks for. To be called before there is any other thread.
 pub fn main() -> ExitCode {
     match read_by(command) {
-        Ok(Asked::Verb(cli, flags)) => match *cli {
+        Ok(Parsed::Verb(cli, flags)) => match *cli {
             Cli { verb: Verb::Node(node) } => temblor_node::main(&node),
             cli => ExitCode::from(commands::begin_with(cli, &flags)),
         },
@@ -245,15 +255,16 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// The same for a test's program that plays temblor, before its `main`. Returns the exit code.
+/// Like [`main`], for a test binary that acts as temblor before its own `main`. Returns the exit code.
 pub(crate) fn play() -> u8 {
     begin(read_by(command))
 }
 
-fn begin(asked: Result<Asked, clap::Error>) -> u8 {
-    match asked {
-        Ok(Asked::Verb(cli, flags)) => commands::begin_with(*cli, &flags),
-        Ok(Asked::OnCluster(verb)) => commands::begin_on_cluster(&verb),
+/// Runs a parsed command, or prints clap's help or error. Returns the exit code.
+fn begin(parsed: Result<Parsed, clap::Error>) -> u8 {
+    match parsed {
+        Ok(Parsed::Verb(cli, flags)) => commands::begin_with(*cli, &flags),
+        Ok(Parsed::OnCluster(verb)) => commands::begin_on_cluster(&verb),
         Err(answer) => commands::print_notice(&answer),
     }
 }
@@ -261,61 +272,76 @@ fn begin(asked: Result<Asked, clap::Error>) -> u8 {
 /// Reads this process's command line, without the verbs and flags that [`Cli`] lacks.
 ///
 /// # Errors
-/// Something is wrong with it; or it asks for help or the version, which is then the text of the error.
+/// The command line is invalid, or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
     match read_by(|| ordered(Cli::command()))? {
-        Asked::Verb(cli, _) => Ok(*cli),
-        Asked::OnCluster(_) => unreachable!("this command line has no such verb"),
+        Parsed::Verb(cli, _) => Ok(*cli),
+        Parsed::OnCluster(_) => unreachable!("this command line has no such verb"),
     }
 }
 
-fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
+/// Parses this process's command line. `command` builds the full parser, if that is needed.
+fn read_by(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
+    // Declare that this binary understands temblor's command lines, so that runs can start it again for their helpers.
     crate::host::info::play_temblor();
+    // The hidden verbs for container images are carried out here, and end the process.
     crate::testbed::images::run_if_asked();
+
     let words: Vec<OsString> = std::env::args_os().collect();
-    if let Some(node) = node(&words) {
-        return Ok(Asked::Verb(Box::new(Cli { verb: Verb::Node(node) }), Flags::default()));
+    if let Some(verb) = parse_frequent_verb(&words) {
+        return Ok(Parsed::Verb(Box::new(Cli { verb }), Flags::default()));
     }
-    // Runs start that very often too.
-    if let [_, verb, file] = &words[..]
-        && verb == "machine"
-        && file.as_encoded_bytes().starts_with(b"/")
-    {
-        let verb = Verb::Machine(MachineArgs { blueprint: Some(file.into()) });
-        return Ok(Asked::Verb(Box::new(Cli { verb }), Flags::default()));
-    }
+
     let words = ["--bin", "--upgrade-to"].into_iter().fold(words, joined);
     let mut command = command();
-    let matches = command.try_get_matches_from_mut(&words).map_err(|error| match negative(&words) {
+    let matches = command.try_get_matches_from_mut(&words).map_err(|error| match negative_value_error(&words) {
         Some(text) if error.kind() == ErrorKind::UnknownArgument => clap::Error::raw(ErrorKind::InvalidValue, text),
         _ => error,
     })?;
     if matches.subcommand_name().is_some_and(ClusterVerb::has_subcommand) {
-        return Ok(Asked::OnCluster(Box::new(ClusterVerb::from_arg_matches(&matches)?)));
+        return Ok(Parsed::OnCluster(Box::new(ClusterVerb::from_arg_matches(&matches)?)));
     }
+
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
-    if let (Verb::Run(RunArgs { system, wishes, .. }) | Verb::Plan(PlanArgs { system, wishes, .. }), Some((_, flags))) =
-        (&mut cli.verb, matches.subcommand())
-        && flags.value_source("rate") == Some(ValueSource::DefaultValue)
-    {
-        wishes.rate = described_rate(system, wishes.workload.as_deref()).unwrap_or(wishes.rate);
+    if let Some((_, given)) = matches.subcommand() {
+        complete_verb(&mut cli.verb, given);
     }
-    if let Verb::Explain(ExplainArgs { foreign, .. }) | Verb::Report(ReportArgs { foreign, .. }) = &mut cli.verb
-        && let Some((_, flags)) = matches.subcommand()
-    {
-        foreign.logs.more = args::log_files::more_paths(flags);
+    let flags = match search_args(&command, &matches)? {
+        Some(search) => Flags { search, ..Flags::default() },
+        None => Flags::parse(&matches),
+    };
+    Ok(Parsed::Verb(Box::new(cli), flags))
+}
+
+/// Fills in what the derived parser can't: a system's own default rate, and further paths of log files.
+fn complete_verb(verb: &mut Verb, given: &clap::ArgMatches) {
+    match verb {
+        Verb::Run(RunArgs { system, wishes: options, .. }) | Verb::Plan(PlanArgs { system, wishes: options, .. })
+            if given.value_source("rate") == Some(ValueSource::DefaultValue) =>
+        {
+            options.rate = described_rate(system, options.workload.as_deref()).unwrap_or(options.rate);
+        }
+        Verb::Explain(ExplainArgs { foreign, .. }) | Verb::Report(ReportArgs { foreign, .. }) => {
+            foreign.logs.more = args::log_files::more_paths(given);
+        }
+        _ => {}
     }
-    let is_searchable = |name: &str| {
-        command.find_subcommand(name).is_some_and(|verb| verb.get_arguments().any(|of| of.get_id() == "no_feedback"))
-    };
-    let Some((verb, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
-        return Ok(Asked::Verb(Box::new(cli), Flags::of(&matches)));
-    };
-    let known = command.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);
-    let typed = known.filter(|flag| flags.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine));
+}
+
+/// The search flags, with the names of all flags that the user typed; `None` if the verb can't search.
+fn search_args(command: &clap::Command, matches: &clap::ArgMatches) -> Result<Option<SearchArgs>, clap::Error> {
+    let Some((name, given)) = matches.subcommand() else { return Ok(None) };
+    let Some(verb) = command.find_subcommand(name) else { return Ok(None) };
+    // A verb has either all search flags or none, so one stands for the rest.
+    if !verb.get_arguments().any(|flag| flag.get_id() == "no_feedback") {
+        return Ok(None);
+    }
+
+    let typed = verb
+        .get_arguments()
+        .filter(|flag| given.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine));
     let typed = typed.filter_map(clap::Arg::get_long).map(str::to_owned).collect();
-    let search = SearchArgs { typed, ..SearchArgs::from_arg_matches(flags)? };
-    Ok(Asked::Verb(Box::new(cli), Flags { search, ..Flags::default() }))
+    Ok(Some(SearchArgs { typed, ..SearchArgs::from_arg_matches(given)? }))
 }
 
 /// The rate that a real system's description asks for. The command itself reports what is wrong with the system.
@@ -323,37 +349,49 @@ fn described_rate(system: &SystemArgs, workload: Option<&str>) -> Option<u32> {
     System::find(system, None).ok()?.serving(workload.unwrap_or_default()).ok()?.rate()
 }
 
-/// Joins the values of an option: `--bin A=X --bin B=Y` into `--bin A=X,B=Y`, the form in which runs and campaigns record it.
+/// Joins the values of an option: `--bin A=X --bin B=Y` becomes `--bin A=X,B=Y`, as runs and campaigns record it.
 fn joined(words: Vec<OsString>, option: &str) -> Vec<OsString> {
-    let (mut joined, mut first): (Vec<OsString>, Option<usize>) = (Vec::new(), None);
+    let mut joined: Vec<OsString> = Vec::new();
+    let mut first_value_at: Option<usize> = None;
     for word in words {
-        let is_bin = joined.last().is_some_and(|flag| flag == option) && joined.iter().all(|word| word != "--");
-        match (is_bin && word.to_string_lossy().contains('='), first) {
-            (true, Some(at)) => {
-                joined.pop();
-                joined[at].extend([",".into(), word]);
-            }
-            (is_named, _) => {
-                first = first.or(is_named.then_some(joined.len()));
-                joined.push(word);
-            }
+        // After `--`, the words belong to the user's program.
+        let follows_option = joined.last().is_some_and(|flag| flag == option) && joined.iter().all(|word| word != "--");
+        if !follows_option || !word.to_string_lossy().contains('=') {
+            joined.push(word);
+        } else if let Some(at) = first_value_at {
+            // Drop the repeated option, and append its value to the first.
+            joined.pop();
+            joined[at].extend([",".into(), word]);
+        } else {
+            first_value_at = Some(joined.len());
+            joined.push(word);
         }
     }
     joined
 }
 
-/// The arguments of a valid `temblor node`. Runs start it very often, and it needs none of the other verbs.
-fn node(words: &[OsString]) -> Option<NodeArgs> {
-    let words = words.get(1..).filter(|words| words.first().is_some_and(|verb| verb == "node"))?;
-    let command = <NodeArgs as clap::Args>::augment_args(clap::Command::new("node"));
-    NodeArgs::from_arg_matches(&command.try_get_matches_from(words).ok()?).ok()
+/// Parses a valid `temblor node` or `temblor machine` without the full parser, because runs start them very often.
+fn parse_frequent_verb(words: &[OsString]) -> Option<Verb> {
+    match words {
+        [_, verb, ..] if verb == "node" => {
+            let command = NodeArgs::augment_args(clap::Command::new("node"));
+            let matches = command.try_get_matches_from(&words[1..]).ok()?;
+            NodeArgs::from_arg_matches(&matches).ok().map(Verb::Node)
+        }
+        [_, verb, file] if verb == "machine" && file.as_encoded_bytes().starts_with(b"/") => {
+            Some(Verb::Machine(MachineArgs { blueprint: Some(file.into()) }))
+        }
+        _ => None,
+    }
 }
 
-/// What is wrong with `--seed -1`, if that is it: clap would take the number for an option, and advise `-- -1`.
-fn negative(words: &[OsString]) -> Option<String> {
+/// The error for a negative value, as in `--seed -1`. clap would take the number for an option, and advise `-- -1`.
+fn negative_value_error(words: &[OsString]) -> Option<String> {
     let words: Vec<_> = words.iter().map(|word| word.to_string_lossy()).take_while(|word| word != "--").collect();
-    let is_negative =
-        |word: &str| word.strip_prefix('-').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
-    let pair = words.windows(2).find(|pair| pair[0].starts_with("--") && is_negative(&pair[1]))?;
+    let pair = words.windows(2).find(|pair| pair[0].starts_with("--") && is_negative_number(&pair[1]))?;
     Some(format!("{} {}: no option takes a negative number\n", pair[0], pair[1]))
+}
+
+fn is_negative_number(word: &str) -> bool {
+    word.strip_prefix('-').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }

@@ -1,4 +1,8 @@
-//! `temblor campaign`: many runs from one file, with one result.
+//! `temblor campaign`: starts or resumes a campaign (many runs from one file), and publishes its result.
+//!
+//! The *definition* is the checked campaign file, with a *cell* for each combination of system and faults. The
+//! *invocation* records the command line for `--resume`. A *shard* is one machine's share of the runs, and
+//! *regressions* are saved failures. A resumed folder may be a stranger's, so its programs need the user's consent.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -6,14 +10,13 @@ use std::time::SystemTime;
 use anyhow::{Context, Result};
 
 use super::{answer, answer_json, complain, note};
-use crate::campaign::cells::Cell;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
 use crate::campaign::records::relocation::relocated;
 use crate::campaign::regression::remembered;
-use crate::campaign::regressions::{self, Regression};
+use crate::campaign::regressions;
 use crate::campaign::reports::brief;
 use crate::campaign::services::{self, Service};
 use crate::campaign::session;
@@ -34,24 +37,24 @@ use crate::systems::trust::{Consent, admit, admit_folder, remember, remember_fol
 
 /// A campaign file, or a preset.
 pub struct Written {
-    /// Its name.
+    /// The campaign's name, unless the text sets one.
     pub name: String,
-    /// Its text.
+    /// The TOML source.
     pub text: String,
-    /// The folder for relative paths in it.
+    /// The folder for relative paths in the text.
     pub base: PathBuf,
 }
 
 /// A campaign that is ready to be run.
 pub struct Prepared {
-    /// For its files.
+    /// The folder for the campaign's files.
     pub folder: CampaignFolder,
     definition: Definition,
     invocation: Invocation,
 }
 
 impl Prepared {
-    /// Keeps the failures of a new campaign in its own folder, so that it neither runs nor changes the user's regressions.
+    /// Keeps a new campaign's failures in its own folder, so that it neither runs nor changes the user's regressions.
     pub(crate) fn with_own_regressions(self) -> Result<Self> {
         let own = self.folder.below("regressions");
         self.with_regressions(&own)
@@ -64,9 +67,10 @@ impl Prepared {
     }
 
     fn with_regressions(mut self, folder: &Path) -> Result<Self> {
-        let own = absolute(folder)?;
-        remember_folder(&own);
-        (self.definition.regressions, self.invocation.regressions) = (own.clone(), own);
+        let folder = absolute(folder)?;
+        remember_folder(&folder);
+        self.definition.regressions.clone_from(&folder);
+        self.invocation.regressions = folder;
         self.folder.record(&self.invocation)?;
         Ok(self)
     }
@@ -77,7 +81,7 @@ impl Prepared {
 pub(crate) enum Detail {
     /// One screen.
     Brief,
-    /// Its tables too.
+    /// The whole report, with its tables.
     Full,
 }
 
@@ -91,7 +95,7 @@ impl Detail {
 pub fn campaign(args: &CampaignArgs, detail: Detail) -> Result<Exit> {
     let prepared = match &args.resume {
         Some(path) => resumed(path, args)?,
-        None => begun(args, asked(args.file.as_deref().unwrap_or_default())?)?,
+        None => begun(args, read_file_or_preset(args.file.as_deref().unwrap_or_default())?)?,
     };
     conduct(&prepared, args, detail)
 }
@@ -108,33 +112,41 @@ pub fn conduct(
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    let (entries, failed) = session::run(&context, || {
+    let (entries, run_error) = session::run(&context, || {
         announce(&context);
         mark_as_running(&context, args);
     })?;
-    failed.iter().for_each(complain);
+    if let Some(error) = &run_error {
+        complain(error);
+    }
+
+    // The finished runs are reported even after an error.
     let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
     summary.add_saved_runs(folder);
-    let unpublished = publish(&summary, folder, args.json, detail);
+    let publish_error = publish(&summary, folder, args.json, detail);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
         let folder = report::regressions_option(folder.path());
         note(&format!(
             "saved: temblor regressions list{folder}\nafter a fix:  temblor regressions verify --close{folder}"
         ));
     }
-    let unlinked = if args.resume.is_none() { point_latest(&args.out, folder.path()).err() } else { None };
-    let unpublished = unpublished.or(unlinked);
+    let link_error = if args.resume.is_none() { point_latest(&args.out, folder.path()).err() } else { None };
+    let output_error = publish_error.or(link_error);
+    if let Some(error) = &output_error {
+        complain(error);
+    }
+
+    // A violation ranks above `Failed`, so errors never hide one.
     let exit = Exit::of_code(summary.exit);
-    // Other problems never hide a violation.
-    unpublished.iter().for_each(complain);
-    let whole = failed.is_none() && unpublished.is_none();
-    Ok(if whole { exit } else { exit.worst(Exit::Failed) })
+    Ok(if run_error.is_some() || output_error.is_some() { exit.worst(Exit::Failed) } else { exit })
 }
 
-/// Lets `explain` find the campaign, and see that it has not ended, even if it is killed. An error here shows again in the end.
+/// Removes an earlier result and points the link `latest` here, so that `explain` finds the campaign and sees that it
+/// has not ended, even after a kill. Errors are ignored, because they show again at the end.
 fn mark_as_running(CampaignContext { definition, folder, .. }: &CampaignContext<'_>, args: &CampaignArgs) {
     let _ = std::fs::remove_file(folder.below("campaign.json"));
-    // Moving the link would take away what the campaign reads through it.
+
+    // The link stays where it is if the campaign reads its inputs through it.
     let programs = definition.cells.iter().map(|cell| &cell.launch.program);
     let mut inputs = [&definition.regressions, &definition.base].into_iter().chain(programs);
     if args.resume.is_none() && !inputs.any(|path| path.iter().any(|name| name == "latest")) {
@@ -142,7 +154,7 @@ fn mark_as_running(CampaignContext { definition, folder, .. }: &CampaignContext<
     }
 }
 
-/// A new campaign, with its folder.
+/// Prepares a new campaign, and creates its folder.
 ///
 /// # Errors
 /// The file has a mistake, or its folder can't be made.
@@ -150,25 +162,19 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
     let defined = Definition::new(&name, &text, &base);
     let file = args.file.as_ref().unwrap_or(&name);
     let mut definition = defined.map_err(|mistake| usage(mistake.show(file, &text)))?;
+
     let seed = match (&args.seed, &args.seed_from) {
         (Some(seed), _) => *seed,
         (None, Some(_)) => schedule::seed_of_day(SystemTime::now()),
         (None, None) => definition.seed.unwrap_or_else(generator::fresh_seed),
     };
-    match (args.runs, args.time) {
-        (Some(runs), _) => definition.budget = Budget::Runs(runs),
-        (None, Some(time)) => definition.budget = Budget::Time(time),
-        (None, None) => {}
-    }
-    let variable = |name: &str| std::env::var(name).ok();
-    let shard = args.shard.as_ref().map(|text| Shard::parse(text, variable)).transpose()?.unwrap_or_default();
+    let shard = match &args.shard {
+        Some(text) => Shard::parse(text, |name| std::env::var(name).ok())?,
+        None => Shard::default(),
+    };
     definition.seed = Some(seed);
-    definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
-    definition.canary &= !args.no_canary;
-    definition.keep = args.keep.unwrap_or(definition.keep);
-    if let Some(regressions) = &args.regressions {
-        definition.regressions = absolute(regressions)?;
-    }
+    apply_overrides(args, &mut definition)?;
+
     let time_us = match definition.budget {
         Budget::Runs(_) => None,
         Budget::Time(time) => Some(time),
@@ -188,22 +194,44 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
     };
     CampaignFolder::check_scratch()?;
     let folder = CampaignFolder::create(&args.out, &text, &invocation)?;
-    // This makes it possible to resume it.
-    foreign(&definition).for_each(remember);
+
+    // The user has chosen these programs and this folder, so resuming will need no further consent.
+    user_programs(&definition).for_each(remember);
     remember_folder(&definition.regressions);
     Ok(Prepared { folder, definition, invocation })
 }
 
-/// A resumed campaign.
+/// Lets the command line override the settings of the campaign file.
+fn apply_overrides(args: &CampaignArgs, definition: &mut Definition) -> Result<()> {
+    match (args.runs, args.time) {
+        (Some(runs), _) => definition.budget = Budget::Runs(runs),
+        (None, Some(time)) => definition.budget = Budget::Time(time),
+        (None, None) => {}
+    }
+    definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
+    definition.canary &= !args.no_canary;
+    definition.keep = args.keep.unwrap_or(definition.keep);
+    if let Some(regressions) = &args.regressions {
+        definition.regressions = absolute(regressions)?;
+    }
+    Ok(())
+}
+
+/// Prepares to resume the campaign in this folder.
 fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     let (folder, text, invocation) = CampaignFolder::open(path)?;
+    // If the project has moved, its paths are updated.
     let (text, invocation) = relocated(&folder, &text, &invocation).unwrap_or((text, invocation));
     let mut definition = CampaignFolder::define(&text, &invocation)?;
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
-    admit(foreign(&definition), path, Consent::of(args.trust))?;
-    // Only now may their versions and modules be asked for.
-    definition.cells.iter().try_for_each(|cell| cell.system.launch(cell.foreign.as_ref()).map(drop))?;
+
+    // Consent comes first, because checking a launch runs the programs to ask for their versions and modules.
+    admit(user_programs(&definition), path, Consent::of(args.trust))?;
+    for cell in &definition.cells {
+        cell.system.launch(cell.foreign.as_ref())?;
+    }
     admit_folder(&definition.regressions, path, Consent::of(args.trust))?;
+
     if invocation.temblor != env!("CARGO_PKG_VERSION") {
         note(&format!(
             "this campaign was started by temblor {}; the remaining seeds may generate different plans",
@@ -213,21 +241,24 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     Ok(Prepared { folder, definition, invocation })
 }
 
-/// The commands of the user's own programs.
-fn foreign(definition: &Definition) -> impl Iterator<Item = &Launch> {
-    let is_foreign = |cell: &&Cell| cell.foreign.is_some() || cell.launch.is_described();
-    definition.cells.iter().filter(is_foreign).map(|cell| &cell.launch)
+/// The commands that come from the user: their own nodes, and their descriptions of systems.
+fn user_programs(definition: &Definition) -> impl Iterator<Item = &Launch> {
+    definition.cells.iter().filter(|cell| cell.foreign.is_some() || cell.launch.is_described()).map(|cell| &cell.launch)
 }
 
-/// The campaign file or preset with this name.
-fn asked(file: &str) -> Result<Written> {
+/// The campaign file with this name or, if there is none, the preset.
+fn read_file_or_preset(file: &str) -> Result<Written> {
     let path = Path::new(file);
     if !path.exists()
         && let Some(preset) = presets::find(file)
     {
-        let (name, text) = (preset.name.to_owned(), preset.text.to_owned());
-        return Ok(Written { name, text, base: absolute(Path::new("."))? });
+        return Ok(Written {
+            name: preset.name.to_owned(),
+            text: preset.text.to_owned(),
+            base: absolute(Path::new("."))?,
+        });
     }
+
     let text = read_named(path, RECORD_MAX).map_err(|error| {
         let known: Vec<&str> = presets::PRESETS.iter().map(|preset| preset.name).collect();
         usage(format!("failed to read the campaign {file}: {error}; the presets are {}", known.join(", ")))
@@ -241,6 +272,7 @@ pub fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("failed to find {}", path.display()))
 }
 
+/// Prints what the campaign is about to do.
 fn announce(context: &CampaignContext<'_>) {
     let definition = context.definition;
     let budget = match definition.budget {
@@ -251,25 +283,32 @@ fn announce(context: &CampaignContext<'_>) {
     let cells = counted(definition.cells.len(), "combination", "combinations");
     note(&wrap(&format!("{}: {cells}, {budget}{shard}, seed {}", definition.name, context.seed), 0));
     note(&format!("files: {}", context.folder.path().display()));
-    // `temblor regressions add` writes here, but a campaign looks beside its file.
-    let here = Path::new("regressions");
-    let is_ours = |kept: &Regression| {
-        definition.cells.iter().any(|cell| kept.is_of(cell, &kept.base(&absolute(here).unwrap_or_default())))
-    };
-    let is_elsewhere = here.canonicalize().ok() != definition.regressions.canonicalize().ok();
-    let has_own = absolute(context.folder.path()).is_ok_and(|folder| definition.regressions.starts_with(folder));
-    if is_elsewhere
-        && !has_own
-        && !remembered::is_used(context)
-        && regressions::load(here).is_ok_and(|all| all.iter().any(is_ours))
-    {
+
+    if overlooks_local_regressions(context) {
         note("skipping the failures in ./regressions; to run them, add --regressions regressions");
     }
 }
 
-/// Writes and prints the result of a campaign. If writing fails, that is the result.
+/// Whether `./regressions` has failures of the campaign's systems that the user may expect it to retry.
+/// `temblor regressions add` writes there, but a campaign looks beside its file.
+fn overlooks_local_regressions(context: &CampaignContext<'_>) -> bool {
+    let definition = context.definition;
+    let local = Path::new("regressions");
+    let uses_local = local.canonicalize().ok() == definition.regressions.canonicalize().ok();
+    let has_own = absolute(context.folder.path()).is_ok_and(|folder| definition.regressions.starts_with(folder));
+    let shares_with_searches = remembered::is_used(context);
+    if uses_local || has_own || shares_with_searches {
+        return false;
+    }
+
+    let Ok(all) = regressions::load(local) else { return false };
+    let local = absolute(local).unwrap_or_default();
+    all.iter().any(|saved| definition.cells.iter().any(|cell| saved.is_of(cell, &saved.base(&local))))
+}
+
+/// Writes a campaign's reports, prints its result, and passes that to CI. Tries all three, and returns the first error.
 pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: Detail) -> Option<anyhow::Error> {
-    // People also read these files on terminals.
+    // Control characters are escaped, because people also read these files on terminals.
     let text = harmless(&report::text(summary, folder.path()));
     let failures = harmless(&report::failures(summary, folder.path()));
     let data = serde_json::to_string_pretty(summary).expect("a summary is plain data") + "\n";
@@ -281,24 +320,33 @@ pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: D
         ("index.html", &crate::campaign::page::page(summary, folder.path())),
     ];
     let written = files.iter().try_for_each(|(name, text)| folder.write(name, text));
+
     let brief = if detail == Detail::Brief { brief::text(summary, folder.path()) } else { None };
-    let said = if json { answer_json(data.trim_end()) } else { answer(brief.as_ref().unwrap_or(&text)) };
-    let served = match Service::of_environment(|name| std::env::var(name).ok()) {
-        Some(Service::GitHub(path)) => {
+    let printed = if json { answer_json(data.trim_end()) } else { answer(brief.as_ref().unwrap_or(&text)) };
+    let reported = report_to_ci(summary, folder, &text, &failures);
+
+    note(&format!("page:  {}", folder.below("index.html").display()));
+    note(&format!("files: {}", folder.path().display()));
+    written.and(printed).and(reported).err()
+}
+
+/// On GitHub, adds annotations and a step summary. On GitLab, adds a section to the job's log.
+fn report_to_ci(summary: &Summary, folder: &CampaignFolder, text: &str, failures: &str) -> Result<()> {
+    match Service::of_environment(|name| std::env::var(name).ok()) {
+        Some(Service::GitHub(step_summary)) => {
             crate::host::terminal::workflow_commands(services::annotations(summary, folder.path()).trim_end());
-            path.map_or(Ok(()), |path| append(&path, &services::step_summary(summary, &failures)))
+            if let Some(path) = step_summary {
+                append(&path, &services::step_summary(summary, failures))?;
+            }
         }
         Some(Service::GitLab) => {
             control(services::SECTION_BEGINS);
-            note(services::section(summary, &text).trim_end());
+            note(services::section(summary, text).trim_end());
             control(services::SECTION_ENDS);
-            Ok(())
         }
-        None => Ok(()),
-    };
-    note(&format!("page:  {}", folder.below("index.html").display()));
-    note(&format!("files: {}", folder.path().display()));
-    written.and(said).and(served).err()
+        None => {}
+    }
+    Ok(())
 }
 
 fn append(path: &Path, text: &str) -> Result<()> {

@@ -1,4 +1,7 @@
-//! `temblor ctl`: one request to the control socket of a running cluster.
+//! `temblor ctl`: sends one request to the control socket of a running cluster, such as that of `temblor up`.
+//!
+//! The request and the reply are one line of JSON each. A request injects a fault, *lifts* (ends) one, asks for the
+//! status, or executes a command on a node's *machine*, the sandbox in which the node runs.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
@@ -21,32 +24,25 @@ use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, 
 
 /// Sends the request, prints the reply, and returns the exit code.
 pub(super) fn ctl(args: &CtlArgs) -> u8 {
-    ask(args).unwrap_or_else(|error| {
+    exchange(args).unwrap_or_else(|error| {
         complain(&error);
         if error.is::<UsageError>() { Exit::Usage.code() } else { Exit::Failed.code() }
     })
 }
 
-fn ask(args: &CtlArgs) -> Result<u8> {
-    let (mut request, socket) = (request(args)?, socket(args));
+fn exchange(args: &CtlArgs) -> Result<u8> {
+    let mut request = request(args)?;
+    let socket = socket(args);
     let stream = by_short_path(&socket, |path| UnixStream::connect(path)).map_err(|error| {
         usage(format!("failed to reach a cluster at {}: {error}; start one with `temblor up SYSTEM`", socket.display()))
     })?;
-    let mut relay = (args.what == "exec" && !args.json).then(Relay::new).transpose()?;
-    if let Some(relay) = &mut relay {
-        // Each machine has its own pids.
-        let folder = tempfile::tempdir_in(socket.parent().unwrap_or(Path::new(".")))?.path().to_owned();
-        let name = folder.file_name().unwrap_or_default().to_string_lossy();
-        // An image may have no shell, so the pipes are opened outside.
-        request.as_object_mut().map(|fields| fields.remove("in"));
-        let command = beside(args.within.as_deref(), args.command.clone());
-        request["command"] = json!(relay.command(&command, &format!("{CONTROL_INSIDE}/{name}")));
-        relay.begin(&folder, None).context("failed to connect the command's input and output")?;
-    }
+
+    let relay = if args.what == "exec" && !args.json { Some(relay_stdio(args, &socket, &mut request)?) } else { None };
     (&stream).write_all(&line(&request)).context("failed to send the request")?;
     let mut reply = String::new();
     BufReader::new(stream).read_line(&mut reply).context("failed to read the reply")?;
     drop(relay);
+
     let reply: Value =
         serde_json::from_str(&reply).map_err(|_| anyhow::anyhow!("the cluster shut down without replying"))?;
     if args.json || args.what == "send" {
@@ -60,6 +56,26 @@ fn ask(args: &CtlArgs) -> Result<u8> {
     }
 }
 
+/// Connects the command of an `exec` request to this process's input and output, until the relay is dropped.
+/// The request is rewritten to use pipes beside the socket, which the machine sees below [`CONTROL_INSIDE`].
+fn relay_stdio(args: &CtlArgs, socket: &Path, request: &mut Value) -> Result<Relay> {
+    let mut relay = Relay::new()?;
+    // The folder of the pipes gets a random name. A pid would not be unique, because each machine has its own.
+    let folder = tempfile::tempdir_in(socket.parent().unwrap_or(Path::new(".")))?.path().to_owned();
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+
+    // An image may have no shell. So the pipes are opened outside the container, which the command then enters itself.
+    if let Some(fields) = request.as_object_mut() {
+        fields.remove("in");
+    }
+    let command = beside(args.within.as_deref(), args.command.clone());
+    request["command"] = json!(relay.command(&command, &format!("{CONTROL_INSIDE}/{name}")));
+
+    relay.begin(&folder, None).context("failed to connect the command's input and output")?;
+    Ok(relay)
+}
+
+/// The path of the control socket. The user may name the socket or a run's folder; the default is the latest run.
 fn socket(args: &CtlArgs) -> PathBuf {
     let named = args.socket.clone().or_else(|| std::env::var_os(SOCKET_VARIABLE).map(PathBuf::from));
     match named {
@@ -68,6 +84,7 @@ fn socket(args: &CtlArgs) -> PathBuf {
     }
 }
 
+/// Translates the command line to a request. An unknown verb is taken as the name of a fault.
 fn request(args: &CtlArgs) -> Result<Value> {
     let CtlArgs { what, words, length, to, on, command, .. } = args;
     let wrong = |form: &str| Err(usage(format!("expected `temblor ctl {form}`")));
@@ -85,27 +102,33 @@ fn request(args: &CtlArgs) -> Result<Value> {
         ("quiet", [time]) if parse_us(time).is_ok() => json!({ "op": "quiet", "for_us": parse_us(time).ok() }),
         ("quiet", _) => return wrong("quiet 30s"),
         ("send", [text]) => serde_json::from_str(text).map_err(|error| usage(format!("invalid JSON: {error}")))?,
-        ("report", [node, f, fields @ ..]) if !f.contains('=') => {
-            let plain =
-                |text: &str| serde_json::from_str(text).ok().filter(Value::is_u64).unwrap_or_else(|| text.into());
-            let fields = fields.iter().map(|word| word.split_once('=').unwrap_or(("message", word)));
-            json!({ "op": "report", "node": node, "f": f, "value": Map::from_iter(fields.map(|(key, text)| (key.to_owned(), plain(text)))) })
-        }
         ("send", _) => return wrong("send JSON"),
-        _ => {
-            let nodes =
-                Vec::from_iter(words.iter().filter(|word| !word.contains('=')).flat_map(|word| word.split(',')));
-            let field = if what == "call" { field_of_call } else { field };
-            let with = Map::from_iter(words.iter().filter_map(|word| word.split_once('=')).map(field));
-            return Ok(
-                json!({ "op": "inject", "fault": what, "nodes": nodes, "to": to, "with": with, "for_us": length, "on": on }),
-            );
+        ("report", [node, f, fields @ ..]) if !f.contains('=') => {
+            let value = Map::from_iter(fields.iter().map(|word| field_of_report(word)));
+            json!({ "op": "report", "node": node, "f": f, "value": value })
         }
+        _ => return Ok(inject_request(args)),
     };
-    match length.is_some() || to.is_some() || on.is_some() {
-        true => Err(usage(format!("--for, --to and --on apply only to faults, not to {what}"))),
-        false => Ok(request),
+
+    if length.is_some() || to.is_some() || on.is_some() {
+        return Err(usage(format!("--for, --to and --on apply only to faults, not to {what}")));
     }
+    Ok(request)
+}
+
+/// The request for a fault. Words of the form `key=value` are its fields, and the others name nodes.
+fn inject_request(CtlArgs { what, words, length, to, on, .. }: &CtlArgs) -> Value {
+    let nodes = Vec::from_iter(words.iter().filter(|word| !word.contains('=')).flat_map(|word| word.split(',')));
+    let parse_field = if what == "call" { field_of_call } else { field };
+    let with = Map::from_iter(words.iter().filter_map(|word| word.split_once('=')).map(parse_field));
+    json!({ "op": "inject", "fault": what, "nodes": nodes, "to": to, "with": with, "for_us": length, "on": on })
+}
+
+/// A field of an event that is reported for a node: a whole number or a string. A word without a key is the `message`.
+fn field_of_report(word: &str) -> (String, Value) {
+    let (key, text) = word.split_once('=').unwrap_or(("message", word));
+    let number = serde_json::from_str(text).ok().filter(Value::is_u64);
+    (key.to_owned(), number.unwrap_or_else(|| text.into()))
 }
 
 /// A field of a fault. `delay=300ms` stands for `delay_us=300000`.
@@ -118,40 +141,53 @@ fn field((key, text): (&str, &str)) -> (String, Value) {
     }
 }
 
-/// A field of `call`, which has no times. `caller=500`, `caller=bytes:10` and `hold=action:NAME` stand for objects.
+/// A field of `call`, the fault on a remote call, which has no durations. `caller=500`, `caller=bytes:10` and
+/// `hold=action:NAME` stand for objects.
 fn field_of_call((key, text): (&str, &str)) -> (String, Value) {
-    let plain = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.into());
-    let value = match (key, text.split_once(':'), plain(text)) {
+    let value = match (key, text.split_once(':'), json_or_string(text)) {
+        // These fields are strings even if they look like other JSON.
         ("name" | "during" | "payload", _, value) if !value.is_string() => text.into(),
         ("caller", _, Value::Number(status)) => json!({ "status": status }),
-        ("caller", Some(("bytes", count)), _) => json!({ "bytes": plain(count) }),
+        ("caller", Some(("bytes", count)), _) => json!({ "bytes": json_or_string(count) }),
         ("hold", Some(("action", name)), _) => json!({ "action": name }),
         (.., value) => value,
     };
     (key.to_owned(), value)
 }
 
-fn in_words(reply: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let node = |node: &Value| {
-        let [name, role, address, state] = ["name", "role", "address", "state"].map(|key| text(&node[key]));
-        format!("{name:<10} {role:<10} {address:<13} {state}{}\n", if node["leads"] == true { ", leads" } else { "" })
-    };
-    let fault = |fault: &Value| format!("fault {}: {}\n", fault["id"], fault["fault"]);
-    match (reply["nodes"].as_array(), reply["id"].as_u64(), reply["effect"].as_bool()) {
-        (Some(nodes), ..) => {
-            nodes.iter().map(node).chain(reply["faults"].as_array().into_iter().flatten().map(fault)).collect()
-        }
-        (_, Some(id), None) => format!("fault {id} is active\n"),
-        (_, Some(id), Some(true)) => format!("fault {id} has ended\n"),
-        (_, Some(id), Some(false)) => format!("fault {id} has ended and had no effect\n"),
-        _ => {
-            CallEvidence::read(reply).map_or(String::new(), |call| format!("It hit {}.\n", calls::in_words(&call.hit)))
-        }
-    }
+fn json_or_string(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|_| text.into())
 }
 
-/// That of a command as in shells, or that of a fault.
+/// Describes a successful reply: the cluster's status, the state of a fault, or the remote call that a fault has hit.
+fn in_words(reply: &Value) -> String {
+    if let Some(nodes) = reply["nodes"].as_array() {
+        let mut text: String = nodes.iter().map(node_line).collect();
+        for fault in reply["faults"].as_array().into_iter().flatten() {
+            text += &format!("fault {}: {}\n", fault["id"], fault["fault"]);
+        }
+        return text;
+    }
+
+    if let Some(id) = reply["id"].as_u64() {
+        return match reply["effect"].as_bool() {
+            None => format!("fault {id} is active\n"),
+            Some(true) => format!("fault {id} has ended\n"),
+            Some(false) => format!("fault {id} has ended and had no effect\n"),
+        };
+    }
+
+    CallEvidence::read(reply).map_or(String::new(), |call| format!("It hit {}.\n", calls::in_words(&call.hit)))
+}
+
+fn node_line(node: &Value) -> String {
+    let [name, role, address, state] =
+        ["name", "role", "address", "state"].map(|key| node[key].as_str().unwrap_or_default());
+    let leads = if node["leads"] == true { ", leads" } else { "" };
+    format!("{name:<10} {role:<10} {address:<13} {state}{leads}\n")
+}
+
+/// The exit code for a reply: a command's status as a shell reports it, or inconclusive for a fault without effect.
 fn exit_code(reply: &Value) -> u8 {
     match reply["status"].as_str().map(ProcessStatus::parse) {
         Some(ProcessStatus::Code(code @ 0..256)) => code as u8,

@@ -1,4 +1,7 @@
-//! `temblor export`: converts a run to another tool's format.
+//! `temblor export`: converts a run to another tool's format, to an archive, or to a bug report in Markdown.
+//!
+//! Beside its history, a run may have a *trace* of the *frames* (messages) between its nodes. A real system is started
+//! from its *description*, a TOML file. A run of `temblor up` has a *script*, the user's command, in place of tests.
 
 mod archive;
 
@@ -29,13 +32,16 @@ pub fn export(args: &ExportArgs) -> Result<Exit> {
     if args.format == ExportFormat::Zip {
         return archive::pack(args);
     }
+
     let history = History::open(&args.run)?;
     let out = destination(args)?;
     let failed = || format!("failed to export {}", args.run.display());
     match &out {
-        Some(path) => drafted(path, |file| write(args, &history, &mut BufWriter::new(file)).with_context(failed))?,
+        Some(path) => {
+            write_atomically(path, |file| write(args, &history, &mut BufWriter::new(file)).with_context(failed))?
+        }
         None => match write(args, &history, &mut BufWriter::new(data())) {
-            Err(error) if is_gone(&error) => {}
+            Err(error) if is_broken_pipe(&error) => {}
             other => other.with_context(failed)?,
         },
     }
@@ -50,6 +56,8 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
     let Some(violation) = violations::violations(&verdict).first().copied() else {
         return Err(usage(format!("{} has no violation to report", args.run.display())));
     };
+
+    // The plan alone can repeat a run that needs neither a script nor a description.
     let commands = match (&past.script, past.description()) {
         (None, None) => {
             let command = past.command(Path::new("plan.json"), past.executor);
@@ -57,43 +65,58 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
         }
         _ => REPLAY.to_owned(),
     };
-    let (here, folder) = (std::env::current_dir()?, past.folder.clone());
-    let started = past.enter_its_folder(&mut here.clone()).map(|()| started(&past));
-    std::env::set_current_dir(here)?;
+
+    // The path of the description is relative to where the run began, so change to that folder while reading it.
+    let original_dir = std::env::current_dir()?;
+    let folder = past.folder.clone();
+    let started = past.enter_its_folder(&mut original_dir.clone()).map(|()| started_commands(&past));
+    std::env::set_current_dir(original_dir)?;
+
     let text = bug_report::markdown(&folder, (&history, &verdict), violation, &started?, &commands)?;
     match &args.out {
-        Some(path) => drafted(path, |file| Ok(file.write_all(text.as_bytes())?))?,
+        Some(path) => write_atomically(path, |file| Ok(file.write_all(text.as_bytes())?))?,
         None => answer(&text)?,
     }
     Ok(Exit::Clean)
 }
 
 /// The commands of the daemons, the tests and the script, as far as the description is still there.
-fn started(past: &PastRun) -> Vec<String> {
-    let system = past.system().ok();
-    let description = system.iter().filter_map(|system| system.real()).map(|real| &real.description);
-    let daemons = description.clone().flat_map(|of| &of.process).map(|daemon| ("daemon", &daemon.command));
-    let tests =
-        description.flat_map(|of| &of.test).filter(|_| past.script.is_none()).map(|test| ("test", &test.command));
-    let all = daemons.chain(tests).chain(past.script.iter().map(|script| ("script", &script.command)));
-    let line = |(what, words): (&str, &Vec<String>)| {
-        format!("{what}: {}", Vec::from_iter(words.iter().map(|word| quoted(word))).join(" "))
-    };
-    let mut lines = Vec::from_iter(all.filter(|(_, words)| !words.is_empty()).map(line));
+fn started_commands(past: &PastRun) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Ok(system) = past.system()
+        && let Some(real) = system.real()
+    {
+        lines.extend(real.description.process.iter().filter_map(|daemon| command_line("daemon", &daemon.command)));
+        if past.script.is_none() {
+            lines.extend(real.description.test.iter().filter_map(|test| command_line("test", &test.command)));
+        }
+    }
+    if let Some(script) = &past.script {
+        lines.extend(command_line("script", &script.command));
+    }
+
     lines.dedup();
     lines
 }
 
-/// Writes a complete file that the user named, or none.
-fn drafted(path: &Path, write: impl FnOnce(&mut File) -> Result<()>) -> Result<()> {
+/// A labelled command, quoted for a shell; `None` if it is empty.
+fn command_line(label: &str, words: &[String]) -> Option<String> {
+    if words.is_empty() {
+        return None;
+    }
+    Some(format!("{label}: {}", Vec::from_iter(words.iter().map(|word| quoted(word))).join(" ")))
+}
+
+/// Writes a file that the user named, by way of a temporary draft, so that it is either complete or unchanged.
+fn write_atomically(path: &Path, write: impl FnOnce(&mut File) -> Result<()>) -> Result<()> {
     let failed = || format!("failed to write {}", path.display());
-    let draft = Draft::of(path).map_err(|error| match error.kind() {
+    let mut draft = Draft::of(path).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidInput => {
             usage(format!("{}: {error}; without --out, temblor writes to stdout", path.display()))
         }
         _ => anyhow::Error::from(error).context(failed()),
-    });
-    let mut draft = draft?;
+    })?;
+
     write(draft.file())?;
     draft.keep().with_context(failed)?;
     note(&format!("wrote {}", path.display()));
@@ -101,10 +124,11 @@ fn drafted(path: &Path, write: impl FnOnce(&mut File) -> Result<()>) -> Result<(
 }
 
 /// Whether the reader of stdout has gone away, which is not an error.
-fn is_gone(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
+/// Writes a history in the requested format.
 fn write(args: &ExportArgs, history: &History, out: &mut (impl Write + Send)) -> Result<()> {
     let trace = || history.trace().map(open_regular).transpose().context("failed to open the trace");
     match args.format {
@@ -119,19 +143,20 @@ fn write(args: &ExportArgs, history: &History, out: &mut (impl Write + Send)) ->
             return Err(usage(format!("this temblor was built without parquet; {remedy}")));
         }
         ExportFormat::JepsenEdn => export::edn::edn(history.bytes()?, out)?,
-        ExportFormat::Jepsen => match export::jepsen(|| history.bytes().map_err(io::Error::other), out)? {
-            0 => {}
-            count => note(&format!(
-                "omitted {} recorded by nodes; jepsen-edn includes them",
-                counted(count, "report", "reports")
-            )),
-        },
+        ExportFormat::Jepsen => {
+            let omitted = export::jepsen(|| history.bytes().map_err(io::Error::other), out)?;
+            if omitted > 0 {
+                let reports = counted(omitted, "report", "reports");
+                note(&format!("omitted {reports} recorded by nodes; jepsen-edn includes them"));
+            }
+        }
         ExportFormat::Mermaid => out.write_all(mermaid(args, history)?.as_bytes())?,
         ExportFormat::Zip => unreachable!("it is not a history"),
     }
     Ok(out.flush()?)
 }
 
+/// The decompressed content of a trace, if there is one.
 fn frames(trace: Option<&File>) -> io::Result<Option<impl io::Read>> {
     trace.map(unpacked).transpose()
 }
@@ -144,14 +169,15 @@ fn mermaid(args: &ExportArgs, history: &History) -> Result<String> {
     })
 }
 
-/// The target: the requested file, or a file named after the run if a terminal can't show the format, otherwise stdout.
+/// The file to write: the requested one or, for a binary format, one named after the run. `None` means stdout.
 fn destination(args: &ExportArgs) -> Result<Option<PathBuf>> {
     let ending = match (args.format, &args.out) {
         (ExportFormat::Zip, None) => "zip",
         (ExportFormat::Parquet, None) if args.run != Path::new("-") => "parquet",
         _ => return Ok(args.out.clone()),
     };
+
     let run = args.run.canonicalize().with_context(|| format!("failed to find {}", args.run.display()))?;
-    let name = run.file_stem().filter(|_| run.is_file()).or(run.file_name());
+    let name = if run.is_file() { run.file_stem() } else { run.file_name() };
     Ok(Some(PathBuf::from(format!("{}.{ending}", name.unwrap_or_default().to_string_lossy()))))
 }

@@ -1,4 +1,8 @@
 //! `temblor hunt`: measures how long it takes to find each planted bug, and looks for false alarms.
+//!
+//! A *planted* bug is one that can be switched on in a bundled algorithm. Each is searched for with random plans from
+//! several starting seeds, and the failing plans are shrunk. Then the correct algorithms get *quiet* runs, in which any
+//! violation is a false *alarm*. The executors `sim` (in one process) and `lockstep` run in virtual time.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +20,9 @@ use crate::host::files::replace;
 use crate::host::text::{counted, seconds, suggested, wrap};
 use crate::runner::engine::pool;
 use crate::runner::execution::die_of_panics;
-use crate::runner::hunt::{Hunt, HuntResult, Quiet, listen, plan, reduce, reduce_in_lockstep, search as hunt_bug};
+use crate::runner::hunt::{
+    Hunt, HuntResult, Quiet, listen as run_and_count, plan, reduce, reduce_in_lockstep, search as hunt_bug,
+};
 use crate::runner::trial::Trials;
 use crate::systems::{Subject, System};
 
@@ -24,67 +30,97 @@ use crate::systems::{Subject, System};
 const STRIDE: u64 = 1_000_000;
 /// The first seed for correct algorithms, away from all starting seeds.
 const QUIET_SEEDS: u64 = 1_000_000_000;
-/// The longest time to shrink a plan if all nodes are in this process ...
+/// The longest time to shrink a plan if all nodes are in this process.
 const SHRINK_BUDGET: Duration = Duration::from_secs(30);
-/// ... and if each plan starts processes.
+/// The longest time to shrink a plan if each attempt starts processes.
 const SHRINK_BUDGET_LOCKSTEP: Duration = Duration::from_secs(60);
-/// The expected size of shrunk plans: operations with rules, and faults.
-const SMALL: (usize, usize) = (6, 3);
+/// The expected size of shrunk plans.
+const SMALL: PlanSize = PlanSize { operations: 6, faults: 3 };
+
+/// The size of a plan, ordered by its operations first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct PlanSize {
+    /// The operations, together with the rules that trigger further ones.
+    operations: usize,
+    faults: usize,
+}
+
+impl PlanSize {
+    fn new(plan: &Plan) -> Self {
+        Self { operations: plan.operations.len() + plan.rules.len(), faults: plan.faults.len() }
+    }
+
+    fn is_large(self) -> bool {
+        self.operations > SMALL.operations || self.faults > SMALL.faults
+    }
+
+    /// The operations and the faults in words, with a separator between them.
+    fn in_words(self, separator: &str) -> String {
+        counted(self.operations, "operation", "operations") + separator + &counted(self.faults, "fault", "faults")
+    }
+}
 
 /// Searches for bugs and false alarms, and prints one table.
 pub fn hunt(args: &HuntArgs) -> Result<Exit> {
     if let Some(algorithm) = &args.algorithm {
         return search::search(args, algorithm);
     }
-    let entries = wanted(&args.bug)?;
+    let entries = find_bugs(&args.bug)?;
     if args.executor == Executor::Processes {
         die_of_panics();
     }
+
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-    let starts: Vec<(usize, u64)> =
-        (0..entries.len()).flat_map(|at| (1..=args.starts).map(move |k| (at, k * STRIDE))).collect();
-    let searches: Vec<Result<Hunt>> = pool::map(starts, workers(args), &|| true, &|(at, start), _| {
-        let entry = entries[at];
-        let hunted = hunt_one(args, entry, start, folder.path());
-        if let Ok(search) = &hunted {
-            note(&search_line(search, start));
-        }
-        hunted
-    })?;
-    let searches: Result<Vec<Hunt>> = searches.into_iter().collect();
-    let searches = searches?;
-    let quiet = quiet(args, folder.path())?;
+    let searches = hunt_all(args, &entries, folder.path())?;
+    let quiet = run_correct_algorithms(args, folder.path())?;
+
     answer(&table(&entries, &searches))?;
-    entries
-        .iter()
-        .filter_map(|entry| why_large(entry, &searches, shrink_budget(args.executor)))
-        .for_each(|why| note(&wrap(&why, 0)));
+    for entry in &entries {
+        if let Some(why) = why_large(entry, &searches, shrink_budget(args.executor)) {
+            note(&wrap(&why, 0));
+        }
+    }
     answer(&alarms(&quiet))?;
     Ok(exit(&searches, &quiet, share(args)))
+}
+
+/// Searches for each bug from each starting seed, in parallel, and prints a line as each search ends.
+fn hunt_all(args: &HuntArgs, entries: &[&'static BugEntry], folder: &Path) -> Result<Vec<Hunt>> {
+    let starts =
+        Vec::from_iter(entries.iter().flat_map(|entry| (1..=args.starts).map(move |nth| (*entry, nth * STRIDE))));
+    let searches = pool::map(starts, workers(args), &|| true, &|(entry, start), _| {
+        hunt_one(args, entry, start, folder).inspect(|search| note(&search_line(search, start)))
+    })?;
+    searches.into_iter().collect()
 }
 
 fn shrink_budget(executor: Executor) -> Duration {
     if executor == Executor::Sim { SHRINK_BUDGET } else { SHRINK_BUDGET_LOCKSTEP }
 }
 
-fn wanted(name: &str) -> Result<Vec<&'static BugEntry>> {
-    if name == "all" {
+/// The bugs in a comma-separated list of names, or `all`.
+fn find_bugs(names: &str) -> Result<Vec<&'static BugEntry>> {
+    if names == "all" {
         return Ok(BUGS.iter().collect());
     }
-    name.split(',')
-        .map(|name| {
-            let meant = || suggested(name, BUGS.iter().map(|entry| entry.name));
-            bugs::find(name).ok_or_else(|| usage(format!("unknown bug {name}{}; see temblor list bugs", meant())))
-        })
-        .collect()
+    names.split(',').map(find_bug).collect()
 }
 
+fn find_bug(name: &str) -> Result<&'static BugEntry> {
+    bugs::find(name).ok_or_else(|| {
+        let suggestion = suggested(name, BUGS.iter().map(|entry| entry.name));
+        usage(format!("unknown bug {name}{suggestion}; see temblor list bugs"))
+    })
+}
+
+/// Searches for one bug from the seed `start`, and shrinks the plan that shows it.
 fn hunt_one(args: &HuntArgs, entry: &'static BugEntry, start: u64, folder: &Path) -> Result<Hunt> {
     let system = system(entry.algorithm, None, Some(entry.name))?;
     let launch = system.launch(None)?;
     let subject = Subject { system: &system, launch: &launch };
     let trials = trials(args, subject, folder)?;
     let mut search = hunt_bug(&trials, entry, start, Duration::from_micros(args.budget))?;
+
     if let Some(found) = &mut search.found {
         let budget = shrink_budget(args.executor);
         match args.executor {
@@ -93,7 +129,7 @@ fn hunt_one(args: &HuntArgs, entry: &'static BugEntry, start: u64, folder: &Path
                 let simulated = Trials::new(subject, Executor::Sim, folder)?;
                 reduce_in_lockstep(&trials, &simulated, found, budget);
             }
-            // There, each attempt may have a different result.
+            // Real processes are not deterministic, so their plans are not shrunk.
             Executor::Processes => {}
         }
         if let (Some(folder), Some(plan)) = (&args.save, &found.shrunk) {
@@ -103,7 +139,7 @@ fn hunt_one(args: &HuntArgs, entry: &'static BugEntry, start: u64, folder: &Path
     Ok(search)
 }
 
-/// How to run the plans.
+/// A runner for plans of this system, on the requested executor.
 pub fn trials<'a>(args: &HuntArgs, subject: Subject<'a>, folder: &'a Path) -> Result<Trials<'a>> {
     match args.executor {
         Executor::Processes => Ok(Trials::on_processes(subject, folder)),
@@ -122,7 +158,7 @@ pub fn save(folder: &Path, bug: &str, plan: &Plan) -> Result<()> {
     std::fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     let path = folder.join(format!("{bug}.json"));
     let kept = std::fs::read_to_string(&path).ok().and_then(|text| Plan::parse(&text).ok());
-    if kept.is_some_and(|kept| size(&kept) <= size(plan)) {
+    if kept.is_some_and(|kept| PlanSize::new(&kept) <= PlanSize::new(plan)) {
         return Ok(());
     }
     replace(&path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))
@@ -134,29 +170,36 @@ fn share(args: &HuntArgs) -> u64 {
 }
 
 /// Runs the correct algorithms, each with its share of the runs.
-fn quiet(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'static Algorithm, Quiet)>> {
-    let share = share(args);
+fn run_correct_algorithms(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'static Algorithm, Quiet)>> {
     let all = pool::map(Vec::from_iter(ALGORITHMS), workers(args), &|| true, &|algorithm, _| {
-        let system = system(algorithm.name, algorithm.over, None)?;
-        let launch = system.launch(None)?;
-        let subject = Subject { system: &system, launch: &launch };
-        let trials = trials(args, subject, folder)?;
-        let mut quiet = Quiet::default();
-        // Other runs replace those that show nothing. If too few runs count, the table says so.
-        for seed in (0..2 * share + 20).map(|n| QUIET_SEEDS + n) {
-            if quiet.runs >= share {
-                break;
-            }
-            listen(&trials, seed, &mut quiet)?;
-            if let (Some(folder), true) = (&args.save, quiet.alarms.last() == Some(&seed)) {
-                save(folder, &format!("alarm-{}-{seed}", algorithm.name), &plan(&trials, seed)?)?;
-            }
-        }
-        Ok((algorithm, quiet))
+        run_correct(args, algorithm, folder).map(|quiet| (algorithm, quiet))
     })?;
     all.into_iter().collect()
 }
 
+/// Runs one correct algorithm, and saves the plans of its false alarms if that was requested.
+fn run_correct(args: &HuntArgs, algorithm: &Algorithm, folder: &Path) -> Result<Quiet> {
+    let system = system(algorithm.name, algorithm.over, None)?;
+    let launch = system.launch(None)?;
+    let trials = trials(args, Subject { system: &system, launch: &launch }, folder)?;
+
+    // A run that tests nothing does not count, so there are spare seeds. If too few runs count, the table shows that.
+    let share = share(args);
+    let mut quiet = Quiet::default();
+    for seed in (0..2 * share + 20).map(|n| QUIET_SEEDS + n) {
+        if quiet.runs >= share {
+            break;
+        }
+        run_and_count(&trials, seed, &mut quiet)?;
+        let is_alarm = quiet.alarms.last() == Some(&seed);
+        if is_alarm && let Some(folder) = &args.save {
+            save(folder, &format!("alarm-{}-{seed}", algorithm.name), &plan(&trials, seed)?)?;
+        }
+    }
+    Ok(quiet)
+}
+
+/// Looks up a bundled algorithm, with the layer below it and a planted bug.
 pub fn system(algorithm: &str, over: Option<&str>, bug: Option<&str>) -> Result<System> {
     System::find(
         &SystemArgs { algorithm: algorithm.to_owned(), over: over.map(str::to_owned), fanout: None, http: false },
@@ -166,32 +209,19 @@ pub fn system(algorithm: &str, over: Option<&str>, bug: Option<&str>) -> Result<
 
 /// One search, in one line.
 fn search_line(search: &Hunt, start: u64) -> String {
-    let (name, seconds) = (search.entry.name, seconds(search.took.as_micros() as u64 / 1_000 * 1_000));
-    match &search.found {
-        None => format!("{name}: not found from seed {start}, {}, {seconds} s", counted(search.runs, "run", "runs")),
-        Some(found) => {
-            let plan = found.shrunk.as_ref().unwrap_or(&found.plan);
-            let (operations, faults) = sized(size(plan));
-            let shrunk_in = found.shrunk_in.as_secs_f64();
-            let finding = format!("{name}: {}, seed {}, {seconds} s", found.failure.property, found.plan.seed);
-            match found.shrunk {
-                Some(_) => format!("{finding}; shrunk to {operations}, {faults} in {shrunk_in:.1} s"),
-                None => finding,
-            }
-        }
-    }
+    let name = search.entry.name;
+    let seconds = seconds(search.took.as_millis() as u64 * 1_000);
+    let Some(found) = &search.found else {
+        return format!("{name}: not found from seed {start}, {}, {seconds} s", counted(search.runs, "run", "runs"));
+    };
+
+    let finding = format!("{name}: {}, seed {}, {seconds} s", found.failure.property, found.plan.seed);
+    let Some(shrunk) = &found.shrunk else { return finding };
+    let size = PlanSize::new(shrunk).in_words(", ");
+    format!("{finding}; shrunk to {size} in {:.1} s", found.shrunk_in.as_secs_f64())
 }
 
-fn size(plan: &Plan) -> (usize, usize) {
-    (plan.operations.len() + plan.rules.len(), plan.faults.len())
-}
-
-/// A size in words.
-fn sized((operations, faults): (usize, usize)) -> (String, String) {
-    (counted(operations, "operation", "operations"), counted(faults, "fault", "faults"))
-}
-
-/// The table: a line for each bug.
+/// The first table: a line for each bug, with the median and the worst of the searches that found it.
 fn table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
     let mut text = String::from(
         "                                   plans       seconds      shrunk to, m/w\n\
@@ -200,15 +230,10 @@ fn table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
     for entry in entries {
         let of_bug: Vec<&Hunt> = searches.iter().filter(|search| search.entry.name == entry.name).collect();
         let found: Vec<&Hunt> = of_bug.iter().copied().filter(|search| search.found.is_some()).collect();
-        let (runs, worst_runs) = middle_and_worst(found.iter().map(|search| search.runs).collect());
-        let (ms, worst_ms) = middle_and_worst(found.iter().map(|search| search.took.as_millis() as u64).collect());
-        let sizes: Vec<_> = shrunk(&found).map(size).collect();
-        let operations = middle_and_worst(sizes.iter().map(|(operations, _)| *operations as u64).collect());
-        let faults = middle_and_worst(sizes.iter().map(|(_, faults)| *faults as u64).collect());
-        let size = |(median, worst): (u64, u64)| match sizes.is_empty() {
-            true => "-".to_owned(),
-            false => format!("{median}/{worst}"),
-        };
+        let (runs, worst_runs) = median_and_worst(found.iter().map(|search| search.runs).collect());
+        let (ms, worst_ms) = median_and_worst(found.iter().map(|search| search.took.as_millis() as u64).collect());
+        let sizes: Vec<_> = shrunk(&found).map(PlanSize::new).collect();
+
         text.push_str(&format!(
             "{:<25} {:>2}/{:<2} {runs:>6} {worst_runs:>5} {:>6} {:>5} {:>7} {:>5}\n",
             entry.name,
@@ -216,8 +241,8 @@ fn table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
             of_bug.len(),
             tenths(ms),
             tenths(worst_ms),
-            size(operations),
-            size(faults),
+            size_column(sizes.iter().map(|size| size.operations as u64).collect()),
+            size_column(sizes.iter().map(|size| size.faults as u64).collect()),
         ));
     }
     text
@@ -228,11 +253,20 @@ fn shrunk<'a>(searches: &'a [&Hunt]) -> impl Iterator<Item = &'a Plan> {
     searches.iter().filter_map(|search| search.found.as_ref()?.shrunk.as_ref())
 }
 
-fn middle_and_worst(mut values: Vec<u64>) -> (u64, u64) {
+fn size_column(sizes: Vec<u64>) -> String {
+    if sizes.is_empty() {
+        return "-".to_owned();
+    }
+    let (median, worst) = median_and_worst(sizes);
+    format!("{median}/{worst}")
+}
+
+fn median_and_worst(mut values: Vec<u64>) -> (u64, u64) {
     values.sort_unstable();
     (values.get(values.len() / 2).copied().unwrap_or(0), values.last().copied().unwrap_or(0))
 }
 
+/// A time in seconds, rounded down to one decimal.
 fn tenths(ms: u64) -> String {
     format!("{}.{}", ms / 1_000, ms % 1_000 / 100)
 }
@@ -251,9 +285,11 @@ fn alarms(all: &[(&Algorithm, Quiet)]) -> String {
             quiet.unknown.len(),
             quiet.idle
         ));
-        let bites: Vec<String> = quiet.bites.iter().map(|(fault, bites)| format!("{fault} {bites}")).collect();
-        if !bites.is_empty() {
-            text.push_str(&format!("  {}\n", wrap(&format!("bites: {}", bites.join(", ")), 2)));
+
+        // The "bites" of a fault are the times that it had an effect.
+        let hits: Vec<String> = quiet.bites.iter().map(|(fault, hits)| format!("{fault} {hits}")).collect();
+        if !hits.is_empty() {
+            text.push_str(&format!("  {}\n", wrap(&format!("bites: {}", hits.join(", ")), 2)));
         }
         for (what, seeds) in [("alarms", &quiet.alarms), ("unknown", &quiet.unknown)] {
             if !seeds.is_empty() {
@@ -268,9 +304,10 @@ fn alarms(all: &[(&Algorithm, Quiet)]) -> String {
 /// Why plans for this bug stay large, if they do.
 fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<String> {
     let found = searches.iter().filter(|search| search.entry.name == entry.name).filter_map(|s| s.found.as_ref());
-    let is_large = |plan: &Plan| size(plan).0 > SMALL.0 || size(plan).1 > SMALL.1;
-    let large: Vec<&HuntResult> = found.filter(|found| found.shrunk.as_ref().is_some_and(is_large)).collect();
+    let large: Vec<&HuntResult> =
+        found.filter(|found| found.shrunk.as_ref().is_some_and(|plan| PlanSize::new(plan).is_large())).collect();
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
+
     let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
         "the check is statistical and needs this many messages"
@@ -280,11 +317,10 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
         "removing any one or two of their entries makes the violation disappear"
     };
     let plans = counted(large.len(), "plan", "plans");
-    let (operations, faults) = sized(SMALL);
-    Some(format!("{}: {plans} with more than {operations} or {faults}: {why}", entry.name))
+    Some(format!("{}: {plans} with more than {}: {why}", entry.name, SMALL.in_words(" or ")))
 }
 
-/// A false alarm is a violation; a missed bug, or an algorithm with fewer than `share` runs that count, is inconclusive.
+/// A false alarm is a violation. A missed bug, or an algorithm with under `share` runs that count, is inconclusive.
 fn exit(searches: &[Hunt], quiet: &[(&Algorithm, Quiet)], share: u64) -> Exit {
     if quiet.iter().any(|(_, quiet)| !quiet.alarms.is_empty()) {
         return Exit::Violation;

@@ -1,7 +1,10 @@
-//! `temblor merge`: the combined result of a campaign's shards.
+//! `temblor merge`: combines the *shards* of a campaign, each one machine's share of the runs, into one result.
 //!
-//! A shard may have been repeated. Its most complete attempt counts, together with the failures that only another attempt
-//! found: a retry never masks one.
+//! All reports are computed from the *journal*, which has a line for each run and each retried *regression* (saved
+//! failure). So merging mostly means joining journals and copying the folders of runs.
+//!
+//! A shard may have been repeated. Its most complete *attempt* counts, and *adopts* the failures that only another
+//! attempt found, so that a retry never masks one.
 
 mod regressions;
 
@@ -39,8 +42,11 @@ use crate::store::sparse::punch_holes;
 /// The content of a shard's folder.
 struct Part {
     folder: CampaignFolder,
+    /// The campaign file.
     text: String,
+    /// The seed, budget and shard from the command line.
     invocation: Invocation,
+    /// The content of the journal.
     entries: Entries,
     /// The failures that come from other attempts, each with its campaign's folder, and their lines.
     adopted: BTreeMap<Subject, CampaignFolder>,
@@ -73,69 +79,83 @@ enum Failure {
 
 /// Merges shards.
 pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
-    let parts: Result<Vec<Part>> = args.shards.iter().map(|path| Part::open(path)).collect();
-    let parts = parts?;
+    let parts = args.shards.iter().map(|path| Part::open(path)).collect::<Result<Vec<_>>>()?;
     check(&parts)?;
-    let attempts = Vec::from_iter(parts.iter().map(Attempt::of));
+    let attempts = Vec::from_iter(parts.iter().map(Attempt::new));
     let parts = one_per_shard(parts)?;
+
+    // The result looks like a campaign that ran on one machine.
     let first = &parts[0];
-    let of = first.invocation.shard.of;
+    let shard_count = first.invocation.shard.of;
     let whole = Invocation { shard: Shard::default(), ..first.invocation.clone() };
     let folder = CampaignFolder::create(&args.out, &first.text, &whole)?;
-    let mut journal = Journal::lock(&folder.journal())?;
-    for part in &parts {
-        part.copy_journal(&mut journal)?;
-        part.copy_runs(&folder)?;
-        // A copy has no holes.
-        punch_holes(&folder.below("runs"));
-    }
-    Quota::open(&folder, journal.entries().lines())?.enforce(&mut journal)?;
+    let journal = join_parts(&parts, &folder)?;
     let entries = journal.entries();
-    rewrite_pages(&folder.below("runs"));
-    let shards: Vec<Shard> = (1..=of).map(|number| Shard { number, of }).collect();
+
+    let shards: Vec<Shard> = (1..=shard_count).map(|number| Shard { number, of: shard_count }).collect();
     let mut summary = Summary::of_entries(&whole.outline, whole.seed, entries, &shards);
     summary.add_saved_runs(&folder);
-    let mut exit = Exit::of_code(summary.exit);
-    for shard in &shards {
-        let part = parts.iter().find(|part| part.invocation.shard == *shard);
-        let runs = summary.here.shards.get(&shard.to_string()).copied().unwrap_or(0);
-        let problem = match part {
-            None => Some((Exit::Inconclusive, format!("shard {shard} is missing"))),
-            Some(_) if runs == 0 => Some((Exit::Nothing, format!("shard {shard} has no runs"))),
-            Some(part) if !part.is_over() => Some((Exit::Inconclusive, format!("shard {shard} did not finish"))),
-            Some(_) => None,
-        };
-        if let Some((worse, reason)) = problem {
-            summary.reasons.push(reason);
-            exit = exit.worst(worse);
-        }
-    }
+    let exit = add_shard_problems(&mut summary, &shards, &parts);
     let merged_failures = failed_runs(entries);
     summary.reasons.extend(attempts.iter().flat_map(|attempt| attempt.replaced_failures(&merged_failures)));
-    summary.exit = exit.code();
-    summary.outcome = word(exit).to_owned();
     for (shard, runs) in &summary.here.shards {
         note(&wrap(&format!("shard {shard}: {}", counted(runs, "run", "runs")), 0));
     }
-    let unmerged = match of {
-        1 => search::merge::copy_report(first.folder.path(), &folder),
-        _ => search::merge::shards(
-            &Vec::from_iter(attempts.iter().map(Attempt::folder)),
-            &folder,
-            &whole.outline.name,
-            entries,
-        ),
+
+    // Merge what a search has learned, and the regressions. The result is published even if either fails.
+    let search_result = if shard_count == 1 {
+        search::merge::copy_report(first.folder.path(), &folder)
+    } else {
+        let folders = Vec::from_iter(attempts.iter().map(Attempt::folder));
+        search::merge::shards(&folders, &folder, &whole.outline.name, entries)
     };
-    let unmerged = unmerged.err();
-    let mut kept = regressions::collect(&attempts, &folder, &whole);
-    if of > 1 {
-        kept = kept.and_then(|()| regressions::remove_duplicates(entries, &folder, &whole, &summary));
+    let mut regressions_result = regressions::collect(&attempts, &folder, &whole);
+    if regressions_result.is_ok() && shard_count > 1 {
+        regressions_result = regressions::remove_duplicates(entries, &folder, &whole, &summary);
     }
-    let unkept = kept.err();
-    let failed = publish(&summary, &folder, args.json, detail).or(unmerged).or(unkept);
-    failed.iter().for_each(complain);
+
+    let error = publish(&summary, &folder, args.json, detail).or(search_result.err()).or(regressions_result.err());
+    if let Some(error) = &error {
+        complain(error);
+    }
     point_latest(&args.out, folder.path())?;
-    Ok(if failed.is_some() { exit.worst(Exit::Failed) } else { exit })
+    Ok(if error.is_some() { exit.worst(Exit::Failed) } else { exit })
+}
+
+/// Copies the journals and runs of all parts into one folder, within its disk quota. Returns the joined journal.
+fn join_parts(parts: &[Part], folder: &CampaignFolder) -> Result<Journal> {
+    let mut journal = Journal::lock(&folder.journal())?;
+    for part in parts {
+        part.copy_journal(&mut journal)?;
+        part.copy_runs(folder)?;
+        // Copying fills the holes of sparse files.
+        punch_holes(&folder.below("runs"));
+    }
+
+    Quota::open(folder, journal.entries().lines())?.enforce(&mut journal)?;
+    rewrite_pages(&folder.below("runs"));
+    Ok(journal)
+}
+
+/// Lowers the summary's verdict for each shard that is missing, empty or unfinished. Returns the resulting exit code.
+fn add_shard_problems(summary: &mut Summary, shards: &[Shard], parts: &[Part]) -> Exit {
+    let mut exit = Exit::of_code(summary.exit);
+    for shard in shards {
+        let part = parts.iter().find(|part| part.invocation.shard == *shard);
+        let runs = summary.here.shards.get(&shard.to_string()).copied().unwrap_or(0);
+        let (verdict, reason) = match part {
+            None => (Exit::Inconclusive, format!("shard {shard} is missing")),
+            Some(_) if runs == 0 => (Exit::Nothing, format!("shard {shard} has no runs")),
+            Some(part) if !part.is_over() => (Exit::Inconclusive, format!("shard {shard} did not finish")),
+            Some(_) => continue,
+        };
+        summary.reasons.push(reason);
+        exit = exit.worst(verdict);
+    }
+
+    summary.exit = exit.code();
+    summary.outcome = word(exit).to_owned();
+    exit
 }
 
 impl Part {
@@ -149,13 +169,13 @@ impl Part {
         self.entries.lines().iter()
     }
 
-    /// Whether its last session ended by itself.
+    /// Whether the shard has ended by itself since it was last started or resumed.
     fn is_over(&self) -> bool {
         let last = self.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
         matches!(last, Some(Line::Ended(ended)) if ended.interrupted.is_none())
     }
 
-    /// Orders the attempts at a shard: by whether they finished, then by the runs that they could make, then by their date.
+    /// Ranks the attempts at a shard: by whether they finished, by the runs that they could make, and by their date.
     fn rank(&self) -> (bool, u64, Option<String>) {
         let made = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
         let date = self.lines().rev().find_map(|line| match line {
@@ -167,7 +187,6 @@ impl Part {
 
     /// The runs and regressions with a failure that the user does not expect.
     fn failures(&self) -> Result<BTreeMap<Subject, Failure>> {
-        let failure_in = |line: &Line| Subject::of(line).zip(Failure::of(line));
         let mut all = BTreeMap::new();
         journal::for_each(&self.folder.journal(), &mut |Entry { line, .. }| {
             all.extend(failure_in(&line));
@@ -179,14 +198,22 @@ impl Part {
 
     /// Takes over the failures that only another attempt at this shard found.
     fn adopt(&mut self, other: &Part) -> Result<()> {
-        let (own, mut theirs) = (self.failures()?, other.failures()?);
+        // `None` is less than any failure, so this keeps those that are missing or milder here.
+        let own = self.failures()?;
+        let mut theirs = other.failures()?;
         theirs.retain(|subject, failure| own.get(subject) < Some(failure));
         let missed = BTreeSet::from_iter(theirs.into_keys());
-        self.adopted_entries.retain(|entry| Subject::of(&entry.line).is_none_or(|subject| !missed.contains(&subject)));
-        let (shard, used, repeated) =
-            (self.invocation.shard, self.folder.path().display(), other.folder.path().display());
+
+        let used = self.folder.path().display();
+        let repeated = other.folder.path().display();
         let more = counted(missed.len(), "more failure", "more failures");
-        note(&wrap(&format!("shard {shard} was repeated: using {used}, and {more} from {repeated}"), 0));
+        note(&wrap(
+            &format!("shard {} was repeated: using {used}, and {more} from {repeated}", self.invocation.shard),
+            0,
+        ));
+
+        // Their lines replace any that were adopted from a third attempt.
+        self.adopted_entries.retain(|entry| Subject::of(&entry.line).is_none_or(|subject| !missed.contains(&subject)));
         journal::for_each(&other.folder.journal(), &mut |entry| {
             if Subject::of(&entry.line).is_some_and(|subject| missed.contains(&subject)) {
                 self.adopted_entries.push(entry);
@@ -197,8 +224,17 @@ impl Part {
         Ok(())
     }
 
-    /// Appends its journal to that of the whole, with the adopted lines in the place of its own.
+    /// Appends the shard's journal to the merged one, with the adopted lines in place of its own.
     fn copy_journal(&self, whole: &mut Journal) -> Result<()> {
+        let counts = self.counts_without_adopted()?;
+        whole.append_journal(&self.folder.journal(), &counts, |line| {
+            Subject::of(line).is_none_or(|subject| !self.adopted.contains_key(&subject))
+        })?;
+        self.adopted_entries.iter().try_for_each(|entry| whole.append_entry(entry))
+    }
+
+    /// The counts of the runs that a very long journal has no lines for, minus those that an adopted run replaces.
+    fn counts_without_adopted(&self) -> Result<Counts> {
         let path = self.folder.journal();
         let adopted_runs = self.adopted_entries.iter().filter_map(|entry| match &entry.line {
             Line::Run(run) => Some((run.k, &**run)),
@@ -214,16 +250,16 @@ impl Part {
                 Ok(())
             })?;
         }
+
         for run in without_line.into_values() {
             if counts.finished.contains(run.k) {
                 counts.remove(run);
             }
         }
-        let is_own = |line: &Line| Subject::of(line).is_none_or(|subject| !self.adopted.contains_key(&subject));
-        whole.append_journal(&path, &counts, is_own)?;
-        self.adopted_entries.iter().try_for_each(|entry| whole.append_entry(entry))
+        Ok(counts)
     }
 
+    /// Copies the folders of the shard's runs, with the adopted ones in place of its own.
     fn copy_runs(&self, whole: &CampaignFolder) -> Result<()> {
         copy_folder(&self.folder.below("runs"), &whole.below("runs"))?;
         for (subject, from) in &self.adopted {
@@ -237,7 +273,7 @@ impl Part {
 }
 
 impl Attempt {
-    fn of(part: &Part) -> Self {
+    fn new(part: &Part) -> Self {
         let last = part.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
         let was_killed = !matches!(last, Some(Line::Ended(_)));
 
@@ -249,7 +285,7 @@ impl Attempt {
         Self { folder: part.folder.clone(), was_killed, found, failures: failed_runs(&part.entries) }
     }
 
-    /// Describes the failures that the merged journal lacks, because another attempt failed differently in the same run.
+    /// Describes the failures that the merged journal lacks, because another attempt failed differently in that run.
     fn replaced_failures(&self, merged: &[(u64, Cause)]) -> Vec<String> {
         let mut known = Vec::from_iter(merged.iter().map(|(_, cause)| cause));
         let mut sentences = Vec::new();
@@ -296,6 +332,11 @@ impl Subject {
     }
 }
 
+/// The failure in a line of a journal, with the run or regression that had it.
+fn failure_in(line: &Line) -> Option<(Subject, Failure)> {
+    Subject::of(line).zip(Failure::of(line))
+}
+
 /// The unexpected failures in a journal, each with its run.
 fn failed_runs(entries: &Entries) -> Vec<(u64, Cause)> {
     let mut failures = Vec::new();
@@ -311,15 +352,20 @@ fn failed_runs(entries: &Entries) -> Vec<(u64, Cause)> {
 fn check(parts: &[Part]) -> Result<()> {
     let mut seen: BTreeMap<PathBuf, &Path> = BTreeMap::new();
     for part in parts {
-        let (path, its) = (part.folder.path(), &part.invocation);
-        if let Some(difference) = difference(&parts[0].invocation, its) {
-            let (first, path) = (parts[0].folder.path().display(), path.display());
-            return Err(usage(format!("{first} and {path} are not shards of the same campaign: {difference}")));
+        let path = part.folder.path();
+        let shown = path.display();
+        if let Some(difference) = difference(&parts[0].invocation, &part.invocation) {
+            let first = parts[0].folder.path().display();
+            return Err(usage(format!("{first} and {shown} are not shards of the same campaign: {difference}")));
         }
-        let real = path.canonicalize().with_context(|| format!("failed to find {}", path.display()))?;
-        if let Some(other) = seen.insert(real, path) {
-            let (other, path) = (other.display(), path.display());
-            return Err(usage(format!("{other} and {path} are both shard {}, in the same directory", its.shard)));
+
+        let canonical = path.canonicalize().with_context(|| format!("failed to find {shown}"))?;
+        if let Some(other) = seen.insert(canonical, path) {
+            let shard = part.invocation.shard;
+            return Err(usage(format!(
+                "{} and {shown} are both shard {shard}, in the same directory",
+                other.display()
+            )));
         }
     }
     Ok(())
@@ -341,7 +387,7 @@ fn difference(one: &Invocation, other: &Invocation) -> Option<String> {
     }
 }
 
-/// Joins the attempts at each shard, in the order of the shards.
+/// The best attempt at each shard, with the failures of the others, in the order of the shards.
 fn one_per_shard(mut attempts: Vec<Part>) -> Result<Vec<Part>> {
     attempts.sort_by_cached_key(|part| (part.invocation.shard, Reverse((part.rank(), part.folder.path().to_owned()))));
     let mut parts: Vec<Part> = Vec::new();
@@ -354,20 +400,23 @@ fn one_per_shard(mut attempts: Vec<Part>) -> Result<Vec<Part>> {
     Ok(parts)
 }
 
-/// The commands on a run's page name its folder, which has changed. A page stays if its violation can't be shown here.
+/// Rewrites the HTML pages of all runs below a folder, because the commands on them name folders that have moved.
 fn rewrite_pages(runs: &Path) {
-    let rewrite = |run: &Path| {
-        let history = History::open(run)?;
-        let verdict = history.judge(&history.options()?)?;
-        anyhow::ensure!(Exit::from(&verdict) == Exit::Violation);
-        html::run::write(&history, &verdict, run, &run.join(REPORT))
-    };
     for run in fs::read_dir(runs).into_iter().flatten().flatten().map(|entry| entry.path()) {
         if run.join(REPORT).is_file() {
-            let _ = rewrite(&run);
+            // The old page stays if its violation can't be shown here.
+            let _ = rewrite_page(&run);
         }
+        // Shrunk runs and replays are nested in the folder of their run.
         if run.is_dir() && run.file_name().is_some_and(|name| name != "nodes") {
             rewrite_pages(&run);
         }
     }
+}
+
+fn rewrite_page(run: &Path) -> Result<()> {
+    let history = History::open(run)?;
+    let verdict = history.judge(&history.options()?)?;
+    anyhow::ensure!(Exit::from(&verdict) == Exit::Violation);
+    html::run::write(&history, &verdict, run, &run.join(REPORT))
 }

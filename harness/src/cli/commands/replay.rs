@@ -1,5 +1,8 @@
-//! `temblor replay`: repeats a run. In virtual time the result must be the same, byte for byte. On real processes it counts how
-//! often the violation returns, then tries the run in virtual time, frame by frame.
+//! `temblor replay`: repeats a past run.
+//!
+//! In virtual time (the executors `sim` and `lockstep`), the history must be the same, byte for byte. On real processes
+//! the command counts how often the violation returns. It then tries the run in virtual time *frame by frame*: with a
+//! concrete plan that treats each message as the run's trace shows. A *foreign* node is the user's own program.
 
 mod output;
 
@@ -42,31 +45,40 @@ pub const CONCRETE: &str = "concrete.json";
 /// Repeats a run.
 pub fn replay(args: &ReplayArgs) -> Result<Exit> {
     let mut output = Output::new(&args.judge);
-    let exit = in_its_mode(args, &mut output)?;
+    let exit = dispatch(args, &mut output)?;
     output.finish(exit)?;
     Ok(exit)
 }
 
-fn in_its_mode(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
+/// Opens the past run, and chooses the kind of replay.
+fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
     let mut past = PastRun::open_to_repeat(&args.run, &args.out, false, Consent::of(args.trust))?;
+    // The checker's options default to those of the past run.
     let mut args = ReplayArgs { judge: as_then(&args.judge, &past.folder)?, ..args.clone() };
-    let version = past.typed(args.bin.clone(), args.upgrade_to.clone())?;
+    // Resolve the paths on the command line before changing to the folder in which the run began.
+    let other_version = past.typed(args.bin.clone(), args.upgrade_to.clone())?;
     upgrade::check_executor(past.foreign.as_ref(), args.executor.unwrap_or(past.executor))?;
     past.enter_its_folder(&mut args.out)?;
+
     let args = &args;
-    if args.variant.is_some() || version.is_some() {
-        return control(args, past, version, output);
+    if args.variant.is_some() || other_version.is_some() {
+        return on_other_version(args, past, other_version, output);
     }
+
     let system = past.system()?;
     let launch = past.launch(&system, Consent::of(args.trust))?;
     let executor = args.executor.unwrap_or(past.executor);
     if past.foreign.is_some() && executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
     }
+
     for program in past.changed_programs(&launch)? {
         note(&wrap(&format!("{} has changed since the run", program.display()), 0));
     }
-    past.changed_version(&launch).iter().for_each(|text| note(&wrap(text, 0)));
+    if let Some(text) = past.changed_version(&launch) {
+        note(&wrap(&text, 0));
+    }
+
     let subject = Subject { system: &system, launch: &launch };
     match (past.executor, executor) {
         (_, Executor::Processes) => on_processes(args, &past, subject, output),
@@ -76,27 +88,38 @@ fn in_its_mode(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
 }
 
 /// Runs the plan on another variant or version. Only the new runs decide the exit code.
-fn control(args: &ReplayArgs, mut past: PastRun, version: Option<NodeCommand>, output: &mut Output) -> Result<Exit> {
-    let (system, consent) = (past.system()?, Consent::of(args.trust));
+fn on_other_version(
+    args: &ReplayArgs,
+    mut past: PastRun,
+    version: Option<NodeCommand>,
+    output: &mut Output,
+) -> Result<Exit> {
+    let system = past.system()?;
+    let consent = Consent::of(args.trust);
     if args.variant.is_some() && system.real().is_none() {
         return Err(usage(format!("--variant applies only to real systems, and {} is an algorithm", system.name())));
     }
     if let Some(version) = version {
         past.replace_programs(version, consent)?;
     }
+
+    // `launch` fails without the user's consent to the stored commands. Consent to the original variant also covers the
+    // one that the user has named; otherwise that one needs its own.
     let is_trusted = past.launch(&past.system()?, consent).is_ok();
     if let Some(variant) = &args.variant {
         past.plan.over = system.varied_for(&past.plan, variant)?;
     }
-    let (system, executor) = (past.system()?, args.executor.unwrap_or(past.executor));
+    let system = past.system()?;
     if !is_trusted {
         past.launch(&system, consent)?;
     }
+
+    let executor = args.executor.unwrap_or(past.executor);
     system.runs_on(executor)?;
     if executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
     }
-    Ok(count_returns(args, &past, output)?.0)
+    count_returns(args, &past, output).map(|(exit, _)| exit)
 }
 
 /// Checks that the same plan gives the same history.
@@ -114,28 +137,38 @@ fn in_virtual_time(
     let trials = settings.trials(folder.path())?;
     history.bytes()?.read_to_end(&mut recorded).with_context(|| history.failed())?;
     let verdict = history.judge(&options(&args.judge)?)?;
+
+    // The first replay has to match the recording, unless another version of temblor recorded that.
     let first = trials.run(&past.plan)?.facts.history;
-    let mut found = Difference::first(&recorded, &first).map(|difference| (1, difference));
+    let from_recording = Difference::first(&recorded, &first);
     let is_upgraded = past.is_of_another_temblor(subject.launch)?;
-    let excused = found.take_if(|_| is_upgraded);
-    // Whatever an upgrade changed, the replays have to agree with each other.
-    for nth in 2..=args.times {
-        if found.is_some() {
-            break;
-        }
-        found = Difference::first(&first, &trials.run(&past.plan)?.facts.history).map(|difference| (nth, difference));
+    let mut excused = None;
+    let mut mismatch = None;
+    if is_upgraded {
+        excused = from_recording;
+    } else {
+        mismatch = from_recording;
     }
+
+    // Whatever an upgrade changed, the replays have to agree with each other.
+    let mut nth = 1;
+    while mismatch.is_none() && nth < args.times {
+        nth += 1;
+        mismatch = Difference::first(&first, &trials.run(&past.plan)?.facts.history);
+    }
+
     output.fact("upgraded", is_upgraded);
-    output.difference(found.as_ref().or(excused.as_ref()).map(|(_, difference)| difference));
+    output.difference(mismatch.as_ref().or(excused.as_ref()));
     let verdict = match &excused {
-        Some((_, difference)) => {
+        Some(difference) => {
             let now = check(|| Ok(first.as_slice()), &options(&args.judge)?)?;
             after_upgrade(verdict, now, difference, output)?
         }
         None => verdict,
     };
     output.verdict(&verdict);
-    if let Some((nth, difference)) = found {
+
+    if let Some(difference) = mismatch {
         output.text(&format!("NOT identical: replay {nth} differs from line {} on\n{difference}", difference.line))?;
         if nth > 1 || past.is_same_program(subject.launch)? {
             let why = "a node breaks the rules of virtual time (see node/PROTOCOL.md)";
@@ -143,6 +176,7 @@ fn in_virtual_time(
         }
         return Ok(Exit::from(&verdict).worst(Exit::Failed));
     }
+
     if excused.is_none() {
         let lines = counted(recorded.iter().filter(|byte| **byte == b'\n').count(), "line", "lines");
         let times = counted(args.times, "time", "times");
@@ -152,7 +186,7 @@ fn in_virtual_time(
     Ok(Exit::from(&verdict))
 }
 
-/// Reports that this temblor gives another history. Returns the verdict that counts: the new one, unless it would mask a violation.
+/// Reports that this temblor gives another history. Returns the new verdict, unless that would mask a violation.
 fn after_upgrade(then: Verdict, now: Verdict, difference: &Difference, output: &Output) -> Result<Verdict> {
     let line = difference.line;
     output.text(&format!(
@@ -170,8 +204,10 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let record = RunRecord::open(&past.folder, &options(&args.judge)?)?;
     let system = past.system()?;
     let mut returns = Returns::new(past, &record, &system);
+    // Refuse an executor on which no run could violate this property.
     let property = returns.failure.as_ref().map(|failure| slice::from_ref(&failure.property));
     system.check_required(again(args, past).executor, property)?;
+
     let mut made = Vec::new();
     let exit = repeat(&again(args, past), past.script.as_ref(), args.times, |_, run| {
         output.verdict(run.record.verdict());
@@ -179,17 +215,22 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
         note(&format!("  {}", result_in_words(run.record.verdict(), run.exit)));
         returns.add(&run.record);
     })?;
+
     output.fact("runs", made);
     output.fact("returned", returns.same.count);
     if returns.failure.is_some() && returns.runs > 0 {
         keep_count(args, past, returns.runs, returns.same.count);
     }
     print_returns(&returns, exit, output)?;
-    Ok((if returns.is_untested() { exit.worst(Exit::Inconclusive) } else { exit }, returns.failure))
+    // If a targeted fault missed in every replay, none could have shown the violation.
+    let exit = if returns.is_untested() { exit.worst(Exit::Inconclusive) } else { exit };
+    Ok((exit, returns.failure))
 }
 
 /// Prints the counts of the replays, which had this exit code, and the commands that explain their violations.
 fn print_returns(returns: &Returns<'_>, exit: Exit, output: &Output) -> Result<()> {
+    // A replay had the `same` violation, an `alike` one of the same property, or one of an `other` property.
+    // `missed` counts the faults whose target (a step, such as a disk call) never came.
     let Returns { failure, same, alike, other, missed, .. } = returns;
     let runs = counted(returns.runs, "run", "runs");
     let text = match failure {
@@ -204,6 +245,7 @@ fn print_returns(returns: &Returns<'_>, exit: Exit, output: &Output) -> Result<(
         let text = format!("{miss} in {count} of {runs}; `temblor regressions verify` also tries it at other steps");
         output.text(&format!("{}\n", wrap(&text, 0)))?;
     }
+
     if let Some(path) = &alike.first {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
@@ -232,7 +274,7 @@ fn caveat(exit: Exit) -> &'static str {
     if matches!(exit, Exit::Clean | Exit::Violation) { "" } else { ", but not every run could be checked" }
 }
 
-/// Notes how often the violation has returned on the run's own programs.
+/// Saves in the run's folder how often the violation has returned, if the replays used the run's own programs.
 fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
     if args.variant.is_none() && args.bin.is_none() && args.upgrade_to.is_none() {
         // Only a bug report reads it, and the folder may be read-only.
@@ -241,22 +283,23 @@ fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
     }
 }
 
-/// The same, and checks whether the violation occurs in virtual time too.
+/// Counts how often a violation returns on real processes, and checks whether it occurs in virtual time too.
 fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>, output: &mut Output) -> Result<Exit> {
     let (exit, failure) = count_returns(args, past, output)?;
-    match failure {
-        // Machines exchange packets, not frames, and virtual time has no upgrades.
-        Some(_) if past.executor == Executor::Processes && !past.in_machines && !past.has_upgrade() => {
-            match frame_by_frame(args, past, subject, Executor::Lockstep, output) {
-                Err(error) if is_clockless(&error) => {
-                    let program = subject.launch.program.display();
-                    note(&wrap(&format!("not tried in lockstep: {program} has no virtual clock"), 0));
-                    Ok(exit)
-                }
-                tried => Ok(exit.worst(tried?)),
-            }
+
+    // Nodes in machines (network sandboxes) exchange packets, not frames, and virtual time has no upgrades.
+    let can_convert = past.executor == Executor::Processes && !past.in_machines && !past.has_upgrade();
+    if failure.is_none() || !can_convert {
+        return Ok(exit);
+    }
+
+    match frame_by_frame(args, past, subject, Executor::Lockstep, output) {
+        Err(error) if is_clockless(&error) => {
+            let program = subject.launch.program.display();
+            note(&wrap(&format!("not tried in lockstep: {program} has no virtual clock"), 0));
+            Ok(exit)
         }
-        _ => Ok(exit),
+        tried => Ok(exit.worst(tried?)),
     }
 }
 
@@ -295,7 +338,7 @@ pub fn again(args: &ReplayArgs, past: &PastRun) -> RunArgs {
     }
 }
 
-/// Tries a run on real processes in virtual time, frame by frame.
+/// Converts a run on real processes to a frame-by-frame plan, saves that, and runs it in virtual time.
 fn frame_by_frame(
     args: &ReplayArgs,
     past: &PastRun,
@@ -307,9 +350,11 @@ fn frame_by_frame(
     let plan = past.concretised(subject.system)?;
     let path = past.folder.join(CONCRETE);
     replace(&path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))?;
+
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let settings = RunSettings { options: options(&args.judge)?, ..past.settings(subject)?.on(executor) };
     let trial = settings.trials(folder.path())?.run(&plan)?;
+
     output.verdict(&trial.verdict);
     output.fact("reproduced", first_failure(&verdict) == first_failure(&trial.verdict));
     let text = compared(executor, first_failure(&verdict).as_ref(), &trial.verdict);

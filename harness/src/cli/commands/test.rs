@@ -1,9 +1,10 @@
-//! `temblor test`: runs a node written for Maelstrom, with Maelstrom's options.
+//! `temblor test`: runs a node written for Maelstrom, by translating Maelstrom's options to those of `temblor run`.
 //!
-//! If the two programs differ, this command behaves like Maelstrom: the names of nodes, the defaults, neighbours only for the
-//! broadcast workload, and ten quiet seconds before the last reads. A fault without an effect does not make a run doubtful.
+//! Where the two tools differ, this command behaves like Maelstrom: the names of nodes, the defaults, neighbours only
+//! for the broadcast workload, and ten quiet seconds before the last reads. A fault without an effect is tolerated.
 //!
-//! With an algorithm, or without a program, it is `temblor run` with Maelstrom's default rate, length and faults.
+//! With one of temblor's bundled algorithms, or without a program, it is `temblor run` with Maelstrom's default rate,
+//! length and faults. `wishes` are the options for drawing a plan, and `rest` is the rest of the command line.
 
 mod faults;
 
@@ -33,6 +34,8 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     if many.resume.is_some() {
         return run::run(&run, many);
     }
+
+    // Decide what runs. A single argument without `--` may be meant as the algorithm.
     if args.rest.has_bare_word && is_algorithm(&run) {
         run.system.algorithm = run.bin_args.remove(0);
         remark(&format!(
@@ -49,18 +52,30 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
         ("", None, None) => return Err(usage("name a program: `temblor test -w echo --bin ./my-node`".to_owned())),
         _ => {}
     }
+
+    // Decide what is checked: consistency models and availability become required properties.
     let system = System::find(&run.system.or_of(run.wishes.workload.as_deref())?, None)?;
     let workload = run.wishes.workload.clone().unwrap_or_else(|| system.workloads()[0].to_owned());
     let system = system.serving(&workload)?;
     fit_transactions(&workload, &system, &mut run.wishes.transactions)?;
     run = run::with_levels(&run, &system)?;
     if args.availability.is_some() {
-        let unknown = || usage("with an algorithm, --availability needs --require and the other properties".to_owned());
-        run.judge.require.as_mut().ok_or_else(unknown)?.push("availability".to_owned());
+        let Some(required) = &mut run.judge.require else {
+            return Err(usage("with an algorithm, --availability needs --require and the other properties".to_owned()));
+        };
+        required.push("availability".to_owned());
     }
-    args.rest.notes.iter().for_each(|text| remark(text));
-    faults::fit(args, &system, &mut run.wishes, many.time.is_some()).iter().for_each(|text| remark(text));
+
+    // Adapt the faults to the system, and print the notes on all options that are not taken literally.
+    for text in &args.rest.notes {
+        remark(text);
+    }
+    for text in faults::fit(args, &system, &mut run.wishes, many.time.is_some()) {
+        remark(&text);
+    }
+
     let exit = run::run(&run, many)?;
+    // Unlike `temblor run`, this command has no faults by default, so it points out when there were none.
     faults::report_none(&run, &system, exit)?;
     Ok(exit)
 }
@@ -69,8 +84,8 @@ fn remark(text: &str) {
     note(&wrap(text, 0));
 }
 
-/// Whether the program's first argument names an algorithm for the workload. Maelstrom's workloads don't count: a program
-/// for several of them often takes the name as its argument.
+/// Whether the program's first argument names an algorithm for the workload. Maelstrom's workloads don't count: a
+/// program for several of them often takes the name as its argument.
 fn is_algorithm(run: &RunArgs) -> bool {
     let Some(word) = run.bin_args.first().filter(|word| algorithms::system(word, None).is_ok()) else { return false };
     let Some(workload) = run.wishes.workload.as_deref() else { return true };
@@ -85,36 +100,46 @@ fn fit_transactions(workload: &str, system: &System, wanted: &mut TransactionArg
         wanted.default_to_maelstrom();
         return Ok(());
     }
-    // For single operations, strict serializability is linearizability.
-    let is_judged = |model: &&String| {
-        workload == "lin-kv" && (model.trim() == "linearizable" || property_of(model.trim()) == Some(MODEL))
-    };
-    if let Some(model) = wanted.consistency_models.iter().find(|model| !is_judged(model)) {
-        let is_known = model == "linearizable" || property_of(model).is_some();
-        let meant = suggested(model, ["linearizable"].into_iter().chain(levels()));
-        if !is_known && !meant.is_empty() {
-            return Err(usage(format!("unknown consistency model {model}{meant}")));
-        }
-        return Err(usage(format!(
-            "temblor can't check whether {workload} is {model}: it checks lin-kv for linearizable, and other models \
-             only for txn-list-append and txn-rw-register"
-        )));
+
+    for model in &wanted.consistency_models {
+        check_model(workload, model)?;
     }
-    wanted.shaping().for_each(|option| remark(&format!("{option} has no effect: {workload} has no transactions")));
+    for option in wanted.shaping() {
+        remark(&format!("{option} has no effect: {workload} has no transactions"));
+    }
     *wanted = TransactionArgs::default();
     Ok(())
 }
 
-/// The same as arguments of `temblor run`.
+/// Fails unless temblor checks this consistency model for a workload without transactions.
+fn check_model(workload: &str, model: &str) -> Result<()> {
+    // For single operations, strict serializability is linearizability.
+    let is_linearizable = model.trim() == "linearizable" || property_of(model.trim()) == Some(MODEL);
+    if workload == "lin-kv" && is_linearizable {
+        return Ok(());
+    }
+
+    let is_known = model == "linearizable" || property_of(model).is_some();
+    let suggestion = suggested(model, ["linearizable"].into_iter().chain(levels()));
+    if !is_known && !suggestion.is_empty() {
+        return Err(usage(format!("unknown consistency model {model}{suggestion}")));
+    }
+    Err(usage(format!(
+        "temblor can't check whether {workload} is {model}: it checks lin-kv for linearizable, and other models \
+         only for txn-list-append and txn-rw-register"
+    )))
+}
+
+/// Translates Maelstrom's options to the arguments of `temblor run`.
 fn as_run(args: &TestArgs) -> RunArgs {
     let mut run = args.rest.run.clone();
     run.judge.availability_ppm = args.availability;
-    let narrow = |number: Option<u64>| number.map(|number| u32::try_from(number).unwrap_or(u32::MAX));
+
     let transactions = TransactionArgs {
         consistency_models: args.consistency_models.clone(),
-        key_count: narrow(args.key_count),
-        max_txn_length: narrow(args.max_txn_length),
-        max_writes_per_key: narrow(args.max_writes_per_key),
+        key_count: args.key_count.map(saturating_u32),
+        max_txn_length: args.max_txn_length.map(saturating_u32),
+        max_writes_per_key: args.max_writes_per_key.map(saturating_u32),
         ..run.wishes.transactions.clone()
     };
     let wishes = WishArgs {
@@ -146,21 +171,28 @@ fn as_run(args: &TestArgs) -> RunArgs {
     }
 }
 
+fn saturating_u32(number: u64) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
 /// Treats the program as Maelstrom would, and judges it by the workload's properties.
 fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
+    // The program takes the place of the workload's bundled algorithm. A given plan determines the workload.
     let planned = run.plan.as_deref().and_then(generator::workload).filter(|name| !name.is_empty());
     let workload = workload(planned.as_ref().unwrap_or(&args.workload))?;
     workload.algorithm.clone_into(&mut run.system.algorithm);
     if run.upgrade_to.is_some() && run.system.over.is_none() {
-        // Maelstrom has no models to choose from, so an upgrade brings the one that it needs.
+        // Maelstrom has no fault models to choose from, so an upgrade selects the layer whose model allows restarts.
         run.system.over = System::find(&run.system, None)?.restarting_layer().map(str::to_owned);
         remark("an upgrade restarts each node; it can keep its state in $TEMBLOR_DATA_DIR or in a service");
     }
+
     // The user's consistency models replace the default level.
     let promises =
         workload.properties.iter().copied().filter(|name| *name != MODEL || args.consistency_models.is_empty());
     let promises = promises.chain(["survives"]).map(str::to_owned);
     run.judge.require.get_or_insert_with(|| promises.collect());
+
     let wishes = &mut run.wishes;
     if wishes.names.is_empty() {
         wishes.names = (0..args.node_count).map(|number| format!("n{number}")).collect();
@@ -170,8 +202,11 @@ fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
         wishes.settle = Some(args.settle);
     }
     wishes.workload = Some(workload.name.to_owned());
-    // With a rate, the planner would add requests for its faults.
-    (wishes.rate, wishes.beyond_model, wishes.may_miss) = (0, true, true);
+    // The number of requests is fixed already. With a rate, the planner would add more for its faults.
+    wishes.rate = 0;
+    // Maelstrom allows any fault, and does not mind if one has no effect.
+    wishes.beyond_model = true;
+    wishes.may_miss = true;
     Ok(())
 }
 
@@ -180,6 +215,7 @@ fn testable() -> impl Iterator<Item = &'static Workload> {
     WORKLOADS.iter().filter(|workload| !workload.properties.is_empty())
 }
 
+/// Looks up a workload that this command can test.
 fn workload(name: &str) -> Result<&'static Workload> {
     testable().find(|workload| workload.name == name).ok_or_else(|| {
         let known: Vec<&str> = testable().map(|workload| workload.name).collect();
@@ -188,7 +224,7 @@ fn workload(name: &str) -> Result<&'static Workload> {
     })
 }
 
-/// Takes the names that the user gave the nodes. A number of nodes overrides them, as in Maelstrom.
+/// Applies the names that the user gave the nodes. A number of nodes overrides them, as in Maelstrom.
 fn name_nodes(args: &TestArgs, wishes: &mut WishArgs) -> Result<()> {
     let mut names = args.nodes.clone();
     if let Some(path) = &args.rest.nodes_file {
@@ -200,10 +236,15 @@ fn name_nodes(args: &TestArgs, wishes: &mut WishArgs) -> Result<()> {
         }
     }
     generator::check_names(&names).map_err(usage)?;
-    match wishes.nodes {
-        _ if names.is_empty() => {}
-        Some(_) => remark("the names of the nodes have no effect: their number overrides them"),
-        None => (wishes.nodes, wishes.names) = (u16::try_from(names.len()).ok(), names),
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    if wishes.nodes.is_some() {
+        remark("the names of the nodes have no effect: their number overrides them");
+    } else {
+        wishes.nodes = u16::try_from(names.len()).ok();
+        wishes.names = names;
     }
     Ok(())
 }
@@ -216,5 +257,5 @@ fn requests(length_us: u64, rate: f64) -> u64 {
         reason = "it is a small number that is not negative"
     )]
     let count = (length_us as f64 / 1e6 * rate) as u64;
-    count.max(u64::from(rate > 0.0))
+    if rate > 0.0 { count.max(1) } else { count }
 }

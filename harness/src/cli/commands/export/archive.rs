@@ -7,7 +7,7 @@ use std::path::{Path, absolute};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::{destination, drafted, note};
+use super::{destination, note, write_atomically};
 use crate::cli::ExportArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{is_there, open_within};
@@ -33,7 +33,7 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     let record = RunFile::read(&args.run);
     let (mut additions, remarks) = system(&args.run, &record).with_context(failed)?;
     additions.page = page(&args.run);
-    drafted(&path, |file| {
+    write_atomically(&path, |file| {
         let names = zip_with(&args.run, &additions, BufWriter::new(file)).with_context(failed)?;
         let (logs, own): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|it| it.starts_with("nodes/"));
         note(&wrap(&format!("packed: {}, and {} in nodes/", own.join(", "), counted(logs.len(), "file", "files")), 2));

@@ -1,4 +1,8 @@
-//! `temblor new system`: the description of a system, its adapter and a campaign, from the command that starts a daemon.
+//! `temblor new system` and its variants: write the starter files for testing the user's own system.
+//!
+//! The *description* is a TOML file that says how a node starts and what the system promises. The *adapter* is a
+//! program that turns temblor's requests into client calls, and `campaign.toml` configures a series of runs.
+//! Placeholders such as `%NAME%` are filled in here. Those such as `{here}`, the description's folder, stay for a run.
 
 use std::path::{Path, PathBuf};
 
@@ -12,20 +16,31 @@ use crate::host::paths::seen_from;
 use crate::host::text::{quoted, suggested};
 use crate::systems::daemons::{Description, bundled, files_of};
 
-/// The files that don't depend on the adapter's language.
-const FILES: &[(&str, &str, bool)] = &[
-    ("%NAME%.toml", include_str!("../../templates/system/description.toml"), false),
-    ("campaign.toml", include_str!("../../templates/system/campaign.toml"), false),
-    ("description.schema.json", schema::DESCRIPTION, false),
-];
+/// A file to create: its name, its text, and whether it is executable.
+type TemplateFile<'a> = (&'a str, &'a str, bool);
 
-/// The script for `[replicas]` and background requests, and its library. A store that is a library has no use for them.
-const REPLICA_FILES: &[(&str, &str, bool)] = &[
+const DESCRIPTION_FILE: &str = "%NAME%.toml";
+const CAMPAIGN_FILE: &str = "campaign.toml";
+const SCHEMA_FILE: &str = "description.schema.json";
+const SYSTEM_CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
+const LIBRARY_CAMPAIGN: &str = include_str!("../../templates/library/campaign.toml");
+
+/// The script for `[replicas]` and background requests, and its helper. A store that is a library needs neither.
+const REPLICA_FILES: &[TemplateFile<'_>] = &[
     ("%NAME%-replicas.py", include_str!("../../templates/system/own_copy.py"), true),
     ("replicas.py", include_str!("../../../../systems/replicas.py"), false),
 ];
 
-/// An adapter. The first file is the one to complete.
+/// The files that every kind of system gets, with these texts for the description and the campaign.
+fn common_files<'a>(description: &'a str, campaign: &'a str) -> [TemplateFile<'a>; 3] {
+    [
+        (DESCRIPTION_FILE, description, false),
+        (CAMPAIGN_FILE, campaign, false),
+        (SCHEMA_FILE, schema::DESCRIPTION, false),
+    ]
+}
+
+/// The template of an adapter. Its first file is the one that the user has to complete.
 fn adapter(language: AdapterLanguage) -> Template {
     match language {
         AdapterLanguage::Python => Template {
@@ -60,38 +75,37 @@ fn adapter(language: AdapterLanguage) -> Template {
     }
 }
 
-/// Creates the files, and prints what to do with them.
+/// Creates the files for a system that runs as a daemon, and prints what to do with them.
 pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
-    let NewSystemArgs { name, lang, folder, command } = args;
-    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
+    let NewSystemArgs { name, lang, command, .. } = args;
+    let folder = target_folder(args);
     let (command, programs) = placed(command, &folder)?;
     let Template { files, build, program } = adapter(*lang);
-    let regressions = seen_from(&folder, Path::new("regressions"))?.display().to_string();
+    let regressions = regressions_path(&folder)?;
     let description = format!("{name}.toml");
     if files.iter().any(|(file, ..)| *file == description) {
         return Err(usage(format!("the adapter needs the file {description}; give the system another name")));
     }
+
     let values = [
         ("%ADAPTER%", program.replace("%NAME%", name)),
         ("%NAME%", name.clone()),
-        ("%REGRESSIONS%", list(&[regressions])),
+        ("%REGRESSIONS%", regressions),
         ("%PROGRAMS%", list(&programs)),
         ("%COMMAND%", list(&command)),
         ("%PORT%", port(&command).unwrap_or(8080).to_string()),
     ];
     if let Some(test) = test {
-        return with_test(&folder, &description, (&command, test), &values);
+        return with_test(&folder, &description, &command, test, &values);
     }
-    let fill = |text: &str| filled(text, &values);
-    let texts = FILES
-        .iter()
-        .chain(files)
-        .chain(REPLICA_FILES)
-        .map(|(name, text, is_program)| (fill(name), fill(text), *is_program));
-    write_all(&folder, texts.collect())?;
-    let [description, source, campaign] =
-        [&description, &fill(files[0].0), "campaign.toml"].map(|file| argument(&folder.join(file)));
-    let build = if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(&folder)) };
+    let common = common_files(include_str!("../../templates/system/description.toml"), SYSTEM_CAMPAIGN);
+    write_all(&folder, fill_files(&[&common, files, REPLICA_FILES].concat(), &values))?;
+
+    let (source_file, ..) = files[0];
+    let description = argument(&folder.join(description));
+    let source = argument(&folder.join(filled(source_file, &values)));
+    let campaign = argument(&folder.join(CAMPAIGN_FILE));
+    let build = build_step(&folder, build);
     let nodes = "This starts three nodes. For a standalone server, add `nodes = 1` below `about`.\n\n";
     let nodes = if is_cluster(&command) { "" } else { nodes };
     answer(&format!(
@@ -107,36 +121,39 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     Ok(Exit::Clean)
 }
 
-/// The same for a store that is a library.
-pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Result<Exit> {
-    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
+/// Creates the files for a store that is a library, which its adapter embeds.
+pub fn library(args: &NewSystemArgs) -> Result<Exit> {
+    let NewSystemArgs { name, lang, .. } = args;
+    let folder = target_folder(args);
     let Template { files, build, program } = adapter(*lang);
     let source = match lang {
         AdapterLanguage::Python => include_str!("../../templates/library/store.py"),
         AdapterLanguage::Rust => include_str!("../../templates/library/main.rs"),
         AdapterLanguage::Go => include_str!("../../templates/library/main.go"),
     };
-    let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
-    let values =
-        [("%ADAPTER%", program.replace("%NAME%", name)), ("%NAME%", name.clone()), ("%REGRESSIONS%", regressions)];
-    let own = [
-        (FILES[0].0, include_str!("../../templates/library/description.toml"), false),
-        (FILES[1].0, include_str!("../../templates/library/campaign.toml"), false),
-        FILES[2],
-        (files[0].0, source, files[0].2),
+    let values = [
+        ("%ADAPTER%", program.replace("%NAME%", name)),
+        ("%NAME%", name.clone()),
+        ("%REGRESSIONS%", regressions_path(&folder)?),
     ];
-    let shared = files[1..].iter().filter(|(file, ..)| !["clients.py", "transactions.py"].contains(file));
-    let texts = own
-        .iter()
-        .chain(shared)
-        .map(|(file, text, is_program)| (filled(file, &values), filled(text, &values), *is_program));
-    let texts = Vec::from_iter(texts);
-    if texts[1..].iter().any(|(file, ..)| *file == texts[0].0) {
-        return Err(usage(format!("the adapter needs the file {}; give the system another name", texts[0].0)));
+
+    // The adapter is that of a daemon, with another main file and without the helpers for clients and transactions.
+    let (source_file, _, is_executable) = files[0];
+    let mut templates =
+        common_files(include_str!("../../templates/library/description.toml"), LIBRARY_CAMPAIGN).to_vec();
+    templates.push((source_file, source, is_executable));
+    templates.extend(files[1..].iter().filter(|(file, ..)| !["clients.py", "transactions.py"].contains(file)));
+
+    let texts = fill_files(&templates, &values);
+    let description = format!("{name}.toml");
+    if texts.iter().filter(|(file, ..)| *file == description).count() > 1 {
+        return Err(usage(format!("the adapter needs the file {description}; give the system another name")));
     }
-    let [description, source] = [0, 3].map(|at| argument(&folder.join(&texts[at].0)));
     write_all(&folder, texts)?;
-    let build = if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(&folder)) };
+
+    let description = argument(&folder.join(description));
+    let source = argument(&folder.join(filled(source_file, &values)));
+    let build = build_step(&folder, build);
     answer(&format!(
         "{source} contains a working example. Replace it with calls to your library.\n\n\
          Then test how it recovers from crashes:\n\
@@ -145,13 +162,14 @@ pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Resu
     Ok(Exit::Clean)
 }
 
-/// The same for a store that is loaded and checked by these shell commands.
-pub(super) fn of_commands(
-    NewSystemArgs { name, folder, .. }: &NewSystemArgs,
-    commands: &[(&str, String)],
-) -> Result<Exit> {
-    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
-    let (mut tests, mut files) = (String::new(), Vec::new());
+/// Creates the files for a store that shell commands initialize, load and check. Each command comes with its step.
+pub(super) fn of_commands(args: &NewSystemArgs, commands: &[(&str, String)]) -> Result<Exit> {
+    let name = &args.name;
+    let folder = target_folder(args);
+
+    // Each step becomes a script, and a `[[test]]` that runs it.
+    let mut tests = String::new();
+    let mut files = Vec::new();
     for (step, command) in commands {
         let when = match *step {
             "init" => "before",
@@ -161,26 +179,14 @@ pub(super) fn of_commands(
         tests += &format!(
             "\n[[test]]\nname = \"{step}\"\nwhen = \"{when}\"\non = \"node.first\"\ncommand = [\"{{here}}/{step}.sh\"]\n"
         );
-        // It runs in the data directory, where a path that was typed here means nothing.
-        let (program, project) =
-            (command.split_whitespace().next().unwrap_or_default(), argument(&seen_from(&folder, Path::new("."))?));
-        let is_local = program.contains('/') && Path::new(program).is_relative() && Path::new(program).is_file();
-        let command = format!("{}{}", if is_local { "\"$PROJECT\"/" } else { "" }, command.trim_start());
-        let script =
-            format!("#!/bin/sh\nset -e\nexport PROJECT=\"${{0%/*}}\"/{project}\ncd \"$TEMBLOR_DATA_DIR\"\n{command}\n");
-        files.push((format!("{step}.sh"), script, true));
+        files.push((format!("{step}.sh"), step_script(&folder, command)?, true));
     }
-    let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
-    let values = [("%NAME%", name.clone()), ("%REGRESSIONS%", regressions)];
-    let texts = [
-        include_str!("../../templates/library/commands.toml").to_owned() + &tests,
-        include_str!("../../templates/library/campaign.toml").to_owned(),
-        FILES[2].1.to_owned(),
-    ];
-    files.extend(
-        FILES.iter().zip(texts).map(|((file, ..), text)| (filled(file, &values), filled(&text, &values), false)),
-    );
+
+    let values = [("%NAME%", name.clone()), ("%REGRESSIONS%", regressions_path(&folder)?)];
+    let description = include_str!("../../templates/library/commands.toml").to_owned() + &tests;
+    files.extend(fill_files(&common_files(&description, LIBRARY_CAMPAIGN), &values));
     write_all(&folder, files)?;
+
     let description = argument(&folder.join(format!("{name}.toml")));
     answer(&format!(
         "Record the workload and run your check on a sample of its crash states:\n  temblor explore {description}\n"
@@ -188,26 +194,39 @@ pub(super) fn of_commands(
     Ok(Exit::Clean)
 }
 
-/// The same as a copy of a bundled system.
-pub(super) fn like(NewSystemArgs { name, folder, .. }: &NewSystemArgs, model: &str) -> Result<Exit> {
-    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
-    let names = || bundled().map(|(name, _)| name);
+/// A script in `folder` that runs the user's command in the store's data directory.
+fn step_script(folder: &Path, command: &str) -> Result<String> {
+    // A relative path means nothing in the data directory, so a local program is found through `$PROJECT`.
+    let project = argument(&seen_from(folder, Path::new("."))?);
+    let program = command.split_whitespace().next().unwrap_or_default();
+    let is_local = program.contains('/') && Path::new(program).is_relative() && Path::new(program).is_file();
+    let command = format!("{}{}", if is_local { "\"$PROJECT\"/" } else { "" }, command.trim_start());
+    Ok(format!("#!/bin/sh\nset -e\nexport PROJECT=\"${{0%/*}}\"/{project}\ncd \"$TEMBLOR_DATA_DIR\"\n{command}\n"))
+}
+
+/// Creates the files as a copy of the bundled system `model`.
+pub(super) fn like(args: &NewSystemArgs, model: &str) -> Result<Exit> {
+    let name = &args.name;
+    let folder = target_folder(args);
     let Some((_, description)) = bundled().find(|(name, _)| *name == model) else {
-        let (meant, known) = (suggested(model, names()), Vec::from_iter(names()).join(", "));
-        return Err(usage(format!("unknown system {model}{meant} (known: {known})")));
+        let known = Vec::from_iter(bundled().map(|(name, _)| name));
+        let suggestion = suggested(model, known.iter().copied());
+        return Err(usage(format!("unknown system {model}{suggestion} (known: {})", known.join(", "))));
     };
-    // Its own default faults and length suit it better than those of the template.
-    let campaign = FILES[1].1.split("# Each kind of fault").next().unwrap_or_default();
-    let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
-    let campaign = filled(campaign, &[("%NAME%", name.clone()), ("%REGRESSIONS%", regressions)]);
-    let faults = Description::parse(description, None).map(|its| its.nemesis.join(",")).unwrap_or_default();
+
+    // Cut the campaign's template before its faults and length, because the system's own defaults suit it better.
+    let campaign = SYSTEM_CAMPAIGN.split("# Each kind of fault").next().unwrap_or_default();
+    let campaign = filled(campaign, &[("%NAME%", name.clone()), ("%REGRESSIONS%", regressions_path(&folder)?)]);
+    let faults = Description::parse(description, None).map(|parsed| parsed.nemesis.join(",")).unwrap_or_default();
+
     let mut files = vec![
-        (format!("{name}.toml"), format!("#:schema ./{}\n\n{description}", FILES[2].0), false),
-        (FILES[1].0.to_owned(), format!("{campaign}faults = [\"none\", \"{faults}\"]\n"), false),
-        (FILES[2].0.to_owned(), FILES[2].1.to_owned(), false),
+        (format!("{name}.toml"), format!("#:schema ./{SCHEMA_FILE}\n\n{description}"), false),
+        (CAMPAIGN_FILE.to_owned(), format!("{campaign}faults = [\"none\", \"{faults}\"]\n"), false),
+        (SCHEMA_FILE.to_owned(), schema::DESCRIPTION.to_owned(), false),
     ];
     files.extend(files_of(model).map(|(file, text)| (file.to_owned(), text.to_owned(), text.starts_with("#!"))));
     write_all(&folder, files)?;
+
     let path = argument(&folder.join(format!("{name}.toml")));
     answer(&format!(
         "{path} is a copy of {model}, with its adapter next to it. Edit them, then run:\n  temblor run {path}\n"
@@ -215,18 +234,17 @@ pub(super) fn like(NewSystemArgs { name, folder, .. }: &NewSystemArgs, model: &s
     Ok(Exit::Clean)
 }
 
-/// The same for a system whose own test takes the place of an adapter.
+/// Creates the files for a system whose own test takes the place of an adapter.
 fn with_test(
     folder: &Path,
     description: &str,
-    (command, test): (&[String], &str),
+    command: &[String],
+    test: &str,
     values: &[(&str, String)],
 ) -> Result<Exit> {
     let keys = test_keys(folder, test)?;
-    let ready = |port| {
-        format!(r#"ready = ["bash", "-c", "exec 3<>/dev/tcp/{{address}}/{port}"]  # succeeds once the node is up"#)
-    };
-    let ready = port(command).map_or_else(|| format!("# {}", ready(8080)), ready);
+    // Without a known port, these lines are examples in comments.
+    let ready = port(command).map_or_else(|| format!("# {}", ready_check(8080)), ready_check);
     let localhost = port(command).map_or("# localhost = [8080]".to_owned(), |port| format!("localhost = [{port}]"));
     let is_cluster = is_cluster(command);
     let own = [
@@ -236,14 +254,17 @@ fn with_test(
         ("%NODES%", if is_cluster { "3" } else { "1" }.to_owned()),
     ];
     let values = [&own, values].concat();
-    let text = |(name, text, is_program): &(&str, &str, bool)| {
-        let text = if *name == FILES[0].0 { include_str!("../../templates/system/tests.toml") } else { text };
-        // Nothing can part a node from itself.
+
+    let common = common_files(include_str!("../../templates/system/tests.toml"), SYSTEM_CAMPAIGN);
+    let mut files = Vec::new();
+    for &(name, text, is_executable) in common.iter().chain(REPLICA_FILES) {
+        // A single node can't be partitioned.
         let text =
             if is_cluster { text.to_owned() } else { text.replace("\"partition\", ", "").replace("partition,", "") };
-        (filled(name, &values), filled(&text, &values), *is_program)
-    };
-    write_all(folder, FILES.iter().chain(REPLICA_FILES).map(text).collect())?;
+        files.push((filled(name, &values), filled(&text, &values), is_executable));
+    }
+    write_all(folder, files)?;
+
     let description = argument(&folder.join(description));
     let lacks = if port(command).is_some() {
         ""
@@ -260,24 +281,53 @@ fn with_test(
     Ok(Exit::Clean)
 }
 
-/// The keys of a `[[test]]` that runs a command which was typed here, for a description in `folder`.
+/// The line of a description that waits until a node accepts connections.
+fn ready_check(port: u16) -> String {
+    format!(r#"ready = ["bash", "-c", "exec 3<>/dev/tcp/{{address}}/{port}"]  # succeeds once the node is up"#)
+}
+
+fn target_folder(args: &NewSystemArgs) -> PathBuf {
+    args.folder.clone().unwrap_or_else(|| PathBuf::from(format!("{}-test", args.name)))
+}
+
+/// The path from `folder` to `./regressions`, where failures are saved, as a TOML string.
+fn regressions_path(folder: &Path) -> Result<String> {
+    Ok(list(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]))
+}
+
+/// The line of the instructions that builds the adapter; empty if it needs no build.
+fn build_step(folder: &Path, build: &str) -> String {
+    if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(folder)) }
+}
+
+/// The keys of a `[[test]]` that runs the user's command in the current folder, for a description in `folder`.
 pub(super) fn test_keys(folder: &Path, test: &str) -> Result<String> {
     let (keys, variable) = test_keys_and_variable(folder, test)?;
     Ok(keys + &variable.map(|variable| format!("\nenvironment = {{ {variable} }}")).unwrap_or_default())
 }
 
-/// The same without `environment`, and the entry that this needs.
+/// Like [`test_keys`], but returns the entry for `environment` separately. Only pytest needs one, to report its cases.
 pub(super) fn test_keys_and_variable(folder: &Path, test: &str) -> Result<(String, Option<&'static str>)> {
-    let is_plain = |c: char| c.is_alphanumeric() || " -_./:=,@+{}".contains(c);
+    // Special characters and a leading assignment need a shell.
+    let is_plain = test.chars().all(|c| c.is_alphanumeric() || " -_./:=,@+{}".contains(c));
     let words = Vec::from_iter(test.split_whitespace().map(str::to_owned));
-    let needs_shell = !test.chars().all(is_plain) || words.first().is_none_or(|word| word.contains('='));
+    let needs_shell = !is_plain || words.first().is_none_or(|word| word.contains('='));
     let words = if needs_shell { ["sh", "-c", test].map(str::to_owned).into() } else { words };
+
     let keys = format!(
         "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
         list(&words),
         list(&[placed_in(folder, ".")?])
     );
     Ok((keys, test.contains("pytest").then_some("PYTEST_ADDOPTS = \"--junitxml={junit}\"")))
+}
+
+/// Replaces the placeholders in the names and texts of files.
+fn fill_files(files: &[TemplateFile<'_>], values: &[(&str, String)]) -> Vec<(String, String, bool)> {
+    files
+        .iter()
+        .map(|(name, text, is_executable)| (filled(name, values), filled(text, values), *is_executable))
+        .collect()
 }
 
 /// Replaces the placeholders of a template. The values are the user's text, so they are not searched again.
@@ -292,7 +342,8 @@ pub(super) fn argument(path: &Path) -> String {
     quoted(&if path.starts_with('-') { format!("./{path}") } else { path })
 }
 
-/// The command as a node has to start it, in a folder of its own, and the programs and scripts in it.
+/// Rewrites the paths in a command for a description in `folder`, because a node starts in a directory of its own.
+/// Returns the command, and the program and script that it runs.
 pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, Vec<String>)> {
     let mut command = command.to_vec();
     let mut programs = Vec::new();
@@ -302,7 +353,8 @@ pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, 
         }
         programs.push(program.clone());
     }
-    // What an interpreter runs: `python3 -u server.py`, `java -jar server.jar`.
+
+    // An interpreter's first operand is its script: `python3 -u server.py`, `java -jar server.jar`.
     let script =
         command.iter_mut().skip(1).find(|word| !word.starts_with('-')).filter(|word| Path::new(word).is_file());
     if let Some(script) = script {
@@ -312,17 +364,15 @@ pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, 
     Ok((command, programs))
 }
 
-/// A path that was typed here, for a description in `folder`. An absolute one stays as it is.
+/// Rewrites a path from the command line for a description in `folder`. An absolute one stays as it is.
 fn placed_in(folder: &Path, path: &str) -> Result<String> {
-    let is_absolute = Path::new(path).is_absolute();
-    Ok(if is_absolute {
-        path.to_owned()
-    } else {
-        format!("{{here}}/{}", seen_from(folder, Path::new(path))?.display())
-    })
+    if Path::new(path).is_absolute() {
+        return Ok(path.to_owned());
+    }
+    Ok(format!("{{here}}/{}", seen_from(folder, Path::new(path))?.display()))
 }
 
-/// Servers that don't know each other are no cluster.
+/// Whether a command has a placeholder for other nodes. Servers that don't know each other are no cluster.
 fn is_cluster(command: &[String]) -> bool {
     command.iter().any(|word| ["{peers", "{others.", "{first."].iter().any(|list| word.contains(list)))
 }

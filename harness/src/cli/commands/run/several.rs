@@ -1,4 +1,9 @@
-//! The runs of `temblor run`: one after the other, or side by side. Either way they are reported in the order of their seeds.
+//! Makes the runs of `temblor run`, one by one or in parallel, and reports them in the order of their seeds.
+//!
+//! A run is *undecided* if it has no verdict, and its *doubt* is the kind of reason. One such reason is a *late* host,
+//! which was too busy to keep time. An *expected* failure is one that the user has declared. What a run has *reached*
+//! is its coverage, together with the failures and process exits that were tolerated. `answer` prints to stdout, and
+//! `note` to stderr.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -38,26 +43,47 @@ struct Runs<'a> {
     pace: Pace,
     plans: &'a Plans<'a>,
     interrupts: Interrupts,
+    /// The counts of the outcomes, which decide the exit code. Its `failed` runs are those with a violation.
     tally: Tally,
+    /// `--fail-untested` and `--fail-unexercised`.
     fails_untested: bool,
     fails_unexercised: bool,
+    /// Which of the promised properties the runs have exercised.
     promises: Promises,
     runs_with_excused_losses: u64,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
+    /// The sum of what the runs have reached.
     reached: Option<Reached>,
     undecided: UndecidedRuns,
     /// The runs on a late host that are to be repeated alone, and whether that has begun.
     late: Vec<LateRun>,
     is_alone: bool,
-    /// Whether no more are wanted.
+    /// Whether no more runs are wanted.
     is_over: bool,
-    /// How many have begun, the plans and the ends of those that are not reported yet, and what went wrong.
+    /// How many runs have begun.
     begun: u64,
-    open: BTreeMap<u64, (Plan, Option<Finished>)>,
+    /// The runs that are not reported yet, by their numbers.
+    open: BTreeMap<u64, OpenRun>,
+    /// The first error.
     error: Option<anyhow::Error>,
 }
 
+struct OpenRun {
+    plan: Plan,
+    /// `None` while the run is under way.
+    finished: Option<Finished>,
+}
+
+/// How a run relates to the expected failures.
+struct Expectation {
+    /// Whether the run has violations, and all are expected.
+    is_expected: bool,
+    /// What such a run has left undecided apart from them.
+    undecided: Option<Undecided>,
+}
+
+/// A run that has no verdict, because the host was late.
 struct LateRun {
     plan: Plan,
     why: Undecided,
@@ -89,9 +115,12 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         open: BTreeMap::new(),
         error: None,
     };
+
     pool::run(&mut runs)?;
-    let error = runs.repeat_late_runs().err();
-    runs.keep_error(error);
+    if let Err(error) = runs.repeat_late_runs() {
+        runs.stop_with(error);
+    }
+
     match runs.error.take() {
         // Later trouble never hides a violation.
         Some(error) if runs.tally.failed > 0 => complain(&error),
@@ -113,9 +142,10 @@ impl<'a> Runs<'a> {
         if at == 0 || self.jobs == 1 && !self.is_brief() {
             announce(args, &runner.settings.system, &plan);
         }
+
         self.begun += 1;
-        self.open.insert(at, (plan.clone(), None));
-        // A run on its own hears Ctrl-C itself, and still heals and drains.
+        self.open.insert(at, OpenRun { plan: plan.clone(), finished: None });
+        // A run on its own handles Ctrl-C itself: it still heals and settles, so it does not count as stopped.
         let signals = (self.jobs == 1).then(|| self.interrupts.clone());
         Ok(Job::new(at, move |stop| {
             let finished = runner.run_in(&plan, Ok(folder), signals.as_ref().unwrap_or(stop));
@@ -123,6 +153,7 @@ impl<'a> Runs<'a> {
         }))
     }
 
+    /// Whether each run gets one line instead of a full report.
     fn is_brief(&self) -> bool {
         self.args.runs > 1 && !self.args.judge.json
     }
@@ -142,64 +173,99 @@ impl<'a> Runs<'a> {
         if excused_losses::of_run(run.record.verdict()).is_some() {
             self.runs_with_excused_losses += 1;
         }
-        let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
-        let sorted = sort(&expected, &run.record.judged, run.record.path());
-        let system = &self.runner.settings.system;
-        let undecided =
-            sorted.undecided.filter(|_| sorted.are_all_expected()).map(|why| Undecided::beside_violations(why, system));
-        let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
-        let (is_expected, met) = (sorted.are_all_expected(), sorted.met);
-        // Only the first few are shown.
-        run.record
-            .judged
-            .verdict
-            .properties
-            .iter_mut()
-            .for_each(|of| of.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence)));
-        run.notes.extend(undecided.iter().map(|open| wrap(&format!("apart from expected failures, {}", open.why), 2)));
-        let reached = run.reached.get_or_insert_default();
-        reached.expected = met;
-        if args.runs > 1 {
-            reached.excused_exits.set_run(&run.record.path().display().to_string());
-        }
+
+        let expectation = self.apply_expected_failures(&mut run);
+        let is_expected = expectation.is_expected;
         let is_violation = run.exit == Exit::Violation && !is_expected;
+        if args.runs > 1 {
+            // The sum of all runs names an example for each excused exit.
+            run.reached.get_or_insert_default().excused_exits.set_run(&run.record.path().display().to_string());
+        }
+
         if self.is_brief() {
             answer(&brief(plan, &run))?;
             // The first violation is shown in full, with its notes, at the end.
-            if !is_violation || self.tally.failed > 0 {
+            let is_first_violation = is_violation && self.tally.failed == 0;
+            if !is_first_violation {
                 run.notes.iter().for_each(|text| note(text));
             }
         } else {
             report(args, &run)?;
         }
-        // `latest` stays at the first violation.
+        // The link `latest` stays at the first violation. The run is counted even if linking fails.
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
-        let is_listed = args.runs > 1 && run.exit != Exit::Failed;
-        let outcome = match undecided.or_else(|| is_listed.then(|| Undecided::of(&run.record, system)).flatten()) {
-            Some(why) => RunOutcome::Undecided(self.list(plan, &mut run, why)),
-            None if is_expected => RunOutcome::Expected,
-            None => RunOutcome::with_exit(&run.record.judged, run.exit),
-        };
-        self.tally.add(&outcome);
-        self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
-        self.is_over |= is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.starts.is_hopeless();
-        if !is_expected && self.shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
-            // The sum has them.
-            if let Some(reached) = &mut run.reached {
-                (reached.load_failures, reached.excused_exits) = Default::default();
-            }
-            self.shown = Some(run);
+
+        self.count(plan, &mut run, expectation);
+        let cannot_go_on = run.exit == Exit::Failed || self.tally.starts.is_hopeless();
+        if cannot_go_on || is_violation && !args.keep_going {
+            self.is_over = true;
+        }
+        if !is_expected {
+            self.keep_for_conclusion(run);
         }
         linked
     }
 
-    /// Lists a run that has no verdict. Returns what it counts as.
-    fn list(&mut self, plan: &Plan, run: &mut FinishedRun, mut why: Undecided) -> Doubt {
+    /// Matches a run's violations against the expected failures, and records the matches. A single run expects none.
+    fn apply_expected_failures(&self, run: &mut FinishedRun) -> Expectation {
+        let system = &self.runner.settings.system;
+        let expected = if self.args.runs > 1 { system.expected_failures() } else { Vec::new() };
+        let sorted = sort(&expected, &run.record.judged, run.record.path());
+        let is_expected = sorted.are_all_expected();
+        let undecided =
+            if is_expected { sorted.undecided.map(|why| Undecided::beside_violations(why, system)) } else { None };
+        let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
+        run.reached.get_or_insert_default().expected = sorted.met;
+
+        // Unexpected witnesses go first, because only the first few are shown.
+        for property in &mut run.record.judged.verdict.properties {
+            property.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence));
+        }
+        if let Some(undecided) = &undecided {
+            run.notes.push(wrap(&format!("apart from expected failures, {}", undecided.why), 2));
+        }
+        Expectation { is_expected, undecided }
+    }
+
+    /// Adds the outcome and the coverage of a run to the totals.
+    fn count(&mut self, plan: &Plan, run: &mut FinishedRun, Expectation { is_expected, mut undecided }: Expectation) {
+        if undecided.is_none() && self.args.runs > 1 && run.exit != Exit::Failed {
+            undecided = Undecided::of(&run.record, &self.runner.settings.system);
+        }
+        let outcome = match undecided {
+            Some(why) => RunOutcome::Undecided(self.list_undecided(plan, run, why)),
+            None if is_expected => RunOutcome::Expected,
+            None => RunOutcome::with_exit(&run.record.judged, run.exit),
+        };
+
+        self.tally.add(&outcome);
+        self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
+    }
+
+    /// Makes this the run that is shown at the end, unless an earlier one had a violation.
+    fn keep_for_conclusion(&mut self, mut run: FinishedRun) {
+        if self.shown.as_ref().is_some_and(|shown| shown.exit == Exit::Violation) {
+            return;
+        }
+        // These are printed with the totals, and would otherwise appear twice.
+        if let Some(reached) = &mut run.reached {
+            reached.load_failures = Default::default();
+            reached.excused_exits = Default::default();
+        }
+        self.shown = Some(run);
+    }
+
+    /// Lists a run that has no verdict, or queues it to be repeated. Returns what it counts as.
+    fn list_undecided(&mut self, plan: &Plan, run: &mut FinishedRun, mut why: Undecided) -> Doubt {
+        // If the host is late even when the run is alone, the run itself is the cause.
         if why.doubt == Doubt::Host && self.is_alone {
             why = Undecided::blame_the_plan(&why.why);
         }
         run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
-        let (doubt, folder) = (why.doubt, run.record.path().display().to_string());
+
+        // Late runs are only repeated while they are at most one in `LATE_ONE_IN`.
+        let doubt = why.doubt;
+        let folder = run.record.path().display().to_string();
         if doubt == Doubt::Host && (self.tally.late + 1) * LATE_ONE_IN <= self.args.runs {
             self.late.push(LateRun { plan: plan.clone(), why, folder });
         } else {
@@ -216,6 +282,7 @@ impl<'a> Runs<'a> {
                 self.undecided.add(why, Some(folder));
                 continue;
             }
+
             note(&format!("seed {}: running it again, alone, because the host was late", plan.seed));
             let folder = open(&self.runner.spec(&plan, &self.args.out));
             let execution = self.runner.run_in(&plan, folder, &self.interrupts).execution?;
@@ -226,43 +293,20 @@ impl<'a> Runs<'a> {
         Ok(())
     }
 
-    /// Reports all of them together.
+    /// Reports all runs together, and returns the exit code.
     fn conclude(self) -> Result<Exit> {
-        let (args, tally, is_brief) = (self.args, &self.tally, self.is_brief());
+        let args = self.args;
+        let tally = &self.tally;
         let mut exit = tally.exit();
         if self.interrupts.count() > 0 && tally.runs - tally.late < args.runs {
-            // Some requested runs are missing.
             note(&format!("interrupted by {} before all runs had finished", self.interrupts.name()));
             exit = exit.worst(Exit::Inconclusive);
         }
         if args.runs > 1 {
-            let text = wrap(&in_words(tally, args.runs), 2);
-            if is_brief {
-                answer(&format!("\n{text}\n"))?
-            } else {
-                note(&text)
-            }
-            note_reached("reached in total", self.reached.as_ref());
-            self.undecided.text(Path::new("")).lines().for_each(note);
-            if exit == Exit::Clean && self.reached.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0)) {
-                note(&format!("INCONCLUSIVE: {}.", reached::UNEVALUATED));
-                exit = Exit::Inconclusive;
-            }
-            // Only a search has faults during the first start.
-            let mut met = self.reached.clone().unwrap_or_default();
-            for entry in self.runner.settings.system.expected_failures() {
-                if entry.shape.as_deref() == Some("first-start") && met.expected.get(&entry.label()) == Some(&0) {
-                    met.expected.remove(&entry.label());
-                }
-            }
-            reached::expected(Some(&met)).iter().for_each(|line| note(&wrap(line, 2)));
+            exit = self.print_totals(exit)?;
         }
 
-        if args.runs > 1
-            && let Some(line) = excused_losses::of_runs(self.runs_with_excused_losses)
-        {
-            note(&wrap(&line, 2));
-        }
+        // A property that no run has exercised changes the exit code on request, and is otherwise only mentioned.
         if self.fails_unexercised {
             exit = self.promises.require(exit);
         } else if args.runs > 1
@@ -273,43 +317,85 @@ impl<'a> Runs<'a> {
         }
 
         // The first violation, or what to do next.
-        match self.shown.filter(|_| is_brief) {
-            Some(run) if tally.failed > 0 => {
+        if self.is_brief()
+            && let Some(run) = &self.shown
+        {
+            if tally.failed > 0 {
                 answer("\n")?;
-                report(args, &run)?;
+                report(args, run)?;
+            } else if exit == Exit::Clean {
+                advise(args, run);
             }
-            Some(run) if exit == Exit::Clean => advise(args, &run),
-            _ => {}
         }
         Ok(exit)
     }
 
-    /// Reports the runs whose turn has come. After the end, those that were stopped leave nothing behind.
-    fn take_turns(&mut self) -> Result<()> {
-        while let Some(entry) = self.open.first_entry().filter(|entry| entry.get().1.is_some()) {
-            let (plan, Some(Finished { execution, is_stopped, .. })) = entry.remove() else { continue };
-            // Failed starts may have ended the series after a later run found a violation.
+    /// Prints the totals of several runs. Returns `exit`, unless a pass rests on assertions that were never evaluated.
+    fn print_totals(&self, mut exit: Exit) -> Result<Exit> {
+        let text = wrap(&in_words(&self.tally, self.args.runs), 2);
+        if self.is_brief() {
+            answer(&format!("\n{text}\n"))?;
+        } else {
+            note(&text);
+        }
+        note_reached("reached in total", self.reached.as_ref());
+        self.undecided.text(Path::new("")).lines().for_each(note);
+
+        if exit == Exit::Clean && self.reached.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0)) {
+            note(&format!("INCONCLUSIVE: {}.", reached::UNEVALUATED));
+            exit = Exit::Inconclusive;
+        }
+
+        self.print_expected_failures();
+        if let Some(line) = excused_losses::of_runs(self.runs_with_excused_losses) {
+            note(&wrap(&line, 2));
+        }
+        Ok(exit)
+    }
+
+    /// Prints how often each expected failure has occurred.
+    fn print_expected_failures(&self) {
+        // A failure during the first start is not reported as missing, because only a search has faults that early.
+        let mut total = self.reached.clone().unwrap_or_default();
+        for entry in self.runner.settings.system.expected_failures() {
+            if entry.shape.as_deref() == Some("first-start") && total.expected.get(&entry.label()) == Some(&0) {
+                total.expected.remove(&entry.label());
+            }
+        }
+        for line in reached::expected(Some(&total)) {
+            note(&wrap(&line, 2));
+        }
+    }
+
+    /// Reports the finished runs that wait for no earlier one. Runs that are no longer wanted leave no files behind.
+    fn report_in_order(&mut self) -> Result<()> {
+        while let Some(entry) = self.open.first_entry().filter(|entry| entry.get().finished.is_some()) {
+            let OpenRun { plan, finished } = entry.remove();
+            let Some(Finished { execution, is_stopped, .. }) = finished else { continue };
+            let is_surplus = self.is_over || is_stopped;
+            let execution = match execution {
+                Err(_) if is_surplus => continue,
+                execution => execution?,
+            };
+
+            // The first violation counts even after the end, since failed starts of earlier runs may have caused that.
             let wants_violation = !self.is_over || self.tally.failed == 0 && self.error.is_none();
-            let is_wanted =
-                |exit: Exit| if exit == Exit::Violation { wants_violation } else { !self.is_over && !is_stopped };
-            match execution {
-                Ok(execution) if !is_wanted(execution.exit()) => {
-                    let path = execution.record.path();
-                    std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
-                }
-                Err(_) if self.is_over || is_stopped => {}
-                execution => {
-                    let run = finish(self.args, &self.runner.settings, &plan, execution?)?;
-                    self.add(&plan, run)?;
-                }
+            let is_wanted = if execution.exit() == Exit::Violation { wants_violation } else { !is_surplus };
+            if is_wanted {
+                let run = finish(self.args, &self.runner.settings, &plan, execution)?;
+                self.add(&plan, run)?;
+            } else {
+                let path = execution.record.path();
+                std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
             }
         }
         Ok(())
     }
 
-    fn keep_error(&mut self, error: Option<anyhow::Error>) {
-        self.is_over |= error.is_some();
-        self.error = self.error.take().or(error);
+    /// Ends the series because of an error. Only the first error is kept.
+    fn stop_with(&mut self, error: anyhow::Error) {
+        self.is_over = true;
+        self.error.get_or_insert(error);
     }
 }
 
@@ -317,11 +403,12 @@ impl<'a> Source<'a> for Runs<'a> {
     type Output = Finished;
 
     fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
+        // The first run begins even after an interrupt.
         let is_first = self.begun == 0 && !self.is_over;
         if running >= self.pace.now() || self.begun == self.args.runs || !is_first && !self.wants_more() {
             return None;
         }
-        self.begin().map_err(|error| self.keep_error(Some(error))).ok()
+        self.begin().map_err(|error| self.stop_with(error)).ok()
     }
 
     fn wants(&self, _: u64) -> bool {
@@ -329,16 +416,19 @@ impl<'a> Source<'a> for Runs<'a> {
     }
 
     fn finished(&mut self, at: u64, finished: Finished) {
+        // A late host gets fewer runs at once.
         if !finished.is_stopped {
             self.pace.heed(finished.is_late);
         }
-        self.open.entry(at).and_modify(|(_, end)| *end = Some(finished));
-        let error = self.take_turns().err();
-        self.keep_error(error);
+
+        self.open.entry(at).and_modify(|open| open.finished = Some(finished));
+        if let Err(error) = self.report_in_order() {
+            self.stop_with(error);
+        }
     }
 }
 
-/// The last line, if so many runs were asked for.
+/// The line with the counts of all outcomes. `runs` is the number that was asked for.
 fn in_words(tally: &Tally, runs: u64) -> String {
     let mut text = format!("{} of {}, {} with a violation", tally.runs, counted(runs, "run", "runs"), tally.failed);
     let others = [
@@ -349,6 +439,8 @@ fn in_words(tally: &Tally, runs: u64) -> String {
         (tally.undecided + tally.late + tally.declared, "that could not be checked"),
     ];
     text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
+
+    // Add the reason against a pass, unless it is the undecided runs, which the counts already show.
     let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::Undecided(_)));
     if let (Some(objection), Exit::Inconclusive) = (unnamed, tally.exit()) {
         text += &format!("; inconclusive, because {objection}");

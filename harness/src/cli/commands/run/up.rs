@@ -1,4 +1,8 @@
-//! `temblor up`: a run in which a shell or a command takes the place of the plan.
+//! `temblor up`: starts a real system's cluster, and keeps it running for a *script*: the user's command or shell.
+//!
+//! The script runs as the system's only test, on a client *machine* (sandbox) of its own, and may inject faults with
+//! `temblor ctl`. A *relay* connects it to the user's terminal. The *live* plan that is executed has no requests or
+//! faults. The run's folder instead gets a *kept* plan with the script's faults, which runs without the script.
 
 use std::path::Path;
 
@@ -34,9 +38,31 @@ const OPERATIONS_MAX: u64 = 100_000;
 /// Runs the cluster until the script has ended.
 pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
     let script = Script { command: args.command.clone(), is_plain: args.plain };
+    let args = run_args(args);
+    die_of_panics();
+    follow_runs();
+    let interrupts = Interrupts::listen().context("failed to listen for signals")?;
+    let run = block_on(run_script(&args, &script, &interrupts))?;
+
+    // A user who only looked around in a shell, without any recorded request, expects no verdict.
+    let verdict = run.record.verdict();
+    let has_started = !matches!(&verdict.outcome, Outcome::Nothing(_));
+    if is_shell(&script) && has_started && verdict.counts.invoked == 0 && run.exit == Exit::Inconclusive {
+        run.notes.iter().for_each(|text| note(text));
+        note(&format!("files: {}", run.record.folder.path().display()));
+        return Ok(Exit::Clean);
+    }
+
+    report(&RunArgs { plan: Some(run.record.folder.file("plan.json")), ..args }, &run)?;
+    Ok(run.exit)
+}
+
+/// Translates the arguments to those of `temblor run`.
+fn run_args(args: &UpArgs) -> RunArgs {
+    // Whatever else the user requires, the script has to pass and no node may crash.
     let require =
         args.require.clone().map(|names| [names, vec![TESTS_PASS.to_owned(), "survives".to_owned()]].concat());
-    let args = RunArgs {
+    RunArgs {
         system: SystemArgs { algorithm: args.system.clone(), over: args.variant.clone(), fanout: None, http: false },
         bug: None,
         bin: args.programs.bin.clone(),
@@ -54,19 +80,7 @@ pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
         keep_going: false,
         out: args.out.clone(),
         judge: JudgeArgs { require, ..JudgeArgs::default() },
-    };
-    die_of_panics();
-    follow_runs();
-    let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let run = block_on(run_script(&args, &script, &interrupts))?;
-    // Whoever only looks around asks for no verdict.
-    let has_started = !matches!(&run.record.verdict().outcome, Outcome::Nothing(_));
-    if is_shell(&script) && has_started && run.record.verdict().counts.invoked == 0 && run.exit == Exit::Inconclusive {
-        run.notes.iter().for_each(|text| note(text));
-        note(&format!("files: {}", run.record.folder.path().display()));
-        return Ok(Exit::Clean);
     }
-    report(&RunArgs { plan: Some(run.record.folder.file("plan.json")), ..args }, &run).map(|()| run.exit)
 }
 
 /// Whether a person types the commands.
@@ -74,10 +88,12 @@ fn is_shell(script: &Script) -> bool {
     script.command.is_empty() && is_interactive()
 }
 
-/// One such run. Of the wishes, only the nodes, the seed and the model count.
+/// Makes one run with a script. Of the options for plans, only the nodes, the seed and `--beyond-model` apply.
 pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Interrupts) -> Result<FinishedRun> {
-    let (described, mut relay) =
-        (System::find(&args.system, None)?, Relay::new().context("failed to open a terminal")?);
+    let described = System::find(&args.system, None)?;
+    let mut relay = Relay::new().context("failed to open a terminal")?;
+
+    // Turn the script into a test. Its failure is a violation, unless it is an interactive shell.
     let shell = [std::env::var("SHELL").unwrap_or("/bin/sh".to_owned())];
     let command = if script.command.is_empty() { &shell[..] } else { &script.command };
     let mut test = Test::new(NAME, relay.command(command, &format!("{CONTROL_INSIDE}/{NAME}")), When::Script);
@@ -87,26 +103,35 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     if system.real().is_some_and(|real| !real.can_find(&command[0])) {
         return Err(usage(format!("the program {} does not exist, or is not in PATH", command[0])));
     }
+
+    // Create the run's folder, with a provisional plan. The user typed the script, so it is remembered as trusted.
     let plan = live_plan(&system, &args.wishes, script)?;
     let runner = runner(args, system.clone(), launch)?;
-    let order = runner.spec(&plan, &args.out);
-    let folder = open(&order)?;
-    script.launch().iter().for_each(remember);
+    let spec = runner.spec(&plan, &args.out);
+    let folder = open(&spec)?;
+    if let Some(launch) = script.launch() {
+        remember(&launch);
+    }
     folder.write("plan.json", kept_plan(&described, &plan, Vec::new(), 1)?.to_json().as_bytes())?;
+    // `temblor ctl` finds the cluster through this link.
     folder.make_latest()?;
-    let (logs, client) = (folder.file("nodes"), plan.nodes.last().expect("it has a client"));
+
+    let logs = folder.file("nodes");
+    let client = plan.nodes.last().expect("it has a client");
     relay.begin(&control_folder(&logs)?.join(NAME), Some(&logs.join(format!("{client}.test-{NAME}.log"))))?;
     note(&format!("starting {}; its logs are in {}", system.name(), logs.display()));
-    let execution = execute_capturing(&order, folder, interrupts, None).await;
+    let execution = execute_capturing(&spec, folder, interrupts, None).await;
     drop(relay);
     let execution = execution?;
+
+    // Now the script's faults are known, so the kept plan gets them.
     let record = &execution.record;
     let folder = record.path();
     let ScriptedFaults { faults, length_us } =
         record.facts().scripted.clone().unwrap_or(ScriptedFaults { faults: Vec::new(), length_us: 1 });
     record.folder.write("plan.json", kept_plan(&described, &plan, faults, length_us)?.to_json().as_bytes())?;
     if execution.exit() == Exit::Violation {
-        // The page tells the plan.
+        // Rewrite the HTML report, which shows the plan.
         html::run::write(&History::open(folder)?, record.verdict(), folder, &Path::join(folder, REPORT))?;
     }
     finish(args, &runner.settings, &plan, execution)
@@ -127,39 +152,55 @@ fn live_plan(system: &System, wishes: &WishArgs, script: &Script) -> Result<Plan
         beyond_model: wishes.beyond_model,
         ..Plan::default()
     };
-    plan.surroundings.disk = (!script.is_plain && can_serve_disks()).then(|| system.described_disk(Default::default()));
+
+    // Disk faults need a disk that temblor serves.
+    if !script.is_plain && can_serve_disks() {
+        plan.surroundings.disk = Some(system.described_disk(Default::default()));
+    }
     Ok(plan)
 }
 
 /// An ordinary plan of the system with the faults of a script. Those that need the script's machine are left out.
 fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u64) -> Result<Plan> {
-    let (length_us, nodes) =
-        (length_us.clamp(1_000, TIME_MAX_US), system.main_size(&live.nodes[..live.nodes.len() - 1]));
-    let rate =
-        system.rate().unwrap_or(50).min(u32::try_from(OPERATIONS_MAX * 1_000_000 / length_us).unwrap_or(u32::MAX));
-    let (nemesis, time_limit) = (vec!["none".to_owned()], Some(length_us));
-    let wishes = WishArgs {
-        nemesis,
-        nodes: Some(nodes),
-        time_limit,
-        rate,
+    // Draw a workload without faults, as long as the script ran. The last node is the script's machine.
+    let length_us = length_us.clamp(1_000, TIME_MAX_US);
+    let rate_max = u32::try_from(OPERATIONS_MAX * 1_000_000 / length_us).unwrap_or(u32::MAX);
+    let options = WishArgs {
+        nemesis: vec!["none".to_owned()],
+        nodes: Some(system.main_size(&live.nodes[..live.nodes.len() - 1])),
+        time_limit: Some(length_us),
+        rate: system.rate().unwrap_or(50).min(rate_max),
         chain_depth: 1,
         burst_size: 1,
         ..WishArgs::default()
     };
-    let mut plan = generator::drawn(system, &wishes, Executor::Processes, live.seed)?;
-    let has = |node: &str| node == "leader" || plan.nodes.iter().any(|name| name == node);
-    let has_roles = system.real().is_some_and(|real| real.description.has_roles());
-    faults.retain_mut(|Fault { fault, on, .. }| {
-        on.take_if(|aim| !has_roles && fault.victims().is_empty() && fault.ends_lives() && aim.file.is_none());
-        let had_links = !fault.links().is_empty();
-        fault.links_mut().into_iter().for_each(|links| links.retain(|(from, to)| has(from) && has(to)));
-        had_links != fault.links().is_empty() && fault.victims().into_iter().chain(fault.target()).all(has)
-    });
-    (plan.faults, plan.beyond_model) = (faults, live.beyond_model);
-    // Without its profile, the plan would replay with the older rule of ext4.
+    let mut plan = generator::drawn(system, &options, Executor::Processes, live.seed)?;
+
+    faults.retain_mut(|fault| adapt_fault(fault, system, &plan.nodes));
+    plan.faults = faults;
+    plan.beyond_model = live.beyond_model;
+
+    // Without the disk's profile, the plan would replay with the crash rules of the older ext4.
     if system.disk(&plan, Executor::Processes).is_some() {
         plan.surroundings.disk = live.surroundings.disk;
     }
     Ok(plan)
+}
+
+/// Adapts a script's fault to a cluster with only these nodes. Returns whether the fault still applies.
+fn adapt_fault(Fault { fault, on, .. }: &mut Fault, system: &System, nodes: &[String]) -> bool {
+    // `on` narrows a fault to a role (a kind of node) or a file. Without roles, a kill of all nodes needs no narrowing.
+    let has_roles = system.real().is_some_and(|real| real.description.has_roles());
+    let kills_all = fault.ends_lives() && fault.victims().is_empty();
+    if kills_all && !has_roles {
+        on.take_if(|aim| aim.file.is_none());
+    }
+
+    let exists = |node: &str| node == "leader" || nodes.iter().any(|name| name == node);
+    let had_links = !fault.links().is_empty();
+    if let Some(links) = fault.links_mut() {
+        links.retain(|(from, to)| exists(from) && exists(to));
+    }
+    let lost_all_links = had_links && fault.links().is_empty();
+    !lost_all_links && fault.victims().into_iter().chain(fault.target()).all(exists)
 }
