@@ -5,7 +5,7 @@
 //! - A *recording* has no fault, and shows the victim's *steps*: its disk calls, log lines and declared events.
 //! - An *injection* repeats a recording with one fault at one step.
 //! - The *sweep* tries each *target* (a fault that the user allows for a *role*, or kind of node) at no particular
-//! step.
+//!   step.
 //!
 //! A state has a series of preludes, from short to long. A longer one is recorded sooner while an event that the
 //! system's description declares has not come, and gets items only if it brings an event or a call that no shorter one
