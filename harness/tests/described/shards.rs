@@ -23,6 +23,7 @@ pub fn trials() -> Vec<Trial> {
         trial("shards: merge keeps the items and the failure of a killed shard", killed).and([Need::Fuse]),
         trial("shards: merge leaves one regression for one failure", one_regression),
         trial("shards: merge keeps the regression of a replaced attempt", replaced_attempt),
+        trial("shards: merge keeps the run of a regression that only a replaced attempt saw fail", adopted_regression),
         trial("shards: runs are made on another disk, and failed ones are kept", local_disk),
         trial("shards: a search resumes after its project was renamed", renamed),
         trial("shards: a search begins no second run without memory", no_memory).and([Need::Namespaces]),
@@ -159,6 +160,19 @@ fn replaced_attempt() {
         assert_says(&merged, words);
     }
     assert_eq!(temblor.shell("ls results/kept/*.json").expect(0).out.lines().count(), 2);
+}
+
+fn adopted_regression() {
+    let temblor = Temblor::new();
+    let scenario = "[[scenario]]\nalgorithms = ['fifo']\nbug = 'skips-gap'\nexecutors = ['sim']\nfaults = ['all']\nnodes = [3]\ntime-limit = '1s'";
+    temblor.write("night.toml", format!("runs = 4\ncanary = false\nshrink = 20\n{scenario}"));
+    // Only `a` has a regression to retry.
+    for (out, regressions) in [("first", "kept"), ("a", "kept"), ("b", "other")] {
+        temblor.run(&format!("campaign night.toml --seed 1 --out {out} --regressions {regressions}")).expect(1);
+    }
+
+    assert_says(&temblor.run("merge a/latest b/latest").expect(1), "using b/latest");
+    temblor.shell("temblor check results/latest/runs/saved-*").expect(1);
 }
 
 fn local_disk() {

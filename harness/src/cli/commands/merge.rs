@@ -263,8 +263,11 @@ impl Part {
     fn copy_runs(&self, whole: &CampaignFolder) -> Result<()> {
         copy_folder(&self.folder.below("runs"), &whole.below("runs"))?;
         for (subject, from) in &self.adopted {
-            let Subject::Run(k) = subject else { continue };
-            let run = CampaignFolder::run(*k);
+            let run = match subject {
+                Subject::Run(k) => CampaignFolder::run(*k),
+                // The name may be a stranger's. It stays inside `runs`, because this replaces its slashes.
+                Subject::Regression(name) => CampaignFolder::run_of_saved(name),
+            };
             whole.remove(&run)?;
             copy_folder(&from.below(&run), &whole.below(&run))?;
         }
