@@ -11,6 +11,7 @@ pub(crate) mod load;
 pub(crate) mod memory;
 pub mod paths;
 pub(crate) mod pattern;
+pub(crate) mod proc_stat;
 pub(crate) mod programs;
 pub(crate) mod relay;
 pub(crate) mod size;

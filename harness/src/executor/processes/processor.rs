@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::unistd::Pid;
 
 use crate::host::containment::Family;
+use crate::host::proc_stat::ProcStat;
 
 /// The most threads of a process to check. A node may have ten thousand, and each check takes some microseconds.
 const THREADS_MAX: usize = 256;
@@ -73,8 +74,7 @@ impl Waits {
     pub(super) fn is_busy(&self) -> bool {
         let ran_ns: u64 = processes(&self.nodes).map(|process| self.since(process).ran_ns).sum();
         let is_active = |thread: &i32| {
-            let stat = fs::read_to_string(format!("/proc/{thread}/stat")).unwrap_or_default();
-            stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'D']))
+            ProcStat::read(format!("/proc/{thread}")).is_some_and(|stat| matches!(stat.state, b'R' | b'D'))
         };
         ran_ns > self.span_ns() / 10 || self.before.keys().any(is_active)
     }

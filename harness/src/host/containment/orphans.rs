@@ -13,6 +13,7 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid};
 
 use super::process::{self, Wait};
+use crate::host::proc_stat::ProcStat;
 use crate::host::terminal::note;
 
 /// Kills all children except `spared`, until none is left that can be killed.
@@ -39,8 +40,7 @@ pub fn children() -> io::Result<Vec<Pid>> {
         let entry = entry?;
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
         // A process that has ended since is not a child any more.
-        let Ok(stat) = fs::read(entry.path().join("stat")) else { continue };
-        if parent(&stat) == Some(own) {
+        if ProcStat::read(entry.path()).is_some_and(|stat| stat.parent == own) {
             children.push(Pid::from_raw(pid));
         }
     }
@@ -63,25 +63,4 @@ fn round(children: &[Pid], spared: &mut Vec<Pid>) -> bool {
         }
     }
     !killed.is_empty()
-}
-
-/// The parent in /proc/PID/stat: `4711 (name) S 4242 ...`. The name may have spaces and brackets.
-fn parent(stat: &[u8]) -> Option<Pid> {
-    let end = stat.iter().rposition(|&byte| byte == b')')?;
-    let fields = std::str::from_utf8(&stat[end + 1..]).ok()?;
-    fields.split_ascii_whitespace().nth(1)?.parse().ok().map(Pid::from_raw)
-}
-
-#[cfg(test)]
-mod tests {
-    use nix::unistd::Pid;
-
-    use super::parent;
-
-    #[test]
-    fn a_process_may_have_any_name() {
-        assert_eq!(parent(b"7 (sh) S 3 7 7 0"), Some(Pid::from_raw(3)));
-        assert_eq!(parent(b"7 (a) S 9 (\xff) Z 3 7 7 0"), Some(Pid::from_raw(3)));
-        assert_eq!(parent(b"7 (sh"), None);
-    }
 }

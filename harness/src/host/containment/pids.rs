@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use nix::unistd::Pid;
 
 use super::process;
+use crate::host::proc_stat::ProcStat;
 
 /// The outer /proc, after another one was mounted over it.
 static OUTER_PROC: OnceLock<File> = OnceLock::new();
@@ -81,7 +82,7 @@ impl ProcEntry {
         let threads = fs::read_dir(format!("/proc/{}/task", self.folder)).into_iter().flatten().flatten();
         let mut state = ProcessState::Dead;
         for thread in threads {
-            match fs::read(thread.path().join("stat")).ok().and_then(|stat| letter(&stat)) {
+            match ProcStat::read(thread.path()).map(|stat| stat.state) {
                 Some(b'D') => state = ProcessState::Held,
                 Some(b'T' | b't') if state != ProcessState::Held => state = ProcessState::Stopped,
                 Some(b'T' | b't') => {}
@@ -110,12 +111,6 @@ fn namespaced(folder: &str) -> Vec<i32> {
     let status = fs::read_to_string(format!("/proc/{folder}/status")).unwrap_or_default();
     let pids = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
     pids.split_ascii_whitespace().filter_map(|pid| pid.parse().ok()).collect()
-}
-
-/// The state in the text of /proc/PID/stat: `4711 (name) S 4242 ...`, where the name may hold blanks and brackets.
-fn letter(stat: &[u8]) -> Option<u8> {
-    let end = stat.iter().rposition(|byte| *byte == b')')?;
-    stat.get(end + 2).copied()
 }
 
 /// Keeps the current /proc accessible before another one is mounted over it.

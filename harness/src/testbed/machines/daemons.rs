@@ -13,6 +13,7 @@ use nix::unistd::Pid;
 use super::control::Response;
 use super::machine_spec::Program;
 use crate::host::containment::status_text;
+use crate::host::proc_stat::ProcStat;
 
 /// The daemons that run, and the signals whose effects are still awaited.
 pub(super) struct Daemons<'a> {
@@ -114,13 +115,17 @@ pub(super) fn send<'a>(processes: impl IntoIterator<Item = &'a Pid>, signal: Sig
 /// The parent of each living process of the machine. Empty if /proc shows those of the host, whose numbers mean nothing here.
 pub(super) fn parents() -> BTreeMap<Pid, Pid> {
     let is_ours = fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == "1");
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten().filter(|_| is_ours);
-    let parent = |entry: fs::DirEntry| {
-        let pid = entry.file_name().to_str()?.parse().ok()?;
-        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
-        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-        let (state, parent) = (fields.next()?, fields.next()?.parse().ok()?);
-        (state != "Z").then(|| (Pid::from_raw(pid), Pid::from_raw(parent)))
-    };
-    entries.filter_map(parent).collect()
+    if !is_ours {
+        return BTreeMap::new();
+    }
+
+    let mut parents = BTreeMap::new();
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
+        let Some(stat) = ProcStat::read(entry.path()) else { continue };
+        if stat.state != b'Z' {
+            parents.insert(Pid::from_raw(pid), stat.parent);
+        }
+    }
+    parents
 }
