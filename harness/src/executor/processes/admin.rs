@@ -1,10 +1,14 @@
-//! Carries out what an operator does, through the control channels of the machines.
+//! Runs *jobs* on the nodes of a real system: operator commands, tests, and signals to single daemons.
+//!
+//! Each such node is a *machine*, a set of namespaces whose first process takes requests over a control channel. This
+//! file turns the jobs of the conductor (the plan's interpreter) into requests, and the responses into its inputs. The
+//! command lines come from the system's *description*, the file that says how to run it.
 
 use std::io;
 
 use temblor_workloads::plan::CloseBy;
 
-use super::ProcessExecutor;
+use super::{ProcessExecutor, Setup};
 use crate::host::relay::flush_logs;
 use crate::run::inputs::Input;
 use crate::run::order::{Admin, Outcome};
@@ -18,16 +22,29 @@ use crate::testbed::machines::control::{DaemonOrder, JobId, Request, Response};
 const LINES: usize = 20;
 
 impl ProcessExecutor<'_> {
-    /// Sends a node's machine the request of a job.
+    /// Sends a job to a node's machine. If that is impossible, the job ends as refused.
     pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
         if let (Admin::Daemon(daemon, DaemonOrder::Kill), JobId::Fault(fault)) = (&admin, job) {
             self.expect_kill(fault, daemon);
         }
+        // The servers are up by the first test. See whether tests can reach them without the network.
         if job == JobId::Test(1) {
             self.look_for_shared_socket();
         }
+        match self.request_for(job, node, admin) {
+            Ok(request) => {
+                if !self.node_handles[node].request(&request) {
+                    self.refuse(job, "the machine does not take requests".to_owned());
+                }
+            }
+            Err(error) => self.refuse(job, error.to_string()),
+        }
+    }
+
+    /// Translates a job into a request for the control channel.
+    fn request_for(&self, job: JobId, node: usize, admin: Admin) -> io::Result<Request> {
         let run = |which, peer| self.admin_command(job, &which, node, peer);
-        let request = match (admin, job) {
+        match (admin, job) {
             (Admin::Run { action, peer }, _) => run(AdminCommand::Action(action), peer),
             (Admin::SetUp(step), _) => run(AdminCommand::Setup(step), node),
             (Admin::Remove(peer), _) => run(AdminCommand::Remove, peer),
@@ -49,22 +66,19 @@ impl ProcessExecutor<'_> {
                 self.test_command(job, Execution { id, test, server: node, seed: 0, kinds: &[] }, node)
             }
             (Admin::Cancel, _) => Ok(Request::Cancel { job }),
+            // `close_by` is set for an embedded library, which is closed through the process that hosts it.
             (Admin::Terminate, JobId::Fault(fault)) => Ok(match self.setup.plan.surroundings.close_by {
                 Some(by) => Request::Close { fault, by_signal: by == CloseBy::Sigterm },
                 None => Request::Terminate { fault },
             }),
             (Admin::Daemon(daemon, order), JobId::Fault(fault)) => Ok(Request::Order { fault, daemon, order }),
             (admin, _) => unreachable!("{job:?} never asks for {admin:?}"),
-        };
-        match request {
-            Ok(request) if self.node_handles[node].life.as_ref().is_some_and(|life| life.request(&request)) => {}
-            Ok(_) => self.refuse(job, "the machine does not take requests".to_owned()),
-            Err(error) => self.refuse(job, error.to_string()),
         }
     }
 
+    /// The request that runs a command of the description on `node`. The command may refer to the node `peer`.
     fn admin_command(&self, job: JobId, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
-        let (folder, plan) = (self.setup.folder, self.setup.plan);
+        let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let mut program = real.admin_command(which, cluster, peer, &folder.data(&plan.nodes[node]))?;
@@ -72,18 +86,20 @@ impl ProcessExecutor<'_> {
         Ok(Request::Run { job, program })
     }
 
+    /// The request that executes a test once on `node`.
     fn test_command(&self, job: JobId, execution: Execution<'_>, node: usize) -> io::Result<Request> {
-        let (folder, plan) = (self.setup.folder, self.setup.plan);
+        let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("only real systems have tests");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let (program, folder) = real.test_command(execution, cluster, &folder.data(&plan.nodes[node]))?;
         Ok(Request::Test { job, program, folder })
     }
 
-    /// Takes what a command has left in files, in case it was a test. Returns the end of its output.
-    fn collect(&mut self, job: JobId, node: usize, output: String) -> String {
+    /// If a finished job was a test, reports its assertions and JUnit results. Returns the end of the job's output.
+    fn collect_test_results(&mut self, job: JobId, node: usize, output: String) -> String {
         let JobId::Test(id) = job else { return output };
         let Some(test) = self.conductor.test_of(id) else { return output };
+
         let logs = self.setup.folder.file("nodes");
         // The output of a script goes to the user, and from there to its log.
         let log = logs.join(format!("{}.test-{}.log", self.setup.plan.nodes[node], test.name));
@@ -93,10 +109,14 @@ impl ProcessExecutor<'_> {
         } else {
             output
         };
+        // The conductor gets the test's assertions, packets and remote calls before it learns that the test has ended.
         self.read_sdk(node, Extent::All);
         self.read_traffic();
         self.read_remote_calls();
-        let (has_torn_assertion, path) = (self.forget_sdk(node, id), junit(&logs, id));
+        let has_torn_assertion = self.forget_sdk(node, id);
+
+        // A JUnit report is only kept if it is damaged or has a failed case.
+        let path = junit(&logs, id);
         let junit = Junit::read(&path).map(Box::new);
         if junit.as_ref().is_some_and(|junit| junit.failed().next().is_none() && junit.damage.is_none()) {
             let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
@@ -106,25 +126,32 @@ impl ProcessExecutor<'_> {
     }
 
     /// Passes a machine's response on to the conductor.
-    pub(super) fn responded(&mut self, node: usize, response: Response) {
+    pub(super) fn handle_response(&mut self, node: usize, response: Response) {
         // What was logged until now belongs to the time of the fault.
         self.read_logs(node, Extent::Piece);
         self.node_handles[node].note_finished(&response);
+
         let (job, outcome) = match response {
             Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
-            Response::Closing if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin) => {
-                return self.node_handles[node].life.iter().for_each(|life| life.input.close());
+            Response::Closing => {
+                if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin)
+                    && let Some(life) = &self.node_handles[node].life
+                {
+                    life.input.close();
+                }
+                return;
             }
-            Response::Closing => return,
             Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),
             Response::Ended { daemon, status, is_terminated: true } => {
                 return self.apply(Input::DaemonTerminated { node, daemon, status });
             }
             Response::Ended { daemon, status, .. } => {
-                return self.node_handles[node].ended_daemon = Some((daemon, status));
+                // The machine exits next, and this daemon is then reported as the cause.
+                self.node_handles[node].ended_daemon = Some((daemon, status));
+                return;
             }
             Response::Ran { job, status: Some(status), output } => {
-                (job, Outcome::Ran { status, output: self.collect(job, node, output) })
+                (job, Outcome::Ran { status, output: self.collect_test_results(job, node, output) })
             }
             Response::Ran { job, status: None, output } => (job, Outcome::Refused(output)),
             Response::Done { fault, effect } => {

@@ -1,33 +1,45 @@
-//! Connects the conductor with the proxy for remote calls.
+//! Connects the conductor (the plan's interpreter) with the *call proxy*.
+//!
+//! A *call fault* hits one remote call between the nodes of a real system, such as an HTTP request, instead of packets.
+//! For that, the link between the two nodes must be diverted through a proxy that recognizes calls.
 
 use anyhow::{Context, Result};
 use temblor_workloads::faults::Call;
 use temblor_workloads::plan::Aim;
 
-use super::descriptors::provide_most;
+use super::descriptors::raise_open_file_limit;
 use super::{Network, ProcessExecutor};
 use crate::run::inputs::Input;
 use crate::testbed::machines::calls::{CallNotice, CallOrder};
 
 impl ProcessExecutor<'_> {
-    /// Diverts the links that may get such a fault. Clients keep their connections, so that has to come before the first start.
+    /// Diverts the links that may get a call fault. Clients keep their connections, so this must precede the first
+    /// start.
     pub(super) fn divert_links(&self) -> Result<()> {
         let (Network::Packets(network), Some(real)) = (&self.network, &self.setup.launch.real) else { return Ok(()) };
-        let is_named = self.socket.is_some()
+        // A script can request a call fault on any link, if the system lists that fault and has no action of the same
+        // name.
+        let scripts_may_request = self.socket.is_some()
             && real.description.features().actions.iter().all(|action| action.name != Call::NAME)
             && real.description.nemesis.iter().any(|name| Aim::split(name).0 == Call::NAME);
         let records = self.setup.plan.surroundings.proxy_calls;
-        let links = self.conductor.links_with_calls(records || is_named);
+        let needs_all_links = records || scripts_may_request;
+        let links = self.conductor.links_with_calls(needs_all_links);
         if links.is_empty() {
             return Ok(());
         }
-        provide_most()?;
+
+        raise_open_file_limit()?;
         network.divert(&links, records).context("failed to start the call proxy")
     }
 
+    /// Passes on an order for the call fault `id`. Without a working proxy, the fault ends at once with an error.
     pub(super) fn order_call(&mut self, id: u32, order: CallOrder) {
-        if !matches!(&self.network, Network::Packets(network) if provide_most().is_ok() && network.order_call(id, order).is_ok())
-        {
+        let is_accepted = match &self.network {
+            Network::Packets(network) => raise_open_file_limit().is_ok() && network.order_call(id, order).is_ok(),
+            Network::Frames(_) => false,
+        };
+        if !is_accepted {
             self.apply(Input::Call(CallNotice::Ended { id, hit: Err("the call proxy failed to start") }));
         }
     }
@@ -35,6 +47,8 @@ impl ProcessExecutor<'_> {
     /// Reports what the proxy has seen.
     pub(super) fn read_remote_calls(&mut self) {
         let Network::Packets(network) = &self.network else { return };
-        network.call_notices().into_iter().for_each(|notice| self.apply(Input::Call(notice)));
+        for notice in network.call_notices() {
+            self.apply(Input::Call(notice));
+        }
     }
 }

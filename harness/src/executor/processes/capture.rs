@@ -1,4 +1,8 @@
-//! Keeps copies of one node's disk during an ordinary run, for screening.
+//! Keeps copies of one node's in-memory disk during an ordinary run.
+//!
+//! *Screening* later starts the node alone on such copies, to find the crashes that are worth a run of the whole
+//! cluster. A *crash point* is a copy of the disk just before a sync or a change. A *scene* is one episode of faults in
+//! the plan.
 
 use std::ops::Range;
 
@@ -7,32 +11,36 @@ use crate::systems::daemons::MemberView;
 use crate::testbed::disk::served::{CrashPoints, DiskState, Period, Progress};
 use crate::testbed::machines::preparing;
 
-/// What is to be kept, and then the result.
+/// A request for copies of a disk, and then its result.
 #[derive(Debug)]
 pub(crate) struct Capture {
     wanted: Wanted,
-    /// The node, once it is followed, with its disk at that time.
+    /// Once the capture has begun: the node, and its disk at that time.
     begun: Option<(usize, DiskState)>,
     pub captured: Option<Captured>,
 }
 
+/// The part of the run to capture.
 #[derive(Clone, Debug)]
 pub(crate) enum Wanted {
-    /// The crash points of the node with this name in the plan, while so many scenes have begun.
+    /// The crash points of the node `victim`, while the number of scenes begun is in `scenes`. With `from_start`, the
+    /// capture only begins when that node starts.
     Points { victim: String, scenes: Range<usize>, from_start: bool },
     /// The files with which a node starts after the fault with this id.
     AfterFault(u32),
 }
 
+/// The result of a capture.
 #[derive(Debug)]
 pub(crate) struct Captured {
     pub node: usize,
+    /// The members of the cluster when the capture ended.
     pub members: MemberView,
     /// The disk at the beginning and at the end.
     pub first: DiskState,
     pub last: DiskState,
     pub points: CrashPoints,
-    /// The memory of all that, in bytes.
+    /// The memory that the copies take, in bytes.
     pub memory: u64,
 }
 
@@ -41,7 +49,7 @@ impl Capture {
         Self { wanted, begun: None, captured: None }
     }
 
-    /// Forgets an earlier attempt at its run.
+    /// Discards what an earlier attempt at the run has captured.
     pub(super) fn reset(&mut self) {
         self.begun = None;
         self.captured = None;
@@ -52,29 +60,35 @@ impl ProcessExecutor<'_> {
     /// Begins or ends the capture if its time has come. `starting` is the node that is about to start.
     pub(super) fn advance_capture(&mut self, starting: Option<usize>) {
         let Some(Capture { wanted, begun, captured: captured @ None }) = self.capture.as_deref_mut() else { return };
-        let is_over = match (&*wanted, &*begun) {
-            (Wanted::AfterFault(_), begun) => begun.as_ref().is_some_and(|(node, _)| starting == Some(*node)),
-            (Wanted::Points { victim, scenes, .. }, Some(_)) => self.conductor.node_in_scenes(victim, scenes).is_none(),
-            (Wanted::Points { victim, scenes, from_start }, None) => {
-                let node =
-                    self.conductor.node_in_scenes(victim, scenes).filter(|node| !from_start || starting == Some(*node));
-                if let Some((node, disk)) = node.and_then(|node| Some((node, self.disks.of(node)?))) {
-                    let mark = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
-                    disk.record(CrashPoints::after(&[], mark));
-                    disk.set_progress(Progress { period: Some(Period::Service), ..Progress::default() }, false);
-                    *begun = Some((node, disk.copy()));
-                }
-                false
+        let Some((node, _)) = begun else {
+            // The other kind of capture begins in `capture_after`.
+            if let Wanted::Points { victim, scenes, from_start } = wanted
+                && let Some(node) = self.conductor.node_in_scenes(victim, scenes)
+                && (!*from_start || starting == Some(node))
+                && let Some(disk) = self.disks.of(node)
+            {
+                // This file exists while the node's data directory is still being prepared.
+                let marker = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
+                disk.record(CrashPoints::after(&[], marker));
+                disk.set_progress(Progress { period: Some(Period::Service), ..Progress::default() }, false);
+                *begun = Some((node, disk.copy()));
             }
+            return;
         };
-        if let Some((node, first)) = begun.take_if(|_| is_over) {
+
+        // The capture ends when the crashed node restarts, or when the wanted scenes are over.
+        let is_over = match wanted {
+            Wanted::AfterFault(_) => starting == Some(*node),
+            Wanted::Points { victim, scenes, .. } => self.conductor.node_in_scenes(victim, scenes).is_none(),
+        };
+        if is_over && let Some((node, first)) = begun.take() {
             let disk = self.disks.of(node).expect("it has been copied");
             let (points, last, memory) = disk.take_points().unwrap_or_else(|| (CrashPoints::default(), disk.copy(), 0));
             *captured = Some(Captured { node, members: self.conductor.view().clone(), first, last, points, memory });
         }
     }
 
-    /// Notes that a fault has crashed a node.
+    /// Begins the capture if it was waiting for this fault, which has just crashed `node`.
     pub(super) fn capture_after(&mut self, fault: u32, node: usize) {
         if let Some(Capture { wanted: Wanted::AfterFault(id), begun, .. }) = self.capture.as_deref_mut()
             && *id == fault

@@ -1,7 +1,10 @@
-//! One life of a node: the child process, its three pipes, and the task that watches them.
+//! One *life* of a node, from a start to the exit: the child process, its pipes, and the tasks that watch them.
 //!
-//! Complete lines of the node's output arrive as [`ControllerEvent::Output`], in batches. [`ControllerEvent::Exited`] follows after the process has
-//! ended *and* its output has been read to the end, so no line counts for the next life.
+//! For a real system (`launch.real`), the child is a *machine*: a supervisor in namespaces of its own that runs the
+//! system's daemons. It has a control channel besides stdin, stdout and stderr.
+//!
+//! Complete lines of the node's output arrive as [`ControllerEvent::Output`], in batches. [`ControllerEvent::Exited`]
+//! follows after the process has ended *and* its output has been read to the end, so no line counts for the next life.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -37,14 +40,14 @@ const SHOWN_MAX: usize = 4 << 10;
 /// How long to read the output of a dead process if another process holds its end open.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// The place of one life.
+/// Which node to start, and where its files go.
 #[derive(Clone, Debug)]
 pub struct LifeSetup {
     /// The node's position.
     pub node: usize,
-    /// Its data directory.
+    /// The node's data directory.
     pub data: PathBuf,
-    /// Its log.
+    /// The file that receives the node's stderr.
     pub stderr: PathBuf,
 }
 
@@ -60,16 +63,17 @@ impl LifeSetup {
 pub struct NodeProcess {
     /// The process, which is also the leader of its process group.
     pub pid: Pid,
-    /// Its output.
+    /// The process's stdout.
     pub output: Rc<OutputPipe>,
-    /// Its stdin.
+    /// The process's stdin.
     pub input: InputPipe,
-    /// The lines for its machine, if it is a node of a real system.
+    /// The pipe for requests to the machine; `None` unless the system is a real one.
     control: Option<InputPipe>,
 }
 
 impl NodeProcess {
-    /// Starts the process, in its own machine if it has a sandbox. Call this on the controller's own thread, within a `LocalSet`.
+    /// Starts the process, in its own machine if it has a sandbox. Call this on the controller's own thread, within a
+    /// `LocalSet`.
     pub fn start(
         launch: &Launch,
         place: &LifeSetup,
@@ -84,17 +88,20 @@ impl NodeProcess {
         let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
         let connected = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
         let (control, responses) = connected.unzip();
-        provision(&mut command, launch, place);
+        configure_node(&mut command, launch, place);
+        // A family tracks all descendants of the process, even those that leave its process group.
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
         let raw = child.id().expect("a child that was just started has a pid");
         let pid = Pid::from_raw(i32::try_from(raw).expect("pids fit in an i32"));
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
         let stderr = child.stderr.take().expect("stderr was asked to be a pipe");
         let input = InputPipe::open(stdin.expect("stdin was asked to be a pipe").into_owned_fd()?)?;
         let shown = launch.log_stderr.then(|| place.name());
-        let logged = tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
-        // The exit of a real system's node is judged by its responses and its log.
+        let logged = tokio::task::spawn_local(copy_stderr(stderr, place.stderr.clone(), shown));
+
+        // The exit of a machine is judged by its responses and its log, so both are read before it is reported.
         let readers = responses.map_or_else(Vec::new, |responses| vec![responses, logged]);
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let listener = Listener { node: place.node, output: Rc::clone(&output), events };
@@ -102,7 +109,7 @@ impl NodeProcess {
         Ok(Self { pid, output, input, control })
     }
 
-    /// Queues a request for its machine; `false` if that failed.
+    /// Queues a request for the machine; `false` if that failed.
     #[must_use]
     pub fn request(&self, request: &Request) -> bool {
         self.control.as_ref().is_some_and(|control| control.send(control::line(request)))
@@ -115,22 +122,27 @@ fn command(launch: &Launch) -> Command {
     command
 }
 
-/// The environment of all nodes.
-pub(super) fn provision(command: &mut Command, launch: &Launch, place: &LifeSetup) {
+/// Sets the environment, pipes and process group that every node gets.
+pub(super) fn configure_node(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     // An absolute path, which works after a change of directory too.
     let mut data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
-    if let Some(logs) = data.parent().filter(|_| launch.real.is_some()) {
+    if launch.real.is_some()
+        && let Some(logs) = data.parent()
+    {
+        // The directory has another path inside a machine.
         data = seen_inside(logs, &data);
     }
     command.envs(&launch.environment).env("TEMBLOR_DATA_DIR", data);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
     // A new process group: a kill reaches the node's children, and a terminal's Ctrl-C does not reach the node.
     command.process_group(0).kill_on_drop(true);
-    // In addition to the reaper: if controller and reaper are killed at the same moment, the node still ends.
+    // temblor's reaper process kills leftover nodes. This covers the case that the reaper is killed along with us.
     end_with_parent(command.as_std_mut());
 }
 
-/// Serves the harness's end of a machine's control channel. Returns the queue for its requests, and the task that reads.
+/// Serves the harness's end of a machine's control channel. Returns the queue for its requests, and the task that
+/// reads.
 fn connect(
     channel: Channel,
     node: usize,
@@ -149,16 +161,17 @@ fn connect(
     Ok((control, responses))
 }
 
-/// Shows a log during the run, line by line.
-struct Shown {
-    /// The node's name, if its log is shown.
-    name: Option<String>,
+/// Echoes a node's stderr to the terminal, line by line.
+struct Echo {
+    /// The node's name, which precedes each line.
+    name: String,
+    /// The incomplete last line.
     line: Vec<u8>,
 }
 
-impl Shown {
-    fn take(&mut self, bytes: &[u8]) {
-        let Some(name) = &self.name else { return };
+impl Echo {
+    fn write(&mut self, bytes: &[u8]) {
+        let name = &self.name;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.line.extend_from_slice(piece);
             if piece.ends_with(b"\n") || self.line.len() > SHOWN_MAX {
@@ -171,22 +184,31 @@ impl Shown {
 }
 
 /// Copies the node's log to a file, up to a limit. It continues reading after that, so that the node never blocks.
-async fn log(mut stderr: ChildStderr, path: PathBuf, shown: Option<String>) {
+async fn copy_stderr(mut stderr: ChildStderr, path: PathBuf, echo_as: Option<String>) {
     use std::io::Write as _;
     let mut file = std::fs::File::options().append(true).create(true).open(&path);
-    let (mut buffer, mut written, mut dropped) = (vec![0; 16 << 10], 0_u64, 0_u64);
-    let mut show = Shown { name: shown, line: Vec::new() };
+    let mut echo = echo_as.map(|name| Echo { name, line: Vec::new() });
+    let mut buffer = vec![0; 16 << 10];
+    let mut written = 0_u64;
+    let mut dropped = 0_u64;
+
     while let Ok(count @ 1..) = stderr.read(&mut buffer).await {
-        show.take(&buffer[..count]);
+        if let Some(echo) = &mut echo {
+            echo.write(&buffer[..count]);
+        }
         if written + count as u64 > LOG_MAX {
             dropped += count as u64;
         } else if let Ok(file) = &mut file {
-            // If writing a log fails (a full disk), only the log is lost, not the run; the history reports its own errors.
+            // If writing a log fails (a full disk), only the log is lost, not the run; the history reports its own
+            // errors.
             let _ = file.write_all(&buffer[..count]);
             written += count as u64;
         }
     }
-    if let (Ok(file), 1..) = (&mut file, dropped) {
+
+    if dropped > 0
+        && let Ok(file) = &mut file
+    {
         let _ = writeln!(file, "[{dropped} more bytes omitted from this log]");
     }
 }
@@ -198,7 +220,8 @@ struct Listener {
     events: mpsc::Sender<ControllerEvent>,
 }
 
-/// Reads the output to its end, waits for the process, ends its leftover children, and reports output and end in this order.
+/// Reads the output to its end, waits for the process, ends its leftover children, and reports output and end in this
+/// order.
 async fn watch(mut child: Child, family: Family, listener: Listener, readers: Vec<JoinHandle<()>>) {
     let (gone, is_gone) = oneshot::channel();
     let wait = async {
@@ -208,15 +231,18 @@ async fn watch(mut child: Child, family: Family, listener: Listener, readers: Ve
         let _ = gone.send(());
         status
     };
+
     let ((), status) = tokio::join!(read(&listener, is_gone), wait);
     for reader in readers {
         let _ = tokio::time::timeout(LINGER, reader).await;
     }
+
     let status = status.unwrap_or_else(|_| ExitStatus::from_raw(0));
     // The receiver only disappears at the end of the run.
     let _ = listener.events.send(ControllerEvent::Exited { node: listener.node, status }).await;
 }
 
+/// Forwards stdout until it closes, a line is too long, or the process has been gone for [`LINGER`].
 async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
     let Listener { node, output, events } = listener;
     let node = *node;
@@ -225,6 +251,7 @@ async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
         tokio::time::sleep(LINGER).await;
     };
     tokio::pin!(linger);
+
     let mut lines = Vec::with_capacity(64 << 10);
     loop {
         let count = tokio::select! {
@@ -233,27 +260,35 @@ async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
             () = &mut linger => 0,
         };
         let searched = lines.len() - count;
-        if count == 0 || !hand_on(&mut lines, searched, node, events).await {
+        if count == 0 || !forward_lines(&mut lines, searched, node, events).await {
             break;
         }
+
         output.is_unended.set((1..=LINE_MAX).contains(&lines.len()));
         if lines.len() > LINE_MAX {
             let _ = events.send(ControllerEvent::Flood { node, bytes: lines.len() as u64 }).await;
             return;
         }
     }
+
     if !lines.is_empty() {
         let _ = events.send(ControllerEvent::Torn { node, line: lines }).await;
     }
 }
 
-/// Forwards the complete lines at the front of `lines`, if any; `false` if there is no receiver any more. The first `searched`
-/// bytes have no LF and are skipped, because a line may arrive in many pieces.
-async fn hand_on(lines: &mut Vec<u8>, searched: usize, node: usize, events: &mpsc::Sender<ControllerEvent>) -> bool {
+/// Forwards the complete lines at the front of `lines`, if any; `false` if there is no receiver any more. The first
+/// `searched` bytes have no LF and are skipped, because a line may arrive in many pieces.
+async fn forward_lines(
+    lines: &mut Vec<u8>,
+    searched: usize,
+    node: usize,
+    events: &mpsc::Sender<ControllerEvent>,
+) -> bool {
     let Some(end) = memchr::memrchr(b'\n', &lines[searched..]).map(|at| searched + at) else {
         lines.reserve(64 << 10);
         return true;
     };
+
     let mut rest = Vec::with_capacity(64 << 10);
     rest.extend_from_slice(&lines[end + 1..]);
     let mut whole = std::mem::replace(lines, rest);

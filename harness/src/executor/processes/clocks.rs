@@ -1,4 +1,4 @@
-//! The wall clocks of a run's machines, and what the conductor's orders do to them.
+//! Applies clock faults (jumps, drift and strobes) to the nodes' wall clocks, and reports whether a node noticed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,7 +12,7 @@ use crate::testbed::clock::{Skew, WallClock};
 /// The clocks of all nodes; none if the plan has no fault for them.
 pub(super) struct Clocks {
     all: Vec<WallClock>,
-    /// The faults in force, and whether they could begin.
+    /// The active faults by id, each with the result of applying it.
     faults: BTreeMap<u32, io::Result<()>>,
     /// The nodes that have had a fault.
     disturbed: BTreeSet<usize>,
@@ -25,11 +25,12 @@ impl Clocks {
         Ok(Self { all, faults: BTreeMap::new(), disturbed: BTreeSet::new() })
     }
 
+    /// The clock of a node, if this run controls clocks.
     pub fn of(&self, node: usize) -> Option<&WallClock> {
         self.all.get(node)
     }
 
-    /// Begins a fault, if it is one of a clock.
+    /// Begins a clock fault. Other kinds of faults are ignored.
     pub fn begin(&mut self, fault: u32, node: usize, kind: &Kind) {
         let skew = match *kind {
             Kind::ClockJump { offset_us, .. } => Skew { offset_us, ..Skew::default() },
@@ -41,9 +42,12 @@ impl Clocks {
         self.faults.insert(fault, self.all[node].begin(fault, skew));
     }
 
-    /// Ends a fault, if it is one of a clock. Returns the event with its evidence.
+    /// Ends a clock fault, and returns the event with its evidence; `None` if this is not an active clock fault.
+    ///
+    /// The fault only counts as a hit if the node has read its clock meanwhile.
     pub fn end(&mut self, fault: u32, node: usize) -> Option<Event> {
-        let (evidence, has_bitten) = match self.faults.remove(&fault)?.and_then(|()| self.all[node].end(fault)) {
+        let applied = self.faults.remove(&fault)?;
+        let (evidence, has_hit) = match applied.and_then(|()| self.all[node].end(fault)) {
             Ok(effect) => {
                 let mut evidence = json!({ "reads": effect.reads, "offset_us": effect.offset_us });
                 if effect.unreached > 0 {
@@ -53,7 +57,7 @@ impl Clocks {
             }
             Err(error) => (json!({ "reads": 0, "error": error.to_string() }), false),
         };
-        Some(Event::Restored { fault, evidence, has_bitten })
+        Some(Event::Restored { fault, evidence, has_bitten: has_hit })
     }
 
     /// The names of the nodes whose logs may have wrong times, for `run.json`.

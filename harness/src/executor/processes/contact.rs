@@ -1,4 +1,7 @@
-//! Tells the conductor what tests use.
+//! Reports how the user's tests reach the servers: by packets, or through a Unix socket.
+//!
+//! A test that passes says little about a fault unless it was in contact with the system. The conductor (the plan's
+//! interpreter) infers contact from packets, so it must also know when tests can bypass the network.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
@@ -9,43 +12,59 @@ use super::network::Network;
 use crate::run::inputs::Input;
 
 impl ProcessExecutor<'_> {
-    /// Reports the packets since the last time.
+    /// Reports the packets since the last call, if the conductor needs them: because tests run during faults, or
+    /// because it times faults by bursts of packets.
     pub(super) fn read_traffic(&mut self) {
-        if let (Network::Packets(network), true) =
-            (&self.network, self.conductor.follows_contact() || self.conductor.follows_bursts())
-        {
-            let exchanges = network.exchanges();
-            if !exchanges.is_empty() {
-                self.apply(Input::Traffic(exchanges));
-            }
+        let Network::Packets(network) = &self.network else { return };
+        if !self.conductor.follows_contact() && !self.conductor.follows_bursts() {
+            return;
+        }
+
+        let exchanges = network.exchanges();
+        if !exchanges.is_empty() {
+            self.apply(Input::Traffic(exchanges));
         }
     }
 
-    /// Reports whether a server has a Unix socket that is meant for clients on other machines: it lies outside the nodes' own
-    /// folders, or the server has no TCP port.
+    /// Reports whether a running server has a Unix socket that is meant for clients on other nodes.
     pub(super) fn look_for_shared_socket(&mut self) {
-        let nodes = std::path::absolute(self.setup.folder.file("nodes")).unwrap_or_default();
-        let shares = |pid: i32| {
-            let table = |name: &str| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default();
-            // The state 0A is LISTEN, and only this machine reaches an address that ends in 7F.
-            let is_open = |line: &str| line.contains(":0000 0A ") && !line.contains("7F:");
-            let has_port = || (table("tcp") + &table("tcp6")).lines().any(is_open);
-            table("unix").lines().filter_map(|line| Some(Path::new(&line[line.find(" /")? + 1..]))).any(|path| {
-                let is_visible = path.metadata().is_ok_and(|facts| facts.file_type().is_socket());
-                is_visible
-                    && !path.starts_with("/run")
-                    && !path.starts_with("/var/run")
-                    && (!path.starts_with(&nodes) || !has_port())
-            })
-        };
-        if self.conductor.follows_contact()
-            && self
-                .node_handles
-                .iter()
-                .filter(|node_handle| node_handle.life.is_some())
-                .any(|node_handle| node_handle.pid.is_some_and(shares))
-        {
+        let tests_run_during_faults = self.conductor.follows_contact();
+        if !tests_run_during_faults {
+            return;
+        }
+
+        let nodes_folder = std::path::absolute(self.setup.folder.file("nodes")).unwrap_or_default();
+        let running = self.node_handles.iter().filter(|handle| handle.life.is_some());
+        if running.filter_map(|handle| handle.pid).any(|pid| has_shared_socket(pid, &nodes_folder)) {
             self.apply(Input::SharedSocket);
         }
     }
+}
+
+/// Whether the network namespace of `pid` has a Unix socket for other nodes. A socket in the nodes' own folders only
+/// counts if the server has no TCP port.
+fn has_shared_socket(pid: i32, nodes_folder: &Path) -> bool {
+    for line in socket_table(pid, "unix").lines() {
+        let Some(space) = line.find(" /") else { continue };
+        let path = Path::new(&line[space + 1..]);
+        let is_visible = path.metadata().is_ok_and(|metadata| metadata.file_type().is_socket());
+        if !is_visible || path.starts_with("/run") || path.starts_with("/var/run") {
+            continue;
+        }
+        if !path.starts_with(nodes_folder) || !has_tcp_port(pid) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether the network namespace of `pid` listens on a TCP port that other nodes can reach.
+fn has_tcp_port(pid: i32) -> bool {
+    let sockets = socket_table(pid, "tcp") + &socket_table(pid, "tcp6");
+    // The state 0A is LISTEN. Addresses are little-endian, so one that ends in 7F is on loopback.
+    sockets.lines().any(|line| line.contains(":0000 0A ") && !line.contains("7F:"))
+}
+
+fn socket_table(pid: i32, protocol: &str) -> String {
+    fs::read_to_string(format!("/proc/{pid}/net/{protocol}")).unwrap_or_default()
 }

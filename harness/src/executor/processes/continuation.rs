@@ -1,6 +1,12 @@
-//! A run that records its crash points, or that goes on from a crash at a point of another.
+//! Lets a run record its *crash points*, or resume from a crash at a point of an earlier run.
+//!
+//! A crash point is a copy of a node's disk just before a sync or a change. An exploration tries thousands of them,
+//! without repeating the run that led there. The conductor (the plan's interpreter) is deterministic, so replaying its
+//! recorded inputs restores its state and the history. The node then restarts on the files that the crash left.
+//!
+//! A *hasty* run ends as early as it can and has short timeouts, so a missing reply proves nothing in it.
 
-use super::ProcessExecutor;
+use super::{ProcessExecutor, Setup};
 use crate::host::clock::RunClock;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
@@ -10,24 +16,26 @@ use crate::run::order::Order;
 use crate::testbed::disk::served::{CrashPoints, DiskState, RecordedCall};
 use crate::testbed::machines::preparing;
 
-/// How such a run differs from an ordinary one.
+/// How a run of an exploration differs from an ordinary one.
 pub(crate) struct Continuation<'a> {
-    /// The node whose disk is meant.
+    /// The node whose disk is recorded or restored.
     pub node: usize,
-    /// What has happened before it; `None` if it begins with the first start.
+    /// The run to resume; `None` to begin with the first start.
     pub past: Option<Past<'a>>,
-    /// If it is hasty: how long a node may take to get ready, in us.
+    /// How long a node may take to get ready, in us; `None` unless the run is hasty.
     pub hasty_ready_us: Option<u64>,
-    /// Whether it records.
+    /// Whether the run records its inputs and crash points.
     pub records: bool,
-    /// What it has recorded, once it is over.
+    /// The recording, once the run is over.
     pub recorded: Option<Recorded>,
 }
 
 /// A run up to a crash.
 #[derive(Clone)]
 pub(crate) struct Past<'a> {
+    /// The conductor's inputs before the crash.
     pub inputs: &'a [TimedInput],
+    /// The node's disk calls before the crash.
     pub calls: &'a [RecordedCall],
     pub crash: CrashReport,
     /// What the crash has left.
@@ -41,90 +49,107 @@ pub(crate) struct Recorded {
     pub points: CrashPoints,
     /// The disk in the end.
     pub disk: DiskState,
-    /// The memory of all that, in bytes.
+    /// The memory that the copies of the disk take, in bytes.
     pub memory: u64,
 }
 
-/// What the executor keeps of it.
+/// The executor's state for a [`Continuation`]. The default is that of an ordinary run.
 #[derive(Debug, Default)]
 pub(super) struct Recording {
     node: usize,
     records: bool,
-    /// Whether the conductor has got a past, and how often the power failed in it.
+    /// The number of power failures in the replayed past; `None` if there is no past.
     pub boots: Option<u64>,
     pub is_hasty: bool,
+    /// Whether the disk already counts calls for faults that aim at the n-th one.
     is_counting: bool,
 }
 
 impl Continuation<'_> {
-    /// Gives a new conductor the past. Returns the clock, which goes on from there.
-    pub(super) fn prepare(
-        &self,
-        conductor: &mut Conductor<'_>,
-        (bound_ms, ready_us): (u64, u64),
-    ) -> (RunClock, Recording) {
-        let (node, is_hasty) = (self.node, self.hasty_ready_us.is_some());
-        let mut recording = Recording { node, records: self.records, is_hasty, ..Recording::default() };
+    /// Replays the past into a new conductor. The returned clock continues from the time of the crash.
+    pub(super) fn prepare(&self, conductor: &mut Conductor<'_>, setup: &Setup<'_>) -> (RunClock, Recording) {
+        let is_hasty = self.hasty_ready_us.is_some();
+        let mut recording = Recording { node: self.node, records: self.records, is_hasty, ..Recording::default() };
         if self.records {
             conductor.record_inputs();
         }
-        // Every recording was hasty.
-        conductor.hasten(ready_us);
+        // Every recording was hasty, so the replay must be too.
+        conductor.hasten(setup.init_timeout_us);
         if let Some(Past { inputs, crash, .. }) = &self.past {
-            let before = conductor.replay(inputs);
+            let earlier_power_failures = conductor.replay(inputs);
             let crash = crash.clone().inputs(conductor.now_ns());
-            (recording.boots, recording.is_counting) = (Some(before + conductor.replay(&crash)), true);
+            recording.boots = Some(earlier_power_failures + conductor.replay(&crash));
+            recording.is_counting = true;
         }
+
         match self.hasty_ready_us {
             Some(ready_us) => conductor.hasten(ready_us),
-            None => conductor.slow_down(bound_ms, ready_us),
+            None => conductor.slow_down(setup.bound_ms, setup.init_timeout_us),
         }
         (RunClock::start_at(conductor.now_ns()), recording)
     }
 }
 
 impl ProcessExecutor<'_> {
-    /// Gives the disk its past.
+    /// Restores the files that the crash left, and starts recording crash points if that is wanted.
     pub(super) fn continue_from(&mut self, continuation: &Continuation<'_>) {
-        let (node, past) = (continuation.node, continuation.past.as_ref());
+        let node = continuation.node;
+        let past = continuation.past.as_ref();
         let disk = self.disks.of(node).expect("such a plan has disks");
         if let Some(past) = past {
             disk.restore(past.disk);
-            // An error that follows the crash has been waiting since the first start.
+            // A later fault aims at the n-th call since the first start, so the calls of the past are subtracted.
             for fault in self.setup.plan.faults.iter().filter(|fault| fault.id > past.crash.fault) {
                 let Some(mut at) = fault.on.as_ref().and_then(|aim| aim.at.clone()) else { continue };
-                at.nth =
-                    at.nth.saturating_sub(RecordedCall::count(past.calls, at.call, at.file.as_deref().unwrap_or("*")));
+                let past_calls = RecordedCall::count(past.calls, at.call, at.file.as_deref().unwrap_or("*"));
+                at.nth = at.nth.saturating_sub(past_calls);
                 disk.begin(fault.id, &fault.fault, Some(&at));
             }
         }
         self.node_handles[node].boots = self.recording.boots.unwrap_or(0);
+
         if continuation.records {
+            // This file exists while the node's data directory is still being prepared.
             let mark = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
             disk.record(CrashPoints::after(past.map_or(&[], |past| past.calls), mark));
         }
     }
 
-    /// Passes on a log line or a disk call. No plan of an exploration waits for one, and each of its states would replay them all.
+    /// Reports a log line or a disk call to the conductor, unless the run is hasty. No plan of an exploration waits for
+    /// one, and every resumed run would have to replay them all.
     pub(super) fn observe(&mut self, input: Input) {
         if !self.recording.is_hasty {
             self.apply(input);
         }
     }
 
-    /// Tells the disk how far the history has got. That comes before these orders, so a point has all requests that it may show.
+    /// Gives a recording disk the position of the history, with which it labels its crash points. Call this before
+    /// executing `orders`, so that a point's history has every request whose effects the point may contain.
     pub(super) fn publish_progress(&mut self, orders: &[Command]) {
         let Recording { node, records: true, is_counting, .. } = &mut self.recording else { return };
-        let (mut progress, disk) = (self.conductor.progress(*node), self.disks.of(*node));
-        let begins = progress.period.is_some() && !std::mem::replace(is_counting, true);
-        // The history would be ahead of the disk.
-        progress.period.take_if(|_| orders.iter().any(|order| matches!(order, Command::Order(Order::WriteBack, _))));
-        disk.inspect(|disk| disk.set_progress(progress, begins));
+        let mut progress = self.conductor.progress(*node);
+
+        // Crash points are only taken within a period, such as service or closing. Calls count from the first period
+        // on.
+        let begins_counting = progress.period.is_some() && !*is_counting;
+        if begins_counting {
+            *is_counting = true;
+        }
+
+        // Take no points while a write-back is pending: the history would be ahead of the disk.
+        if progress.period.is_some() && orders.iter().any(|order| matches!(order, Command::Order(Order::WriteBack, _)))
+        {
+            progress.period = None;
+        }
+        if let Some(disk) = self.disks.of(*node) {
+            disk.set_progress(progress, begins_counting);
+        }
     }
 
-    /// What the run has recorded, if it has.
+    /// Takes the recording of a finished run, if it made one.
     pub(super) fn take_recorded(&mut self) -> Option<Recorded> {
-        let (inputs, disk) = (self.conductor.take_inputs()?, self.disks.of(self.recording.node)?);
+        let inputs = self.conductor.take_inputs()?;
+        let disk = self.disks.of(self.recording.node)?;
         let (points, disk, memory) = disk.take_points()?;
         Some(Recorded { inputs, points, disk, memory })
     }

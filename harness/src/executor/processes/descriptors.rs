@@ -7,17 +7,18 @@ use crate::host::text::counted;
 
 /// A listener and the two ends of a connection for each link.
 const PER_LINK: u64 = 3;
-/// Three pipes for each node, and one descriptor to wait for it. Machines need two more pipes, but no links.
+/// Three pipes for each node, and one descriptor to wait for it. Nodes in network namespaces need two more pipes, but
+/// no proxied links.
 const PER_NODE: u64 = 4;
 /// Files, signals, the runtime itself.
-const BESIDE: u64 = 64;
+const PER_RUN: u64 = 64;
 /// The descriptors for the runtime, the reaper and the files of a run without nodes.
 const LEAST: u64 = 32;
 
 /// Ensures that there are enough descriptors for this many simultaneous runs with this many nodes each.
 ///
 /// # Errors
-/// How many are needed and how many are allowed, if these are fewer. Nothing has been opened then.
+/// The hard limit is too low. The message has both numbers, and nothing has been opened yet.
 pub fn provide(nodes: usize, runs: usize) -> Result<()> {
     let needed = needed(nodes as u64) * runs as u64;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
@@ -29,14 +30,15 @@ pub fn provide(nodes: usize, runs: usize) -> Result<()> {
             counted(affordable(hard), "node", "nodes")
         );
     }
+
     if needed > soft {
-        provide_most()?;
+        raise_open_file_limit()?;
     }
     Ok(())
 }
 
-/// Raises the limit as far as it goes.
-pub(super) fn provide_most() -> Result<()> {
+/// Raises the soft limit on open files to the hard limit.
+pub(super) fn raise_open_file_limit() -> Result<()> {
     let raised =
         getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     raised.context("failed to raise the open file limit")
@@ -45,14 +47,14 @@ pub(super) fn provide_most() -> Result<()> {
 /// Ensures that there are enough descriptors for every command, even without nodes; otherwise the runtime would panic.
 ///
 /// # Errors
-/// There are fewer.
+/// The hard limit is too low.
 pub fn provide_least() -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
     if hard < LEAST {
         bail!("the open file limit is {hard}, but temblor needs {LEAST}; root can raise it: ulimit -n {LEAST}");
     }
     if soft < LEAST {
-        provide_most()?;
+        raise_open_file_limit()?;
     }
     Ok(())
 }
@@ -64,7 +66,7 @@ fn affordable(limit: u64) -> usize {
 
 /// The number of descriptors for a run with this many nodes.
 pub fn needed(nodes: u64) -> u64 {
-    PER_LINK * nodes * nodes.saturating_sub(1) + PER_NODE * nodes + BESIDE
+    PER_LINK * nodes * nodes.saturating_sub(1) + PER_NODE * nodes + PER_RUN
 }
 
 #[cfg(test)]

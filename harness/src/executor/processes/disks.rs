@@ -1,4 +1,7 @@
-//! The served disks of a run, and what the conductor's orders do to them.
+//! The *served disks* of a run: FUSE file systems that temblor keeps in memory, one for each node.
+//!
+//! Such a disk sees every file system call, so it can fail a call, or freeze at one until its node is killed. The disks
+//! run on other threads. This file creates them, and relays their notices to the conductor (the plan's interpreter).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,24 +23,33 @@ use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, seed
 /// The disks of all nodes; none if the plan has none.
 pub(super) struct Disks {
     all: Vec<ServedDisk>,
-    /// The node of each fault that waits for a call, to crash at it.
+    /// The faults that wait for a call in order to crash a node there: the node, by fault id.
     awaited: BTreeMap<u32, usize>,
 }
 
 impl Disks {
-    /// Call this within a `LocalSet`.
+    /// Creates the disks that the plan asks for. `is_scripted` means that a script may request further faults. Call
+    /// this within a `LocalSet`.
     pub fn open(plan: &Plan, is_scripted: bool, events: &mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
         let Some(disk) = plan.surroundings.disk else { return Ok(Self { all: Vec::new(), awaited: BTreeMap::new() }) };
-        let (woken, events) = (Arc::new(Notify::new()), events.clone());
+        // A read can only fail if it reaches the disk, so the kernel must not answer it from its cache.
         let revalidates = is_scripted || plan.faults.iter().any(|fault| matches!(fault.fault, Kind::ReadError { .. }));
-        let open = |node: usize| {
-            let (sync, limit) = (Duration::from_micros(disk.sync_us), disk.limit_bytes.unwrap_or(LIMIT));
-            let (seed, woken) = (seed_of(plan.seed, node), Arc::clone(&woken));
-            ServedDisk::new(DiskSettings { profile: disk.profile, sync, limit, seed, revalidates }, move || {
-                woken.notify_one()
-            })
-        };
-        let all = (0..plan.nodes.len()).map(open).collect::<io::Result<_>>()?;
+        let woken = Arc::new(Notify::new());
+        let mut all = Vec::new();
+        for node in 0..plan.nodes.len() {
+            let settings = DiskSettings {
+                profile: disk.profile,
+                sync: Duration::from_micros(disk.sync_us),
+                limit: disk.limit_bytes.unwrap_or(LIMIT),
+                seed: seed_of(plan.seed, node),
+                revalidates,
+            };
+            let woken = Arc::clone(&woken);
+            all.push(ServedDisk::new(settings, move || woken.notify_one())?);
+        }
+
+        // Wake the event loop whenever a disk has a notice.
+        let events = events.clone();
         tokio::task::spawn_local(async move {
             loop {
                 tokio::select! {
@@ -49,7 +61,7 @@ impl Disks {
         Ok(Self { all, awaited: BTreeMap::new() })
     }
 
-    /// That of a single node, without faults, and with syncs that take no time.
+    /// Creates the disk of a single node, without faults, and with syncs that take no time.
     pub fn single(plan: &Plan) -> io::Result<Self> {
         let disk = plan.surroundings.disk.unwrap_or_default();
         let settings = DiskSettings {
@@ -62,31 +74,37 @@ impl Disks {
         Ok(Self { all: vec![ServedDisk::new(settings, || {})?], awaited: BTreeMap::new() })
     }
 
+    /// The disk of a node, if this run serves disks.
     pub fn of(&self, node: usize) -> Option<&ServedDisk> {
         self.all.get(node)
     }
 
+    /// Makes everything that the nodes have written durable.
     pub fn write_back(&self) {
         self.all.iter().for_each(ServedDisk::write_back);
     }
 
-    /// The disk on which this fault is about to wait for a call.
+    /// Registers that a fault waits for a call of `node`, and returns the node's disk; `None` without served disks.
     pub fn awaiting(&mut self, fault: u32, node: usize) -> Option<&ServedDisk> {
-        self.awaited.extend(self.of(node).map(|_| (fault, node)));
-        self.of(node)
+        let disk = self.all.get(node)?;
+        self.awaited.insert(fault, node);
+        Some(disk)
     }
 
-    /// Lets a node die that has just got SIGKILL. None of its processes may live to see its calls fail.
+    /// Fails the blocked calls of a node that has just got SIGKILL, so that it can die. All its descendants are killed
+    /// first, because none may live to see a call fail.
     pub fn release(&self, node: usize, pid: Pid) {
         let Some(release) = self.of(node).map(ServedDisk::release) else { return };
         let family = Family::of(pid);
         tokio::task::spawn_local(async move {
-            family.inspect(|family| _ = family.end());
+            if let Some(family) = family {
+                family.end();
+            }
             release();
         });
     }
 
-    /// The most memory of each disk, for `run.json`.
+    /// The peak memory of each disk, for `run.json`.
     pub fn facts(&self, plan: &Plan) -> BTreeMap<String, DiskFacts> {
         let disks = plan.nodes.iter().zip(&self.all);
         disks.map(|(name, disk)| (name.clone(), DiskFacts { peak_bytes: disk.peak_memory() })).collect()
@@ -94,28 +112,33 @@ impl Disks {
 }
 
 impl ProcessExecutor<'_> {
-    /// Tells the conductor what has happened on the disks.
-    pub(super) fn heed_disks(&mut self) {
+    /// Reports the disks' new notices to the conductor.
+    pub(super) fn report_disk_notices(&mut self) {
         for node in 0..self.disks.all.len() {
             for notice in self.disks.all[node].notices() {
                 match notice {
+                    // The disk has frozen at the call that the fault was waiting for.
                     Notice::Stopped(fault) => _ = self.end_wait_on_disk(fault),
+                    // The fault has made its first call fail.
                     Notice::Failed(fault) => self.notify(Event::Impaired { fault, node }),
+                    // The failed calls have left no file incomplete.
                     Notice::Intact => self.observe(Input::FilesIntact(node)),
+                    // The disk would take too much memory, and serves no more.
                     Notice::Overflowed(what) => self.notify(Event::Overflowed { node, what }),
                 }
             }
         }
     }
 
-    /// Tells it the calls that a node has made since the last time.
-    pub(super) fn read_calls(&mut self, node: usize) {
+    /// Reports a node's new file system calls to the conductor.
+    pub(super) fn read_disk_calls(&mut self, node: usize) {
         for ((call, path), times) in self.disks.of(node).map(ServedDisk::calls).unwrap_or_default() {
             self.observe(Input::DiskCalls { node, call, path, times });
         }
     }
 
-    /// Ends a fault's wait for a call. Returns whether it was waiting on a served disk.
+    /// Ends a fault's wait for a call, and reports whether the call came (`Caught`) or not (`Forgotten`). Returns
+    /// `false` if the fault was not waiting on a served disk.
     pub(super) fn end_wait_on_disk(&mut self, fault: u32) -> bool {
         let Some(node) = self.disks.awaited.remove(&fault) else { return false };
         match self.disks.all[node].end(fault) {
@@ -129,11 +152,13 @@ impl ProcessExecutor<'_> {
     }
 
     /// Writes the files of all disks to the run folder. Returns a note for each that failed.
-    pub(super) fn keep_files(&self) -> Vec<String> {
-        let each = self.setup.plan.nodes.iter().zip(&self.disks.all).filter_map(|(name, disk)| {
-            let error = disk.export(&self.setup.folder.data(name)).err()?;
-            Some(format!("failed to save all of {name}'s files: {error}"))
-        });
-        each.collect()
+    pub(super) fn save_files(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for (name, disk) in self.setup.plan.nodes.iter().zip(&self.disks.all) {
+            if let Err(error) = disk.export(&self.setup.folder.data(name)) {
+                notes.push(format!("failed to save all of {name}'s files: {error}"));
+            }
+        }
+        notes
     }
 }

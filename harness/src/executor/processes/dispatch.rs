@@ -1,8 +1,13 @@
-//! Handles the events of this machine, and parses the nodes' output.
+//! Turns the events of a run (output, exits, signals) into inputs for the conductor, which interprets the plan and
+//! writes the history. `notify` and `apply` pass an input on.
 //!
-//! A line is an indication (for `observer`), a reply to a client, the reply to `init`, or a plain node's frame for a peer.
+//! Nodes write Maelstrom's JSON envelopes to stdout, and each line is routed by its `dest`: an *indication* (an event
+//! such as a delivery) to `observer`, a reply to a client or to the controller, a request to a built-in service, or a
+//! *frame* (a message between nodes) to a peer. Only *plain* nodes write frames there. The others accept the TCP
+//! transport that `init` offers. A *life* of a node lasts from one start to the next exit.
 
 use std::net::SocketAddr;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::ProcessExecutor;
@@ -18,14 +23,13 @@ use crate::run::services::{self, Call};
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::probe::{NOT_READY, UNHEALTHY};
 
-/// How long a plain node may take to confirm its neighbours, in us, or half of what is left of its time to start. Some never
-/// do.
-const PLACING_US: u64 = 5_000_000;
-/// The text about such a node.
-const UNPLACED: &str = "did not reply to topology; with topology_ok the run begins at once";
-/// The reports that each life may always write, in bytes ...
+/// How long a plain node may take to answer `topology`, in us. Some never do.
+const TOPOLOGY_TIMEOUT_US: u64 = 5_000_000;
+/// The note about a node that does not answer `topology`.
+const NO_TOPOLOGY_REPLY: &str = "did not reply to topology; with topology_ok the run begins at once";
+/// The bytes of indications and invalid lines that each life may always write.
 const REPORTS_MIN: u64 = 2 << 20;
-/// ... and in addition for each request and each second of the plan. A correct node needs a few hundred.
+/// The further bytes allowed for each request and each second of the plan. A correct node needs a few hundred.
 const REPORTS_PER_STEP: u64 = 16 << 10;
 
 impl ProcessExecutor<'_> {
@@ -33,9 +37,11 @@ impl ProcessExecutor<'_> {
     pub(super) fn handle(&mut self, event: ControllerEvent) {
         match event {
             ControllerEvent::Output { node, lines } => {
-                // The calls behind a reply come before it.
+                // The remote calls that led to a reply precede it in the history.
                 self.read_remote_calls();
-                lines.split_inclusive(|byte| *byte == b'\n').for_each(|line| self.handle_line(node, line));
+                for line in lines.split_inclusive(|byte| *byte == b'\n') {
+                    self.handle_line(node, line);
+                }
             }
             // After a kill, an incomplete line is normal.
             ControllerEvent::Torn { node, .. } if self.node_handles[node].is_killed || self.traps.have_killed(node) => {
@@ -46,43 +52,28 @@ impl ProcessExecutor<'_> {
             ControllerEvent::Flood { node, bytes } => {
                 self.notify(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
             }
-            ControllerEvent::Exited { node, status } => {
-                // The signal may have been faster than the event about the node's write.
-                for fault in self.traps.take_all(node) {
-                    self.notify(order::Event::Wrote(fault));
+            ControllerEvent::Exited { node, status } => self.handle_exit(node, status),
+            ControllerEvent::TopologyTimeout { node } => {
+                let is_unanswered = self.node_handles[node].pending_ready.is_some();
+                if is_unanswered && self.troubles.iter().all(|(_, what)| what != NO_TOPOLOGY_REPLY) {
+                    self.troubles.push((node, NO_TOPOLOGY_REPLY.to_owned()));
                 }
-                // An error of its disk may be why it ended.
-                self.heed_disks();
-                self.finish_logs(node);
-                self.disks.of(node).inspect(|disk| disk.end_life());
-                if let Some(life) = self.node_handles[node].life.take() {
-                    self.apply(Input::Unread { node, requests: life.input.unread_requests() });
-                }
-                self.node_handles[node].shim = None;
-                self.network.down(node);
-                // The machine passes a daemon's status on as well as an exit code can.
-                let of_daemon = self.node_handles[node].ended_daemon.clone().filter(|_| status.code().is_some());
-                let status = of_daemon.as_ref().map_or_else(|| status_text(status), |(_, status)| status.clone());
-                self.apply(Input::ExitCause { node, daemon: of_daemon.map(|(daemon, _)| daemon) });
-                self.notify(order::Event::Exited { node, status, why: None });
+                self.end_topology_wait(node);
             }
-            ControllerEvent::Unplaced { node } => {
-                if self.node_handles[node].placing.is_some() && self.troubles.iter().all(|(_, what)| what != UNPLACED) {
-                    self.troubles.push((node, UNPLACED.to_owned()));
+            ControllerEvent::Stopped { signalled, paused } => {
+                if let Some(paused) = paused {
+                    self.paused_nodes.insert(signalled.fault, paused);
                 }
-                self.placed(node);
-            }
-            ControllerEvent::Stopped { signalled, still } => {
-                self.stills.extend(still.map(|still| (signalled.fault, still)));
                 self.notify(order::Event::Stopped(signalled));
             }
             ControllerEvent::Continued(signalled) => self.notify(order::Event::Continued(signalled)),
             ControllerEvent::Wrote { fault } => {
-                if self.traps.take(fault) {
+                // A trap kills its node at a write. The exit may have come first, and reported that already.
+                if self.traps.disarm(fault) {
                     self.notify(order::Event::Wrote(fault));
                 }
             }
-            ControllerEvent::Responded { node, response } => self.responded(node, response),
+            ControllerEvent::Responded { node, response } => self.handle_response(node, response),
             ControllerEvent::Requested { connection, request, reply } => {
                 if let Some(socket) = &mut self.socket {
                     socket.waiting.insert(connection, reply);
@@ -90,60 +81,88 @@ impl ProcessExecutor<'_> {
                 self.apply(Input::Request { connection, line: request });
             }
             ControllerEvent::Disconnected(connection) => self.apply(Input::Disconnected { connection }),
-            ControllerEvent::Disk => self.heed_disks(),
+            ControllerEvent::Disk => self.report_disk_notices(),
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
+            // The network has carried a frame that an entry of the plan was waiting for.
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
         }
     }
 
-    /// One line of a node's output.
+    /// Ends a node's life. The conductor gets everything that may explain the exit before the exit itself.
+    fn handle_exit(&mut self, node: usize, status: ExitStatus) {
+        // A fault may have killed the node at a write, and the exit may have overtaken the event about that.
+        for fault in self.traps.disarm_all(node) {
+            self.notify(order::Event::Wrote(fault));
+        }
+        // An error of its disk may be why it ended.
+        self.report_disk_notices();
+        self.finish_logs(node);
+
+        if let Some(disk) = self.disks.of(node) {
+            disk.end_life();
+        }
+        // Requests that the node never read have definitely failed.
+        if let Some(life) = self.node_handles[node].life.take() {
+            self.apply(Input::Unread { node, requests: life.input.unread_requests() });
+        }
+        self.node_handles[node].shim = None;
+        self.network.down(node);
+
+        // The supervisor of a real system's node exits when a daemon does. Its exit code only approximates the daemon's
+        // status, so the latter is reported.
+        let (daemon, status) = match self.node_handles[node].ended_daemon.clone() {
+            Some((daemon, daemon_status)) if status.code().is_some() => (Some(daemon), daemon_status),
+            _ => (None, status_text(status)),
+        };
+        self.apply(Input::ExitCause { node, daemon });
+        self.notify(order::Event::Exited { node, status, why: None });
+    }
+
+    /// Handles one line of a node's stdout. An invalid line is recorded too.
     fn handle_line(&mut self, node: usize, line: &[u8]) {
         let line = line.trim_ascii();
         if line.is_empty() {
             return;
         }
-        let read = envelope::read(line).and_then(|read| envelope::check_source(line, self.setup.plan).map(|()| read));
-        let said = match read {
-            Err(why) => Err(why),
-            Ok((envelope, body)) => match envelope.dest.as_ref() {
-                "observer" => node_output::indication(envelope.body, &body).map(|it| Some(NodeOutput::Indication(it))),
-                CONTROLLER if body.kind == "reread_ok" => {
-                    self.apply(Input::Reread(node));
-                    Ok(None)
-                }
-                CONTROLLER => {
-                    // Any other reply after `init_ok` is to `topology`.
-                    if self.node_handles[node].is_introduced {
-                        self.placed(node)
-                    } else {
-                        self.introduced(node, &body)
-                    }
-                    Ok(None)
-                }
-                dest => match dest.strip_prefix('c').and_then(|number| number.parse().ok()) {
-                    Some(client) => Ok(Some(NodeOutput::Answer(node_output::answer(client, envelope.body, &body)))),
-                    None if services::NAMES.contains(&dest) => {
-                        self.call(node, dest, envelope.body.get());
-                        Ok(None)
-                    }
-                    None => self.pass_on(node, dest, line).map(|()| None),
-                },
-            },
+        let output = match self.route_line(node, line) {
+            Ok(Some(output)) => output,
+            Ok(None) => return,
+            Err(why) => node_output::nonsense(line, why),
         };
-        if let Some(said) = said.unwrap_or_else(|why| Some(node_output::nonsense(line, why))) {
-            let is_reply = matches!(said, NodeOutput::Answer(_));
-            if is_reply || self.admit_report(node, line.len() as u64) {
-                self.notify(order::Event::Said { node, said });
-            }
+        let is_reply = matches!(output, NodeOutput::Answer(_));
+        if is_reply || self.admit_report(node, line.len() as u64) {
+            self.notify(order::Event::Said { node, said: output });
         }
     }
 
-    /// Counts a line that goes to the history, and ends a node that would fill the disk. Frames and replies don't count: a correct
-    /// node repeats frames without limit on a busy machine, and its replies grow with its data.
+    /// Delivers a line to its `dest`. Returns its content if that belongs in the history, or why the line is invalid.
+    fn route_line(&mut self, node: usize, line: &[u8]) -> Result<Option<NodeOutput>, String> {
+        let (envelope, body) = envelope::read(line)?;
+        envelope::check_source(line, self.setup.plan)?;
+
+        match envelope.dest.as_ref() {
+            "observer" => return Ok(Some(NodeOutput::Indication(node_output::indication(envelope.body, &body)?))),
+            CONTROLLER if body.kind == "reread_ok" => self.apply(Input::Reread(node)),
+            // Any other reply after `init_ok` is to `topology`.
+            CONTROLLER if self.node_handles[node].is_initialized => self.end_topology_wait(node),
+            CONTROLLER => self.handle_init_reply(node, &body),
+            dest => match dest.strip_prefix('c').and_then(|number| number.parse().ok()) {
+                Some(client) => return Ok(Some(NodeOutput::Answer(node_output::answer(client, envelope.body, &body)))),
+                None if services::NAMES.contains(&dest) => self.call_service(node, dest, envelope.body.get()),
+                None => self.forward_frame(node, dest, line)?,
+            },
+        }
+        Ok(None)
+    }
+
+    /// Counts a line that goes to the history, and ends a node that would fill the disk. Frames and replies don't
+    /// count: a correct node repeats frames without limit on a busy machine, and its replies grow with its data.
     fn admit_report(&mut self, node: usize, bytes: u64) -> bool {
         let plan = self.setup.plan;
         let steps = (plan.operations.len() + plan.rules.len()) as u64 + plan.length_us / 1_000_000;
-        let (most, before) = (REPORTS_MIN + steps * REPORTS_PER_STEP, self.node_handles[node].reported);
+        let most = REPORTS_MIN + steps * REPORTS_PER_STEP;
+
+        let before = self.node_handles[node].reported;
         let reported = before + bytes;
         self.node_handles[node].reported = reported;
         if before <= most && reported > most {
@@ -152,10 +171,12 @@ impl ProcessExecutor<'_> {
         reported <= most
     }
 
-    /// The node answered `init`.
-    fn introduced(&mut self, node: usize, body: &Body<'_>) {
+    /// Handles a line for the controller from a node that is starting: a refusal, a failed readiness check, or
+    /// `init_ok`.
+    fn handle_init_reply(&mut self, node: usize, body: &Body<'_>) {
         if body.kind == "error" {
-            let (code, text) = (body.code.unwrap_or(0), body.text.as_deref().unwrap_or("no text"));
+            let code = body.code.unwrap_or(0);
+            let text = body.text.as_deref().unwrap_or("no text");
             self.notify(order::Event::Refused { node, why: format!("refused init (code {code}: {text})") });
         }
         if [NOT_READY, UNHEALTHY].contains(&&*body.kind) {
@@ -169,53 +190,58 @@ impl ProcessExecutor<'_> {
             let why = "sent init_ok without the msg_id of init in in_reply_to".to_owned();
             return self.notify(order::Event::Refused { node, why });
         }
-        // What it has done until now belongs to its start.
+        // What the node has logged until now belongs to its start.
         self.read_logs(node, Extent::Piece);
-        self.node_handles[node].is_introduced = true;
+        self.node_handles[node].is_initialized = true;
         self.node_handles[node].can_reread = body.observe.iter().flatten().any(|f| f == "reread");
+        // A node that names no address is a plain one, and a shim listens in its place.
         let listen = body.listen.as_deref().and_then(|listen| listen.parse::<SocketAddr>().ok());
         self.node_handles[node].listen = listen;
         if let Some(listen) = listen.or_else(|| self.open_shim(node)) {
             self.network.target(node, listen);
         }
+        // `observe` lists the kinds of indications that the node will write.
         self.apply(Input::Offered { node, reports: body.observe.clone().unwrap_or_default() });
         let reports_syncs = body.observe.iter().flatten().any(|f| f == "synced");
-        if listen.is_none() && self.place(node) {
-            self.node_handles[node].placing = Some(reports_syncs);
+        if listen.is_none() && self.send_topology(node) {
+            self.node_handles[node].pending_ready = Some(order::Event::Ready { node, reports_syncs });
         } else {
             self.notify(order::Event::Ready { node, reports_syncs });
         }
     }
 
-    /// Sends a plain node its neighbours. Returns whether a reply is due: a node that handles its messages side by side may
-    /// otherwise get the first broadcast before it knows where to send it.
-    fn place(&mut self, node: usize) -> bool {
+    /// Sends a plain node its neighbours. Returns whether a reply is due: a node that handles its messages side by side
+    /// may otherwise get the first broadcast before it knows where to send it.
+    fn send_topology(&mut self, node: usize) -> bool {
         let plan = self.setup.plan;
         let Some(body) = envelope::topology(plan) else { return false };
+        // Some nodes of a real system only run daemons, and have no program that would reply.
         if !self.conductor.has_adapter(node) {
             return false;
         }
 
+        // Wait for at most half of the time that the node has left to start.
         let events = self.sender.clone();
         let used_us = self.clock.now_ns().saturating_sub(self.node_handles[node].begun_ns) / 1_000;
         let left_us = self.setup.init_timeout_us.saturating_sub(used_us);
-        let placing = Duration::from_micros(PLACING_US.min(left_us / 2));
+        let timeout = Duration::from_micros(TOPOLOGY_TIMEOUT_US.min(left_us / 2));
         self.node_handles[node].tasks.spawn_local(async move {
-            tokio::time::sleep(placing).await;
+            tokio::time::sleep(timeout).await;
             // If nobody receives it, the run is over.
-            let _ = events.send(ControllerEvent::Unplaced { node }).await;
+            let _ = events.send(ControllerEvent::TopologyTimeout { node }).await;
         });
+
         self.node_handles[node].send(envelope::line(CONTROLLER, &plan.nodes[node], &body))
     }
 
-    /// The node knows its neighbours, or has had its time.
-    fn placed(&mut self, node: usize) {
-        if let Some(reports_syncs) = self.node_handles[node].placing.take() {
-            self.notify(order::Event::Ready { node, reports_syncs });
+    /// Reports a node as ready once it has answered `topology`, or its time for that is over.
+    fn end_topology_wait(&mut self, node: usize) {
+        if let Some(ready) = self.node_handles[node].pending_ready.take() {
+            self.notify(ready);
         }
     }
 
-    /// A plain node: the harness makes the connections for it.
+    /// Opens the *shim* that makes a plain node's TCP connections for it. Returns the address where it listens.
     fn open_shim(&mut self, node: usize) -> Option<SocketAddr> {
         let plan = self.setup.plan;
         if plan.http {
@@ -223,6 +249,7 @@ impl ProcessExecutor<'_> {
             self.troubles.push((node, trouble.to_owned()));
             return None;
         }
+
         let inbox = self.node_handles[node].life.as_ref()?.input.sender();
         match Shim::open(&self.network, node, plan.nodes.len(), inbox) {
             Ok(shim) => {
@@ -237,15 +264,17 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// A node sends a request to a service.
-    fn call(&mut self, node: usize, dest: &str, body: &str) {
+    /// Queues a node's request to a built-in service, such as `lin-kv`.
+    fn call_service(&mut self, node: usize, dest: &str, body: &str) {
         let Some(service) = services::NAMES.into_iter().find(|name| *name == dest) else { return };
-        let (life, body) = (self.node_handles[node].begun_ns, serde_json::from_str(body).unwrap_or_default());
+        // The start time identifies the life, so that a restarted node gets no reply that was meant for an earlier one.
+        let life = self.node_handles[node].begun_ns;
+        let body = serde_json::from_str(body).unwrap_or_default();
         self.services.call(self.clock.now_ns(), Call { service, node, life, body }, &self.conductor);
     }
 
     /// Gives nodes the replies of services that are due.
-    pub(super) fn serve(&mut self) {
+    pub(super) fn send_service_replies(&mut self) {
         while let Some(Call { service, node, life, body }) = self.services.reply(self.clock.now_ns()) {
             if self.node_handles[node].begun_ns == life {
                 // Unanswered requests will show that a node does not read.
@@ -254,8 +283,8 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// A frame for a peer on stdout, which only plain nodes may write.
-    fn pass_on(&self, node: usize, dest: &str, line: &[u8]) -> Result<(), String> {
+    /// Sends a frame from a node's stdout to the peer `dest`. Only plain nodes may write such frames.
+    fn forward_frame(&self, node: usize, dest: &str, line: &[u8]) -> Result<(), String> {
         let peer = self.setup.plan.nodes.iter().position(|name| name == dest);
         match (&self.node_handles[node].shim, peer) {
             // Frames from a node to itself need no network.
@@ -275,7 +304,6 @@ impl ProcessExecutor<'_> {
 
 /// Whether a line is the beginning of a message.
 fn is_cut_short(line: &[u8]) -> bool {
-    let is_incomplete = |error: serde_json::Error| error.is_eof();
     line.trim_ascii_start().starts_with(b"{")
-        && serde_json::from_slice::<serde::de::IgnoredAny>(line).is_err_and(is_incomplete)
+        && serde_json::from_slice::<serde::de::IgnoredAny>(line).is_err_and(|error| error.is_eof())
 }

@@ -1,4 +1,11 @@
-//! Collects the events in the daemons' logs during a run, and stops the daemons in the end, so that they write the rest.
+//! Collects events from the logs of a real system's daemons, and merges them into the history after the run.
+//!
+//! The system's description gives each daemon patterns (`texts()`). A pattern's `Key` is the event that it stands for,
+//! such as a delivery or a claim to lead, and a `Fact` is a parsed matching line. A *quote* is the line itself, kept
+//! for reports. A *stream* is the index of a log file among those of its node.
+//!
+//! A killed program loses its buffered lines. So this file also records *cuts*, where lines may be missing, and how
+//! each log ended. The checker then does not mistake a lost line for a lost message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,10 +33,10 @@ const STOP_LIMIT: Duration = Duration::from_secs(12);
 pub(super) struct Collected {
     /// Absent if there are only claims to lead, which the conductor records at once.
     events: Option<EventLogs>,
-    /// By the position of their daemon.
+    /// How often each pattern has matched, by the daemon's position in the description.
     matches: BTreeMap<usize, Matches>,
     quotes: Quotes,
-    /// The quotes of the claims to lead, by the index of their ops.
+    /// The quotes of the events that are already in the history, by the index of their ops.
     recorded: BTreeMap<u64, u32>,
     /// By key: why a matching line was not used.
     unused: BTreeMap<Key, String>,
@@ -37,17 +44,34 @@ pub(super) struct Collected {
     started: BTreeSet<(usize, usize)>,
     /// The highest index of a replicated log that each node has logged.
     indexes: BTreeMap<usize, u64>,
-    /// The keys whose lines came flushed, with the position of their daemon.
+    /// The daemons and keys whose lines arrived in a way that shows that they are flushed at once.
     flushed: BTreeSet<(usize, Key)>,
-    /// By fault: the daemon that it is killing alone.
+    /// The name of the single daemon that a fault is killing, by fault id.
     dying: BTreeMap<u32, String>,
     /// Whether the run is over, so that the conductor records nothing more.
     pub is_stopping: bool,
 }
 
+/// A daemon that has patterns, and a log on the node in question.
+struct LoggingDaemon<'a> {
+    /// The daemon's position in the description.
+    position: usize,
+    name: &'a str,
+    logs_deliveries: bool,
+}
+
 impl Collected {
     pub fn new(events: Option<EventLogs>) -> Self {
         Self { events, ..Self::default() }
+    }
+
+    /// Whether a daemon is known to flush each line. If it logs deliveries, only those count as evidence. Otherwise any
+    /// line does, except the one in which it gives its identity.
+    fn flushes_lines(&self, daemon: &LoggingDaemon<'_>) -> bool {
+        if daemon.logs_deliveries {
+            return self.flushed.contains(&(daemon.position, Key::Deliver));
+        }
+        self.flushed.iter().any(|(position, key)| *position == daemon.position && *key != Key::Identity)
     }
 
     /// Adds the events to the finished history. Returns its number of ops, if that has changed.
@@ -56,7 +80,9 @@ impl Collected {
         let Some(mut events) = self.events else {
             return self.quotes.save(&nodes, self.recorded.into_iter()).map(|()| None);
         };
-        self.unused.into_iter().for_each(|(key, why)| events.skip(key, why));
+        for (key, why) in self.unused {
+            events.skip(key, why);
+        }
         self.quotes.flush()?;
         let quotes =
             events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.recorded, &self.quotes)?;
@@ -66,33 +92,43 @@ impl Collected {
 }
 
 impl ProcessExecutor<'_> {
+    /// The current time and position in the history, at which a line that is read now will be merged.
     fn arrival(&self) -> Arrival {
-        let ops = u32::try_from(self.conductor.ops()).ok().filter(|_| !self.collected.is_stopping);
-        Arrival { ops: ops.unwrap_or(Arrival::AFTER_STOP), quote: 0, ns: self.clock.now_ns() }
+        let ops = match u32::try_from(self.conductor.ops()) {
+            Ok(ops) if !self.collected.is_stopping => ops,
+            _ => Arrival::AFTER_STOP,
+        };
+        Arrival { ops, quote: 0, ns: self.clock.now_ns() }
     }
 
+    /// The match statistics of the daemon at this position in the description.
     pub(super) fn matches_of(&mut self, daemon: usize) -> &mut Matches {
         let real = self.setup.launch.real.as_ref().expect("only real systems have daemons");
         self.collected.matches.entry(daemon).or_insert_with(|| Matches::new(&real.description.process[daemon].texts()))
     }
 
-    /// Takes a line that matches a pattern of this daemon.
-    pub(super) fn take_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
+    /// Records a line that matches a pattern of this daemon.
+    pub(super) fn record_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
         let Match { mut fact, line, text, is_flushed } = found;
         self.matches_of(daemon).count(node, fact.pattern);
+        // All other lines are counted where the log is read.
         if fact.key.is_of_messages() {
             self.matches_of(daemon).take_line(Some(node), &text);
         }
-        self.collected.flushed.extend(is_flushed.then_some((daemon, fact.key)));
+        if is_flushed {
+            self.collected.flushed.insert((daemon, fact.key));
+        }
+
+        // Quote the line, with its path relative to the run folder.
         let path = self.node_handles[node].logs[stream].1.path().to_string_lossy().into_owned();
         let file = path.rfind("/nodes/").map_or(&*path, |at| &path[at + 1..]);
         let is_full = self.collected.events.as_ref().is_some_and(EventLogs::is_full);
         // A quote is not worth a failed run.
         let quote = if is_full { 0 } else { self.collected.quotes.add(file, line, &text).unwrap_or(0) };
         self.collected.quotes.link_term(quote, node, &fact);
-        // A claim without a readable term still shows who leads.
+        // A flaw is a field that can't be parsed. A claim without a readable term (`number`) still shows who leads.
         if !self.collected.is_stopping && (fact.flaw.is_none() || fact.number.is_none()) {
-            self.tell_conductor(node, &fact, quote);
+            self.report_trigger(node, &fact, quote);
         }
         if let Some(flaw) = &fact.flaw {
             self.collected
@@ -101,14 +137,17 @@ impl ProcessExecutor<'_> {
                 .or_insert_with(|| format!("{file}:{line} matches `{}`, but {flaw}", fact.key.name()));
             return;
         }
+
         if fact.key == Key::Start {
-            // The first is of the start that temblor made. Something else has restarted the program for any other.
+            // The first start line belongs to temblor's own start. Any other means that something restarted the
+            // program.
             if self.collected.started.insert((node, stream)) {
                 return;
             }
             self.cut_logs(node, daemon);
             self.collected.started.insert((node, stream));
         }
+        // Each role of the system holds its own elections, so the conductor adds the node's role to the group.
         if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown) {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
@@ -118,14 +157,15 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Passes on what faults can be aimed at: a claim to lead, or a snapshot that brings its node forward.
-    fn tell_conductor(&mut self, node: usize, fact: &Fact, quote: u32) {
+    /// Reports at once the events that can trigger a fault: a claim to lead, or a snapshot that advances its node.
+    fn report_trigger(&mut self, node: usize, fact: &Fact, quote: u32) {
         let mut is_ahead = false;
         if let Some(index) = fact.index {
             let highest = self.collected.indexes.entry(node).or_default();
             is_ahead = index > *highest;
             *highest = index.max(*highest);
         }
+
         let indication = match (fact.key, fact.number) {
             (Key::Leader, Some(term)) if fact.group.is_none() => Indication::Leader(term),
             (Key::Leader, _) => Indication::Other("leader".to_owned(), fact.claim()),
@@ -136,36 +176,48 @@ impl ProcessExecutor<'_> {
         self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
     }
 
-    /// The daemons of a node that have texts, with their positions and whether they log deliveries.
-    fn logging_daemons(&self, node: usize) -> Vec<(usize, &str, bool)> {
-        let all = self.launch_of(node).real.iter().flat_map(|real| real.description.process.iter().enumerate());
-        let own = all.filter(|(at, of)| {
-            !of.texts().is_empty() && self.node_handles[node].logs.iter().any(|(its, _)| *its == Some(*at))
-        });
-        own.map(|(at, of)| (at, &*of.name, of.texts().iter().any(|(key, _)| *key == Key::Deliver))).collect()
+    /// The daemons of a node that have patterns.
+    fn logging_daemons(&self, node: usize) -> Vec<LoggingDaemon<'_>> {
+        let Some(real) = &self.launch_of(node).real else { return Vec::new() };
+        let logs = &self.node_handles[node].logs;
+
+        let mut daemons = Vec::new();
+        for (position, daemon) in real.description.process.iter().enumerate() {
+            let patterns = daemon.texts();
+            if !patterns.is_empty() && logs.iter().any(|(writer, _)| *writer == Some(position)) {
+                let logs_deliveries = patterns.iter().any(|(key, _)| *key == Key::Deliver);
+                daemons.push(LoggingDaemon { position, name: &daemon.name, logs_deliveries });
+            }
+        }
+        daemons
     }
 
-    /// The programs of a node start; or with an ending, they have ended.
+    /// Records that the logs of a node begin (`None`), or how they have ended.
     pub(super) fn mark_logs(&mut self, node: usize, ending: Option<Ending>) {
-        self.collected.started.retain(|(its, _)| *its != node);
-        let (at, has_texts) = (self.arrival(), !self.logging_daemons(node).is_empty());
-        match (self.collected.events.as_mut().filter(|_| has_texts), ending) {
-            (Some(events), Some(ending)) => events.end(node, at, ending),
-            (Some(events), None) => events.begin(node, at),
-            (None, _) => {}
+        self.collected.started.retain(|(other, _)| *other != node);
+        let at = self.arrival();
+        if self.logging_daemons(node).is_empty() {
+            return;
+        }
+
+        let Some(events) = &mut self.collected.events else { return };
+        match ending {
+            Some(ending) => events.end(node, at, ending),
+            None => events.begin(node, at),
         }
     }
 
-    /// Lines of this daemon may be missing here, and more will follow.
+    /// Records a cut: lines of this daemon may be missing here, and more will follow.
     pub(super) fn cut_logs(&mut self, node: usize, daemon: usize) {
-        let daemons = Vec::from_iter(self.logging_daemons(node).into_iter().map(|(at, ..)| at));
+        let daemons = Vec::from_iter(self.logging_daemons(node).iter().map(|daemon| daemon.position));
         if !daemons.contains(&daemon) {
             return;
         }
 
         let logs = &self.node_handles[node].logs;
-        self.collected.started.retain(|(its, stream)| *its != node || logs[*stream].0 != Some(daemon));
+        self.collected.started.retain(|(other, stream)| *other != node || logs[*stream].0 != Some(daemon));
 
+        // A kind of event stays intact if only other daemons of the node log it.
         let [broadcasts, deliveries] = [Key::Broadcast, Key::Deliver].map(|key| {
             !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
         });
@@ -177,45 +229,58 @@ impl ProcessExecutor<'_> {
 
     fn has_pattern(&self, node: usize, daemon: usize, key: Key) -> bool {
         let real = self.launch_of(node).real.as_ref().expect("only real systems have daemons");
-        real.description.process[daemon].texts().iter().any(|(its, _)| *its == key)
+        real.description.process[daemon].texts().iter().any(|(other, _)| *other == key)
     }
 
-    /// A fault is about to kill one daemon.
+    /// Notes that a fault is about to kill the daemon with this name.
     pub(super) fn expect_kill(&mut self, fault: u32, name: &str) {
         self.collected.dying.insert(fault, name.to_owned());
     }
 
-    /// Cuts the log of the daemon that this fault has killed, if any. A cut at its restart would excuse all that it missed meanwhile.
+    /// Cuts the log of the daemon that this fault has killed, if any. A cut at its restart would excuse all that it
+    /// missed meanwhile.
     pub(super) fn confirm_kill(&mut self, node: usize, fault: u32) {
         if let Some(name) = self.collected.dying.remove(&fault) {
             self.restart_log(node, &name);
         }
     }
 
-    /// A daemon has ended alone, and its next lines are of a new life.
+    /// Reads and cuts the logs of a daemon that has ended while its node runs on. An incomplete last line is skipped.
     pub(super) fn restart_log(&mut self, node: usize, name: &str) {
-        let Some(&(daemon, ..)) = self.logging_daemons(node).iter().find(|(_, its, _)| *its == name) else { return };
+        let daemons = self.logging_daemons(node);
+        let Some(daemon) = daemons.iter().find(|daemon| daemon.name == name).map(|daemon| daemon.position) else {
+            return;
+        };
+
         self.read_logs(node, Extent::Lines);
-        let own = self.node_handles[node].logs.iter_mut().filter(|(its, _)| *its == Some(daemon));
-        own.for_each(|(_, log)| log.skip(self.disks.of(node)));
+        for (writer, log) in &mut self.node_handles[node].logs {
+            if *writer == Some(daemon) {
+                log.skip(self.disks.of(node));
+            }
+        }
         self.cut_logs(node, daemon);
     }
 
     /// Reads the rest of the logs of a node whose programs have ended.
     pub(super) fn finish_logs(&mut self, node: usize) {
+        // The node's ending is the worst of its daemons': `Complete < Flushed < Unflushed < Killed`.
         let mut ending = None;
         let mut are_flushed = true;
-        for (daemon, name, delivers) in self.logging_daemons(node) {
-            let mut flushed_keys = self.collected.flushed.iter().filter(|(its, _)| *its == daemon).map(|(_, key)| *key);
-            let is_flushed = flushed_keys.any(|key| key == Key::Deliver || !delivers && key != Key::Identity);
+        for daemon in self.logging_daemons(node) {
+            let is_flushed = self.collected.flushes_lines(&daemon);
             are_flushed &= is_flushed;
 
-            ending = ending.max(Some(match self.collected.is_stopping {
-                _ if self.node_handles[node].finished.contains(name) => Ending::Complete,
-                true if is_flushed => Ending::Flushed,
-                true => Ending::Unflushed,
-                false => Ending::Killed,
-            }));
+            let has_exited_cleanly = self.node_handles[node].finished.contains(daemon.name);
+            let daemon_ending = if has_exited_cleanly {
+                Ending::Complete
+            } else if !self.collected.is_stopping {
+                Ending::Killed
+            } else if is_flushed {
+                Ending::Flushed
+            } else {
+                Ending::Unflushed
+            };
+            ending = ending.max(Some(daemon_ending));
         }
 
         if self.collected.is_stopping
@@ -225,38 +290,53 @@ impl ProcessExecutor<'_> {
             events.note_buffering();
         }
 
+        // Only after a clean exit does a last line without a newline count.
         let ending = ending.unwrap_or(Ending::Killed);
         self.read_logs(node, if ending == Ending::Complete { Extent::Finished } else { Extent::All });
 
-        // Even a program that exits cleanly may do so between a send and its line.
+        // A log that we stopped is `Flushed` at best: even a clean exit may come between a send and its line.
         let is_interrupted = self.collected.is_stopping && are_flushed;
         self.mark_logs(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
     }
 
-    /// Sends all daemons with texts SIGTERM, waits for them, and reads what they have written.
+    /// At the end of the run, sends SIGTERM to the nodes that log events, and reads what they flush.
     pub(super) async fn stop_programs(&mut self) {
         if self.collected.events.is_none() {
             return;
         }
         self.collected.is_stopping = true;
-        let is_running =
-            |node: &usize| self.node_handles[*node].life.is_some() && !self.logging_daemons(*node).is_empty();
-        let running = Vec::from_iter((0..self.node_handles.len()).filter(is_running));
-        let stop = |node: &usize| {
-            self.node_handles[*node].life.as_ref().is_some_and(|life| life.request(&Request::Terminate { fault: 0 }))
-        };
-        let mut awaited =
-            BTreeSet::from_iter(running.iter().copied().filter(|_| !self.conductor.is_aborted()).filter(stop));
-        let (deadline, heeded) = (tokio::time::Instant::now() + STOP_LIMIT, self.setup.interrupts.count());
+        let mut running = Vec::from_iter(0..self.node_handles.len());
+        running.retain(|&node| self.node_handles[node].life.is_some() && !self.logging_daemons(node).is_empty());
+        if !self.conductor.is_aborted() {
+            self.terminate_daemons(&running).await;
+        }
+        for node in running {
+            self.finish_logs(node);
+        }
+    }
+
+    /// Sends SIGTERM to the daemons of these nodes. Waits until they end, time runs out, or the user interrupts.
+    async fn terminate_daemons(&mut self, nodes: &[usize]) {
+        let mut awaited = BTreeSet::new();
+        for &node in nodes {
+            if self.node_handles[node].request(&Request::Terminate { fault: 0 }) {
+                awaited.insert(node);
+            }
+        }
+
+        let deadline = tokio::time::Instant::now() + STOP_LIMIT;
+        let handled_interrupts = self.setup.interrupts.count();
         while !awaited.is_empty() {
             let event = tokio::select! {
                 event = tokio::time::timeout_at(deadline, self.events.recv()) => event.ok().flatten(),
-                () = self.setup.interrupts.beyond(heeded) => None,
+                () = self.setup.interrupts.beyond(handled_interrupts) => None,
             };
             match event {
                 Some(ControllerEvent::Responded { node, response }) => {
                     self.node_handles[node].note_finished(&response);
-                    awaited.retain(|its| *its != node || !matches!(response, Response::Terminated { .. }));
+                    if matches!(response, Response::Terminated { .. }) {
+                        awaited.remove(&node);
+                    }
                 }
                 Some(ControllerEvent::Exited { node, .. }) => {
                     self.node_handles[node].life = None;
@@ -266,7 +346,6 @@ impl ProcessExecutor<'_> {
                 None => break,
             }
         }
-        running.into_iter().for_each(|node| self.finish_logs(node));
     }
 
     /// Notes about what was read from the logs, and about the patterns that no line has matched.
@@ -277,10 +356,11 @@ impl ProcessExecutor<'_> {
         for (at, daemon) in setup.launch.real.iter().flat_map(|real| real.description.process.iter().enumerate()) {
             let files = format!("{}.{}", daemon.name, if has_events { "*log" } else { "log" });
             for (node, name) in setup.plan.nodes.iter().enumerate() {
-                if has_events && self.logging_daemons(node).iter().any(|(its, ..)| *its == at) {
+                if has_events && self.logging_daemons(node).iter().any(|logging| logging.position == at) {
                     notes.push(format!("{name}: nodes/{name}.{files}, {}", self.matches_of(at).of_node(node)));
                 }
             }
+
             let advice = if has_events { ", and check that the program flushes its lines" } else { "" };
             let matches = self.matches_of(at);
             for (key, hint) in matches.unmatched() {

@@ -1,8 +1,9 @@
-//! Events: everything that reaches a run from outside, in one queue.
+//! The events that background tasks send to the *controller*, the loop that executes a run. They share one queue, so
+//! the controller handles them one at a time. Nodes are identified by their position in the plan.
 
 use std::process::ExitStatus;
 
-use super::output::Still;
+use super::output::PausedNode;
 use crate::run::order::Signalled;
 
 /// An event for the controller.
@@ -26,57 +27,57 @@ pub enum ControllerEvent {
     Flood {
         /// The node's position.
         node: usize,
-        /// The amount in this life.
+        /// The amount since the node's last start.
         bytes: u64,
     },
     /// A node's process has ended, and all its output has been read.
     Exited {
         /// The node's position.
         node: usize,
-        /// Its exit status.
+        /// The process's exit status.
         status: ExitStatus,
     },
-    /// The time for a node to confirm its neighbours is over.
-    Unplaced {
+    /// The time for a node to answer the `topology` message is over.
+    TopologyTimeout {
         /// The node's position.
         node: usize,
     },
-    /// The result of stopping a node.
+    /// The result of pausing a node with SIGSTOP.
     Stopped {
-        /// The kernel's answer.
+        /// Whether and when the kernel confirmed the stop.
         signalled: Signalled,
-        /// The node, if it is stopped.
-        still: Option<Still>,
+        /// Measures the node's output during the pause; `None` if the stop was not confirmed.
+        paused: Option<PausedNode>,
     },
-    /// The result of continuing a node.
+    /// The result of resuming a node with SIGCONT.
     Continued(Signalled),
-    /// The node that this fault watches has written to its files.
+    /// A fault that was waiting for a node to write to its files has seen a write, and killed the node.
     Wrote {
         /// The fault's id.
         fault: u32,
     },
-    /// A node's machine has responded on its control channel.
+    /// The supervisor of a node's daemons has responded on its control channel.
     Responded {
         /// The node.
         node: usize,
-        /// Its response.
+        /// The response.
         response: crate::testbed::machines::control::Response,
     },
-    /// A script has sent a line.
+    /// A user's script has sent a line to the control socket, for example to request a fault.
     Requested {
-        /// Its connection.
+        /// The number of the script's connection.
         connection: u64,
         /// The line.
         request: Vec<u8>,
-        /// Takes the reply.
+        /// Where to send the reply.
         reply: tokio::sync::oneshot::Sender<serde_json::Value>,
     },
-    /// That connection has ended.
+    /// The connection with this number to the control socket has ended.
     Disconnected(u64),
-    /// A served disk has something to report.
+    /// One of the in-memory disks that temblor serves has a notice.
     Disk,
-    /// Something has suspended the harness, and it continues.
+    /// temblor itself was suspended, and has got SIGCONT.
     Woken,
-    /// The proxy has seen the frame for the frame anchor at this position.
+    /// A message between nodes that the plan waits for has been seen. The number is its index among the awaited ones.
     Frame(usize),
 }

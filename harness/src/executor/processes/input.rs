@@ -31,13 +31,14 @@ pub struct Line {
 /// The writing end of a pipe.
 #[derive(Debug)]
 pub struct InputPipe {
-    /// `None` once it is closed.
+    /// The pipe; `None` once it is closed.
     pipe: RefCell<Option<Rc<pipe::Sender>>>,
     queue: mpsc::Sender<Line>,
     writer: JoinHandle<()>,
     progress: Rc<RefCell<Progress>>,
 }
 
+/// How far the writer task has got.
 #[derive(Debug, Default)]
 struct Progress {
     /// How many bytes have entered the pipe.
@@ -49,7 +50,7 @@ struct Progress {
 #[derive(Debug)]
 struct Request {
     msg_id: u64,
-    /// Where it begins in the stream; `None` while it is in the queue.
+    /// The position of the request's first byte in the stream; `None` while it is in the queue.
     offset: Option<u64>,
 }
 
@@ -96,7 +97,9 @@ impl InputPipe {
     /// The client and `msg_id` of each request of which no byte was read, or ever will be.
     pub fn unread_requests(&self) -> Vec<(u32, u64)> {
         let pipe = self.pipe.borrow();
+        // As long as any process has the pipe open, it may still read the rest.
         let Some(pipe) = pipe.as_deref().filter(|pipe| has_no_reader(pipe)) else { return Vec::new() };
+        // The node has read all that was written, less the bytes that still wait in the pipe.
         let progress = self.progress.borrow();
         let Some(read) = progress.written.checked_sub(waiting(pipe.as_fd())) else { return Vec::new() };
         let unread = progress.requests.iter().filter(|(_, request)| request.offset.is_none_or(|offset| offset >= read));
@@ -120,6 +123,7 @@ impl Progress {
     }
 }
 
+/// Whether the reading end is closed, which poll(2) reports as an error on the writing end.
 fn has_no_reader(pipe: &pipe::Sender) -> bool {
     let mut watched = [PollFd::new(pipe.as_fd(), PollFlags::empty())];
     poll(&mut watched, PollTimeout::ZERO).is_ok()

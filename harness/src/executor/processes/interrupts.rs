@@ -1,7 +1,7 @@
 //! Interrupts: Ctrl-C, SIGTERM and SIGHUP.
 //!
-//! The first one ends the main phase: all faults end, and temblor judges the history so far. The second one ends the run
-//! immediately. Nobody is there to repeat a SIGTERM or a SIGHUP, so after a few seconds each counts twice.
+//! The first one ends the main phase: all faults end, and temblor judges the history so far. The second one ends the
+//! run immediately. Nobody is there to repeat a SIGTERM or a SIGHUP, so after a few seconds each counts twice.
 //!
 //! A separate thread listens, because a run in virtual time never waits.
 
@@ -15,14 +15,15 @@ use tokio::sync::watch;
 
 use crate::host::stop_signals;
 
-/// How long a run may still heal after SIGTERM or SIGHUP. Docker kills after 10 s, and the history has to be judged before.
+/// How long a run may still heal after SIGTERM or SIGHUP. Docker kills after 10 s, and the history has to be judged
+/// before.
 const GRACE: Duration = Duration::from_secs(4);
 
 /// Counts the signals that ask temblor to stop.
 #[derive(Clone, Debug)]
 pub struct Interrupts {
-    heard: watch::Receiver<InterruptState>,
-    /// Whether the first one already ends a run immediately.
+    state: watch::Receiver<InterruptState>,
+    /// Whether the first signal already ends a run immediately.
     pub is_urgent: bool,
 }
 
@@ -30,7 +31,7 @@ pub struct Interrupts {
 #[derive(Clone, Copy, Debug, Default)]
 struct InterruptState {
     count: u32,
-    /// The name of the last one.
+    /// The name of the latest signal.
     last: &'static str,
 }
 
@@ -45,7 +46,7 @@ impl Stopper {
 
 impl Default for Interrupts {
     fn default() -> Self {
-        Self { heard: watch::channel(InterruptState::default()).1, is_urgent: false }
+        Self { state: watch::channel(InterruptState::default()).1, is_urgent: false }
     }
 }
 
@@ -55,10 +56,10 @@ impl Interrupts {
         Self::default()
     }
 
-    /// Interrupted by the stopper alone.
+    /// Interrupts that ignore signals, and only come from the returned [`Stopper`].
     pub(crate) fn stoppable() -> (Self, Stopper) {
-        let (sender, heard) = watch::channel(InterruptState::default());
-        (Self { heard, is_urgent: true }, Stopper(sender))
+        let (sender, state) = watch::channel(InterruptState::default());
+        (Self { state, is_urgent: true }, Stopper(sender))
     }
 
     /// Counts from the first call in this process on: a signal that ends one run also ends later ones.
@@ -66,18 +67,18 @@ impl Interrupts {
     /// # Errors
     /// The system does not let this process handle signals.
     pub fn listen() -> io::Result<Self> {
-        static HEARD: OnceLock<watch::Receiver<InterruptState>> = OnceLock::new();
-        let heard = match HEARD.get() {
-            Some(heard) => heard.clone(),
+        static STATE: OnceLock<watch::Receiver<InterruptState>> = OnceLock::new();
+        let state = match STATE.get() {
+            Some(state) => state.clone(),
             None => {
-                let heard = spawn_listener()?;
-                HEARD.get_or_init(|| heard).clone()
+                let state = spawn_listener()?;
+                STATE.get_or_init(|| state).clone()
             }
         };
-        Ok(Self { heard, is_urgent: false })
+        Ok(Self { state, is_urgent: false })
     }
 
-    /// The same for runs whose result nobody needs after an interrupt.
+    /// Like [`Self::listen`], but the first signal ends a run at once. For runs whose result nobody needs then.
     ///
     /// # Errors
     /// As for `listen`.
@@ -85,19 +86,19 @@ impl Interrupts {
         Ok(Self { is_urgent: true, ..Self::listen()? })
     }
 
-    /// The number so far.
+    /// The number of signals so far.
     pub fn count(&self) -> u32 {
-        self.heard.borrow().count
+        self.state.borrow().count
     }
 
-    /// The name of the last one.
+    /// The name of the latest signal.
     pub fn name(&self) -> String {
-        self.heard.borrow().last.to_owned()
+        self.state.borrow().last.to_owned()
     }
 
-    /// Waits until there are more than `known`.
+    /// Waits until more than `known` signals have arrived.
     pub async fn beyond(&self, known: u32) {
-        if self.heard.clone().wait_for(|heard| heard.count > known).await.is_err() {
+        if self.state.clone().wait_for(|state| state.count > known).await.is_err() {
             // There is no sender any more.
             std::future::pending().await
         }
@@ -108,22 +109,26 @@ impl Interrupts {
 fn spawn_listener() -> io::Result<watch::Receiver<InterruptState>> {
     super::descriptors::provide_least().map_err(io::Error::other)?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
+
     // Signals are caught from here on, even before the thread runs.
     let streams = {
         let _inside = runtime.enter();
         [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?]
     };
-    let (count, heard) = watch::channel(InterruptState::default());
+
+    let (count, state) = watch::channel(InterruptState::default());
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || listen(&runtime, streams, &count))?;
-    Ok(heard)
+    Ok(state)
 }
 
+/// Counts signals forever.
 fn listen(
     runtime: &Runtime,
     [mut interrupt, mut terminate, mut hangup]: [Signal; 3],
     count: &watch::Sender<InterruptState>,
 ) {
     runtime.block_on(async {
+        // The signal that counts a second time once `GRACE` has passed.
         let mut repeated = None;
         loop {
             let (last, is_repeated) = tokio::select! {
@@ -135,7 +140,7 @@ fn listen(
             };
             repeated = is_repeated.then_some(last);
             stop_signals::record();
-            count.send_modify(|heard| *heard = InterruptState { count: heard.count + 1, last });
+            count.send_modify(|state| *state = InterruptState { count: state.count + 1, last });
         }
     });
 }

@@ -1,10 +1,10 @@
 //! The lag monitor: whether the harness itself is on time.
 //!
-//! A controller without a processor must not blame a node for being late. So it sets a timer every few milliseconds and records
-//! the delays; liveness is only judged if these were small.
+//! A controller without a processor must not blame a node for being late. So it sets a timer every few milliseconds and
+//! records the delays; liveness is only judged if these were small.
 
 use std::cell::Cell;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use crate::host::clock::RunClock;
@@ -25,19 +25,7 @@ impl LagMonitor {
     /// Starts the timer on the current `LocalSet`, until the lag monitor and all its clones are dropped.
     pub fn start(clock: RunClock) -> Self {
         let lag_monitor = Self { clock, worst_ns: Rc::default(), due_ns: Rc::new(Cell::new(u64::MAX)) };
-        let (worst, due) = (Rc::downgrade(&lag_monitor.worst_ns), Rc::clone(&lag_monitor.due_ns));
-        tokio::task::spawn_local(async move {
-            while let Some(cell) = worst.upgrade() {
-                let asked = clock.now_ns();
-                drop(cell);
-                due.set(asked + BEAT.as_nanos() as u64);
-                tokio::time::sleep(BEAT).await;
-                let late = clock.now_ns().saturating_sub(asked + BEAT.as_nanos() as u64);
-                if let Some(cell) = worst.upgrade() {
-                    cell.set(cell.get().max(late));
-                }
-            }
-        });
+        tokio::task::spawn_local(measure(clock, Rc::downgrade(&lag_monitor.worst_ns), Rc::clone(&lag_monitor.due_ns)));
         lag_monitor
     }
 
@@ -46,8 +34,20 @@ impl LagMonitor {
         self.worst_ns.set(0);
     }
 
-    /// The largest delay since the last reset, in ns, including a late beat.
+    /// The largest delay since the last reset, in ns. A timer that is overdue right now counts too.
     pub fn worst_ns(&self) -> u64 {
         self.worst_ns.get().max(self.clock.now_ns().saturating_sub(self.due_ns.get()))
+    }
+}
+/// Sleeps for one beat after another and records how late it wakes, as long as a monitor holds `worst_ns`.
+async fn measure(clock: RunClock, worst_ns: Weak<Cell<u64>>, due_ns: Rc<Cell<u64>>) {
+    while worst_ns.strong_count() > 0 {
+        due_ns.set(clock.now_ns() + BEAT.as_nanos() as u64);
+        tokio::time::sleep(BEAT).await;
+
+        let late_ns = clock.now_ns().saturating_sub(due_ns.get());
+        if let Some(worst_ns) = worst_ns.upgrade() {
+            worst_ns.set(worst_ns.get().max(late_ns));
+        }
     }
 }

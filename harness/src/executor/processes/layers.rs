@@ -1,4 +1,7 @@
-//! The writable layers of a run's containers.
+//! Erases the *writable layers* of a run's containers: the files that a daemon writes on top of its image.
+//!
+//! These files lie outside the node's data directory (its "disk"), so no disk fault except a wipe affects them. The
+//! user is warned if a system seems to keep its data there.
 
 use serde_json::{Value, json};
 use temblor_workloads::plan::Kind;
@@ -10,37 +13,54 @@ use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::images::WritableLayers;
 
 impl ProcessExecutor<'_> {
-    /// Erases those of a node that is down. Returns the evidence.
+    /// Erases the layers of a node that is down. Returns the fault's evidence: the fullest folder, with its size before
+    /// and after.
     pub(super) fn wipe_layers(&self, node: usize) -> Vec<Value> {
         let layers = self.layers_of(node);
-        let fullest = layers.written().into_iter().take(1);
-        let lost = fullest.map(|of| json!({ "file": format!("{}:{}", of.daemon, of.folder), "bytes": [of.bytes, 0] }));
-        let lost = Vec::from_iter(lost);
-        layers.erase().map_or_else(|error| vec![json!({ "error": error.to_string() })], |()| lost)
+        let fullest = layers.written().into_iter().next();
+        if let Err(error) = layers.erase() {
+            return vec![json!({ "error": error.to_string() })];
+        }
+
+        let Some(lost) = fullest else { return Vec::new() };
+        vec![json!({ "file": format!("{}:{}", lost.daemon, lost.folder), "bytes": [lost.bytes, 0] })]
     }
 
-    /// Removes all of them, once the data directories are on the host. Returns notes for the user.
+    /// Removes the layers of all nodes, once the data directories are saved on the host. Returns notes for the user.
     pub(super) fn remove_layers(&self) -> Vec<String> {
         let plan = self.setup.plan;
-        if !self.setup.launch.versions().any(|of| of.real.as_ref().is_some_and(|real| real.description.has_images())) {
+        let mut versions = self.setup.launch.versions().filter_map(|launch| launch.real.as_ref());
+        if !versions.any(|real| real.description.has_images()) {
             return Vec::new();
         }
-        let is_of_disk = |kind: &Kind| kind.is_of_disk() && !matches!(kind, Kind::Wipe { .. });
-        let has_faults = plan.surroundings.disk.is_some() || plan.faults.iter().any(|fault| is_of_disk(&fault.fault));
-        let elsewhere = (0..plan.nodes.len()).filter(|_| has_faults).find_map(|node| self.data_elsewhere(node));
-        let failures = (0..plan.nodes.len()).filter_map(|node| {
-            let error = self.layers_of(node).erase().err()?;
-            Some(format!("failed to remove the writable layers of {}: {error}", plan.nodes[node]))
-        });
-        elsewhere.into_iter().chain(failures).collect()
+        let mut notes = Vec::new();
+        let mut kinds = plan.faults.iter().map(|fault| &fault.fault);
+        let has_disk_faults = plan.surroundings.disk.is_some()
+            || kinds.any(|kind| kind.is_of_disk() && !matches!(kind, Kind::Wipe { .. }));
+        if has_disk_faults {
+            notes.extend((0..plan.nodes.len()).find_map(|node| self.data_elsewhere(node)));
+        }
+
+        for (node, name) in plan.nodes.iter().enumerate() {
+            if let Err(error) = self.layers_of(node).erase() {
+                notes.push(format!("failed to remove the writable layers of {name}: {error}"));
+            }
+        }
+        notes
     }
 
-    /// Says where a node has written, if that is more than its disk has.
+    /// A warning if a node has written more to one folder of a layer than to its data directory.
     fn data_elsewhere(&self, node: usize) -> Option<String> {
         let name = &self.setup.plan.nodes[node];
         let on_disk: u64 = Directory::new(&self.setup.folder.data(name)).lengths().ok()?.values().sum();
-        let fullest = self.layers_of(node).written().into_iter().next().filter(|of| of.bytes > on_disk)?;
-        let (daemon, folder, bytes) = (fullest.daemon, fullest.folder, shown(fullest.bytes));
+        let fullest = self.layers_of(node).written().into_iter().next()?;
+        if fullest.bytes <= on_disk {
+            return None;
+        }
+
+        let daemon = fullest.daemon;
+        let folder = fullest.folder;
+        let bytes = shown(fullest.bytes);
         Some(format!(
             "{daemon} on {name} wrote {bytes} to {folder}, which disk faults don't affect, and {} to its disk; if it \
              keeps its data there, add the directory to `data`",

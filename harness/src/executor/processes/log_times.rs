@@ -1,4 +1,5 @@
-//! Records when the nodes' logs grow, because many programs write no time in their lines. The logs themselves stay as they are.
+//! Records when the nodes' logs grow, because many programs write no time in their lines. The logs themselves stay as
+//! they are.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,11 +10,13 @@ use std::time::Duration;
 use crate::host::clock::RunClock;
 use crate::store::logs::{TIMES, TIMES_MS, names};
 
-/// Watches the logs in this folder until the task is dropped.
+/// Polls the logs in this folder until the task is dropped. For each log that has grown, a line with the run's time in
+/// ms, the log's length and its name is appended to the file [`TIMES`].
 pub async fn record(folder: PathBuf, clock: RunClock) {
     let mut lengths: BTreeMap<String, u64> = BTreeMap::new();
     loop {
         tokio::time::sleep(Duration::from_millis(TIMES_MS)).await;
+
         let mut lines = String::new();
         for name in names(&folder) {
             let length = folder.join(&name).metadata().map_or(0, |facts| facts.len());
@@ -22,6 +25,7 @@ pub async fn record(folder: PathBuf, clock: RunClock) {
                 lengths.insert(name, length);
             }
         }
+
         if !lines.is_empty() {
             // Like a log, this file is not worth a failed run.
             let file = File::options().append(true).create(true).open(folder.join(TIMES));

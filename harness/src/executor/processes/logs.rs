@@ -1,4 +1,9 @@
-//! Reads the logs of a real system while it runs.
+//! Polls the logs of a real system while it runs, and reports their content to the conductor (the plan's interpreter),
+//! which triggers faults on log lines and records crashes.
+//!
+//! A node has logs for its daemons, and the stderr of its *adapter*, the client program that serves temblor's requests.
+//! A log reader (`Claims`) turns new lines into `Sign`s. An `Extent` says how far to read: one piece, all complete
+//! lines, or everything.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,10 +17,10 @@ use crate::run::order::Event;
 use crate::store::logs::last_error;
 use crate::systems::daemons::{Claims, Extent, Membership, Sign};
 
-/// The interval for that.
-pub(super) const PAUSE: Duration = Duration::from_millis(10);
+/// How often the logs are polled.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A log, with the position of its daemon in the description; the adapter has none.
+/// The position of a daemon in the system's description (`None` for the adapter), and the reader of its log.
 pub(super) type Log = (Option<usize>, Claims);
 
 /// The present lengths of these logs, in bytes.
@@ -26,58 +31,72 @@ pub(super) fn lengths(logs: &[Log]) -> BTreeMap<OsString, u64> {
 }
 
 impl ProcessExecutor<'_> {
-    /// The logs of a node, from their present ends on.
+    /// Opens the logs of a node at their present ends, so that lines from before a restart are not read again.
     pub(super) fn open_logs(&self, node: usize) -> Vec<Log> {
-        let (folder, name) = (self.setup.folder, &self.setup.plan.nodes[node]);
+        let folder = self.setup.folder;
+        let name = &self.setup.plan.nodes[node];
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
+
         let cluster = (Membership { names: &self.setup.plan.nodes, node, is_new: false }, self.conductor.view());
         let mut logs = real.logs_of(cluster, &folder.data(name), folder.stderr(name));
-        logs.iter_mut().for_each(|(_, log)| log.skip(self.disks.of(node)));
+        for (_, log) in &mut logs {
+            log.skip(self.disks.of(node));
+        }
         logs
     }
 
-    /// Tells the conductor what the logs of all nodes show.
+    /// Reports everything that is polled: packets, remote calls, and the logs of all nodes.
     pub(super) fn read_all_logs(&mut self, extent: Extent) {
         self.read_traffic();
         self.read_remote_calls();
-        (0..self.node_handles.len()).for_each(|node| self.read_logs(node, extent));
+        for node in 0..self.node_handles.len() {
+            self.read_logs(node, extent);
+        }
     }
 
-    /// The same for one node.
+    /// Reports a node's new log lines and, until the run is over, its disk calls and Antithesis assertions.
     pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
         if !self.collected.is_stopping {
-            self.read_calls(node);
+            self.read_disk_calls(node);
             self.read_sdk(node, extent);
         }
-        (0..self.node_handles[node].logs.len()).for_each(|stream| self.read_log(node, stream, extent));
+        for stream in 0..self.node_handles[node].logs.len() {
+            self.read_log(node, stream, extent);
+        }
     }
 
-    /// The same for the log at this position.
+    /// Reports the new lines of one log. `stream` is its index among the node's logs.
     pub(super) fn read_log(&mut self, node: usize, stream: usize, extent: Extent) {
         let (daemon, log) = &mut self.node_handles[node].logs[stream];
         let daemon = *daemon;
         for sign in log.signs(extent, self.disks.of(node)) {
+            // These statistics explain to the user why a pattern never matched.
             if let (Sign::Line(line), Some(daemon)) = (&sign, daemon) {
                 self.matches_of(daemon).take_line(Some(node), line);
             }
+
             match sign {
-                Sign::Fact(found) => self.take_match(node, daemon.expect("only daemons have texts"), stream, *found),
+                // The line matches a pattern for an event, such as a delivery.
+                Sign::Fact(found) => self.record_match(node, daemon.expect("only daemons have texts"), stream, *found),
+                // The file was replaced, so lines may be missing.
                 Sign::Rotated => {
                     if let Some(daemon) = daemon {
                         self.cut_logs(node, daemon);
                     }
                 }
+                // Once the run is over, the conductor takes no more inputs.
                 _ if self.collected.is_stopping => {}
                 Sign::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
                     self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
                 }
                 Sign::Line(line) => self.observe(Input::LogLine { node, line }),
-                // A process may have seen another one die of the same kill.
+                // A hit is a forbidden text, or one that looks like a crash. It is ignored during a kill, because a
+                // process may have seen another one die first.
                 Sign::Hit(_) if self.node_handles[node].is_dying => {}
                 Sign::Hit(hit) => {
                     // An error of its disk may be the cause.
-                    self.heed_disks();
+                    self.report_disk_notices();
                     self.apply(Input::ForbiddenLine { node, hit });
                 }
             }
@@ -93,17 +112,29 @@ impl ProcessExecutor<'_> {
     /// Gives the conductor the latest error of each node that is not ready.
     pub(super) fn quote_errors(&mut self) {
         for node in self.conductor.unready() {
-            let (node_handle, name) = (&self.node_handles[node], &self.setup.plan.nodes[node]);
-            let stderr = self.setup.folder.stderr(name);
-            // An error of an earlier life does not say why this one failed.
-            let error_in = |log: &Path, or_last: bool| {
-                last_error(log, node_handle.life_starts.get(log.file_name()?).copied().unwrap_or(0), or_last)
-            };
-            let error = match &node_handle.ended_daemon {
-                Some((daemon, _)) => error_in(&stderr.with_file_name(format!("{name}.{daemon}.log")), true),
-                None => node_handle.logs.iter().find_map(|(daemon, log)| error_in(log.path(), daemon.is_none())),
-            };
+            let error = self.latest_error(node);
             self.apply(Input::LastError { node, error });
         }
+    }
+
+    /// The latest error in a node's logs. For a daemon that has ended and for the adapter, the last line will do.
+    fn latest_error(&self, node: usize) -> Option<String> {
+        let handle = &self.node_handles[node];
+        let Some((daemon, _)) = &handle.ended_daemon else {
+            return handle
+                .logs
+                .iter()
+                .find_map(|(daemon, log)| self.error_since_start(node, log.path(), daemon.is_none()));
+        };
+
+        let name = &self.setup.plan.nodes[node];
+        let log = self.setup.folder.stderr(name).with_file_name(format!("{name}.{daemon}.log"));
+        self.error_since_start(node, &log, true)
+    }
+
+    /// The last error in a log since the node's latest start. An older one would not explain why this start failed.
+    fn error_since_start(&self, node: usize, log: &Path, or_last_line: bool) -> Option<String> {
+        let start = self.node_handles[node].life_starts.get(log.file_name()?).copied().unwrap_or(0);
+        last_error(log, start, or_last_line)
     }
 }

@@ -1,7 +1,14 @@
-//! The executor of the executor `processes`: real node processes, in real time, over TCP through the proxy.
+//! Executes a plan (client requests and faults) on real processes, in real time.
 //!
-//! Everything happens on one thread. A loop takes events (lines from nodes, ends of processes, evidence of signals, the clock),
-//! passes them to the conductor, and carries out its orders.
+//! The *conductor* interprets the plan and writes the history, but does no I/O. This executor is the shell around it.
+//! One loop on one thread turns events (output of nodes, exits, timers) into inputs for the conductor, and carries out
+//! the commands that the conductor returns. This file sets a run up and has that loop. Continue
+//! with `orders.rs` for the commands, and `dispatch.rs` for the events.
+//!
+//! A node is either a program that exchanges JSON lines on stdin and stdout, or part of a *real system* (`launch.real`)
+//! such as etcd. There, each node is a *machine*: a set of namespaces with the system's daemons, and an *adapter* that
+//! translates those lines. A real system's *description* can also name tests and scripts, which request faults over a
+//! control socket. A *life* of a node lasts from one start to the next exit.
 
 mod admin;
 mod calls;
@@ -36,6 +43,7 @@ mod signals;
 mod socket;
 mod solo;
 mod start_check;
+mod teardown;
 mod traps;
 mod troubles;
 mod wakes;
@@ -43,7 +51,6 @@ mod writes;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
@@ -77,8 +84,7 @@ use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
-use crate::store::late_replies;
-use crate::store::record::facts::{NodeFacts, RunFacts};
+use crate::store::record::facts::RunFacts;
 use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
 use crate::systems::needs::can_give_clocks;
@@ -90,7 +96,7 @@ use events::ControllerEvent;
 use lag_monitor::LagMonitor;
 use network::Network;
 use node_handle::NodeHandle;
-use output::Still;
+use output::PausedNode;
 use socket::Socket;
 use traps::Traps;
 
@@ -112,18 +118,18 @@ pub struct Setup<'a> {
     pub launch: &'a Launch,
     /// The run folder.
     pub folder: &'a RunFolder,
-    /// The bound of the system's model: the longest drain, in ms.
+    /// How long the system may take to settle once all faults are healed (the *drain*), in ms.
     pub bound_ms: u64,
     /// How long a node may take to answer `init`, in us.
     pub init_timeout_us: u64,
-    /// Whether a person wants to stop.
+    /// The signals with which the user stops the run.
     pub interrupts: &'a Interrupts,
 }
 
-/// The end of a run. Its meaning depends on the history alone.
+/// How a run ended. The verdict is not here, because it depends on the history alone.
 #[derive(Debug)]
 pub struct RunEnd {
-    /// Whether it ended before the drain was over.
+    /// Whether the run ended before the system had had its time to settle.
     pub aborted: bool,
     /// Notes for the user: entries that never started, nodes that were not ready.
     pub notes: Vec<String>,
@@ -138,10 +144,10 @@ pub struct RunEnd {
 pub(crate) struct Ending {
     pub is_aborted: bool,
     pub notes: Vec<String>,
-    /// The one of those notes which says that most requests failed. The verdict may refute it.
+    /// The entry of `notes` which reports that most requests failed. The verdict may refute it.
     pub error_note: Option<String>,
     pub facts: RunFacts,
-    /// What a real system has shown to a search. It is too large for `run.json`.
+    /// The behaviours that a real system has shown, which guide a search. They are too large for `run.json`.
     pub observed: Option<Observed>,
     /// Why writing the history or the trace failed, if it did.
     pub failure: Option<anyhow::Error>,
@@ -161,11 +167,12 @@ impl From<Ending> for RunEnd {
 struct ProcessExecutor<'a> {
     setup: &'a Setup<'a>,
     clock: RunClock,
-    /// The conductor.
     conductor: Conductor<'a>,
     /// The network between the nodes.
     network: Network,
+    /// The in-memory file systems that temblor serves to the nodes, for disk faults.
     disks: Disks,
+    /// The nodes' wall clocks, for clock faults.
     clocks: Clocks,
     /// The state of each node.
     node_handles: Vec<NodeHandle>,
@@ -174,27 +181,34 @@ struct ProcessExecutor<'a> {
     events: mpsc::Receiver<ControllerEvent>,
     /// Faults that kill a node at its next write.
     traps: Traps,
-    /// Stopped nodes, by their faults.
-    stills: BTreeMap<u32, Still>,
+    /// The nodes that are paused with SIGSTOP, by fault id.
+    paused_nodes: BTreeMap<u32, PausedNode>,
+    /// Measures how late this loop's timers fire. Nodes are not blamed for delays of an overloaded host.
     lag_monitor: LagMonitor,
     free_space: FreeSpace,
+    /// How long the nodes had waited for a CPU when the current lag measurement began.
     waits: Waits,
-    /// For how long the machine had been crowded when this was asked last, ns.
-    crowded_ns: u64,
-    /// Misbehaviour of nodes.
+    /// How long any task on the host had waited for a CPU at that time, in ns.
+    cpu_pressure_ns: u64,
+    /// The nodes that misbehaved, each with what it did.
     troubles: Vec<(usize, String)>,
     /// Notes on what the kernel has refused to do for a fault.
     refusals: Vec<String>,
-    /// The services for nodes.
+    /// Requests of nodes to Maelstrom's built-in services, such as `lin-kv`.
     services: Calls,
+    /// The events found in the daemons' logs. They join the history after the run.
     collected: Collected,
-    /// The tests of a real system, the socket over which they ask for faults, and the files of their assertions.
+    /// The test commands of a real system.
     tests: Vec<Test>,
+    /// The socket over which the tests request faults.
     socket: Option<Socket>,
+    /// The files in which the Antithesis SDK reports assertions.
     sdk: sdk::SdkFiles,
     /// The replies to scripts that are due, by connection.
     replies: Vec<(u64, Value)>,
+    /// How this run takes part in an exploration of crash states, if it does.
     recording: Recording,
+    /// The caller's request for copies of a node's disk.
     capture: Option<&'a mut Capture>,
     /// A second conductor, if the run has to check that its inputs give its history.
     twin: Option<Conductor<'a>>,
@@ -208,7 +222,10 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
     run_in(setup, None, None, None).await.map(RunEnd::from)
 }
 
-/// Like [`run`]. With the setting of the system, its tests may ask for faults.
+/// Runs a plan like [`run`], with three optional extras.
+///
+/// `setting` lists the faults that the system allows, and lets its tests request them. `continuation` records the
+/// points at which a node could crash, or resumes an earlier run from one. `capture` asks for copies of a disk.
 pub(crate) async fn run_in(
     setup: &Setup<'_>,
     setting: Option<Setting>,
@@ -216,9 +233,11 @@ pub(crate) async fn run_in(
     capture: Option<&mut Capture>,
 ) -> Result<Ending> {
     provide_descriptors(setup.plan.nodes.len(), 1)?;
-    let Setup { plan, launch, bound_ms, init_timeout_us, .. } = *setup;
+    let Setup { plan, launch, .. } = *setup;
     let tests = launch.real.as_ref().map_or(Ok(Vec::new()), |real| real.tests(plan.seed));
     let tests = tests.map_err(|why| anyhow!("the system {why}"))?;
+
+    // In a self-check, a twin of the conductor later replays the inputs and must write the same history.
     let path = setup.folder.file("history.jsonl");
     let is_checked = replay_check::is_wanted() && continuation.is_none();
     let mut twin = is_checked.then(|| conductor(setup, &tests, None)).transpose()?;
@@ -227,21 +246,29 @@ pub(crate) async fn run_in(
     if is_checked {
         conductor.record_inputs();
     }
-    let prepared = continuation.as_ref().map(|of| of.prepare(&mut conductor, (bound_ms, init_timeout_us)));
-    let (clock, recording) = prepared.unwrap_or_else(|| (RunClock::start(), Recording::default()));
+    let (clock, recording) = match &continuation {
+        Some(continuation) => continuation.prepare(&mut conductor, setup),
+        None => (RunClock::start(), Recording::default()),
+    };
+
     let network = network::open(setup, clock)?;
     let (sender, events) = mpsc::channel(EVENTS_MAX);
     wakes::listen(sender.clone()).context("failed to listen for signals")?;
+    // A script requests its faults during the run, so the plan does not show whether it needs clocks.
     let script = launch.real.as_ref().and_then(|real| real.description.script.as_ref());
     let has_clocks = plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && can_give_clocks());
     let mut socket = None;
-    if let Some(setting) = setting.filter(|_| !tests.is_empty() && continuation.is_none()) {
+    if let Some(setting) = setting
+        && !tests.is_empty()
+        && continuation.is_none()
+    {
         twin = twin.map(|twin| twin.with_scripts(setting.clone(), has_clocks));
         conductor = conductor.with_scripts(setting, has_clocks);
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
         socket = Some(opened.context("failed to open the control socket (use --out DIR to choose another location)")?);
     }
-    let mut machine = ProcessExecutor {
+
+    let executor = ProcessExecutor {
         setup,
         clock,
         conductor,
@@ -252,18 +279,19 @@ pub(crate) async fn run_in(
         node_handles: plan.nodes.iter().map(|_| NodeHandle::default()).collect(),
         sender,
         events,
-        stills: BTreeMap::new(),
+        paused_nodes: BTreeMap::new(),
         lag_monitor: LagMonitor::start(clock),
         free_space: FreeSpace::of(setup.folder.path()),
         waits: Waits::default(),
-        crowded_ns: 0,
+        cpu_pressure_ns: 0,
         troubles: Vec::new(),
         refusals: Vec::new(),
         services: Calls::new(plan),
-        // A continued run lacks the logs of its past.
-        collected: Collected::new(
-            launch.real.as_ref().filter(|_| continuation.is_none()).and_then(|real| real.event_logs(&plan.nodes)),
-        ),
+        collected: Collected::new(match &launch.real {
+            // A continued run lacks the logs of its past.
+            Some(real) if continuation.is_none() => real.event_logs(&plan.nodes),
+            _ => None,
+        }),
         tests,
         socket,
         sdk: BTreeMap::new(),
@@ -272,15 +300,11 @@ pub(crate) async fn run_in(
         capture,
         twin,
     };
-    machine.divert_links()?;
-    continuation.iter().for_each(|continuation| machine.continue_from(continuation));
-    let log_times = tokio::task::spawn_local(log_times::record(setup.folder.file("nodes"), clock));
-    machine.go_through().await;
-    log_times.abort();
-    machine.end(continuation).await
+
+    executor.run(continuation).await
 }
 
-/// The conductor of a run with these tests, which has begun its history.
+/// Creates the conductor of a run, and writes the header of its history to `file`, or else to memory.
 fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>) -> io::Result<Conductor<'a>> {
     let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
     let guarantees = launch.real.as_ref().map(|real| real.guarantees_in(plan));
@@ -288,11 +312,13 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
         Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.header_with_checksum(header)),
         None => Recorder::begin(file, 0, header),
     };
+    // The layout gives the conductor each node's role. Only the nodes of a real system can differ.
     let layout = launch.real.as_ref().map(|real| Layout {
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
         replicas: real.replica_layout(plan, bound_ms * 1_000),
         ..real.description.layout(plan, &header.spares, tests)
     });
+
     let task = Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() };
     Ok(Conductor::new(task, recorder?)
         .with_guarantees(guarantees.unwrap_or_default())
@@ -300,27 +326,45 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
 }
 
 impl ProcessExecutor<'_> {
-    /// Continues until the conductor ends the run.
-    async fn go_through(&mut self) {
+    /// Takes the run from its first node start to its teardown.
+    async fn run(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
+        self.divert_links()?;
+        if let Some(continuation) = &continuation {
+            self.continue_from(continuation);
+        }
+
+        let log_times = tokio::task::spawn_local(log_times::record(self.setup.folder.file("nodes"), self.clock));
+        self.event_loop().await;
+        log_times.abort();
+        self.tear_down(continuation).await
+    }
+
+    /// Alternates between doing all that is due and waiting for an event, until the conductor ends the run.
+    async fn event_loop(&mut self) {
+        if let Some(capture) = &mut self.capture {
+            capture.reset();
+        }
         let interrupts = self.setup.interrupts;
-        self.capture.iter_mut().for_each(|capture| capture.reset());
-        let mut heeded = 0;
-        let mut logs_due = tokio::time::interval(logs::PAUSE);
+        let mut handled_interrupts = 0;
+        let mut logs_due = tokio::time::interval(logs::POLL_INTERVAL);
         logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        if self.recording.boots.is_none() {
+        let resumes_earlier_run = self.recording.boots.is_some();
+        if !resumes_earlier_run {
             self.apply(Input::Begin);
         }
+
         loop {
-            self.serve();
+            self.send_service_replies();
             self.catch_up().await;
             self.answer_scripts();
             if self.conductor.is_over() {
                 return;
             }
+            // Wake up for the conductor's next timer, or when its current phase could end.
             let next_ns = self.conductor.next_ns().unwrap_or(u64::MAX).min(self.conductor.look_ns());
             tokio::select! {
-                () = interrupts.beyond(heeded) => {
-                    heeded = interrupts.count();
+                () = interrupts.beyond(handled_interrupts) => {
+                    handled_interrupts = interrupts.count();
                     self.conductor.interrupt(self.clock.now_ns(), &interrupts.name());
                     if interrupts.is_urgent {
                         self.conductor.abort();
@@ -333,22 +377,25 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Handles everything that is due, with all consequences. The record is written before anything leaves.
+    /// Fires the conductor's due timers and executes its commands, until it has none left.
     async fn catch_up(&mut self) {
         while self.has_disk_space(None) {
             while self.conductor.wake(self.clock.now_ns()) {}
             let orders = self.conductor.commands();
             self.publish_progress(&orders);
             self.advance_capture(None);
+            // The history is written before anything is sent, so no request can take effect without its `invoke`.
             if !self.conductor.flush() {
                 return self.conductor.abort();
             }
+            // With nothing to do, `look` moves on to the next phase if this one is over.
             if orders.is_empty() && !self.conductor.look(self.clock.now_ns()) {
                 return;
             }
+
             for order in orders {
                 let starts = matches!(order, Command::Order(Order::Start { .. }, _));
-                self.obey(order);
+                self.execute(order);
                 if starts {
                     // Many nodes connect to many proxies, so leave time to accept them.
                     tokio::task::yield_now().await;
@@ -360,8 +407,12 @@ impl ProcessExecutor<'_> {
     /// Sends scripts their replies.
     fn answer_scripts(&mut self) {
         for (connection, reply) in std::mem::take(&mut self.replies) {
-            // It may have gone meanwhile.
-            let _ = self.socket.as_mut().and_then(|socket| socket.waiting.remove(&connection)).map(|to| to.send(reply));
+            if let Some(socket) = &mut self.socket
+                && let Some(script) = socket.waiting.remove(&connection)
+            {
+                // The script may have disconnected meanwhile.
+                let _ = script.send(reply);
+            }
         }
     }
 
@@ -369,95 +420,8 @@ impl ProcessExecutor<'_> {
     fn handle_all(&mut self, event: Option<ControllerEvent>) {
         let waiting = std::iter::from_fn(|| self.events.try_recv().ok()).take(EVENTS_MAX);
         let events: Vec<ControllerEvent> = event.into_iter().chain(waiting).collect();
-        events.into_iter().for_each(|event| self.handle(event));
-    }
-
-    /// Ends all processes and waits for them. Returns the facts about the run.
-    async fn end(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
-        let mut facts = self.facts();
-        let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
-        self.stop_programs().await;
-        self.end_processes().await;
-        let full = self.free_space.error();
-        if full.is_some() {
-            // The nodes' files are incomplete anyway, and the history and the verdict need room.
-            let _ = self.setup.folder.forget_data(&self.setup.plan.nodes);
-        }
-        let traced = self.network.trace_failure();
-        let unmatched = self.notes_on_logs();
-        // Thousands of continued runs hold, so their caller keeps the files of the others.
-        let mut unkept = if continuation.is_some() || full.is_some() { Vec::new() } else { self.keep_files() };
-        unkept.extend(self.remove_layers());
-        continuation.into_iter().for_each(|continuation| continuation.recorded = self.take_recorded());
-        let mut troubles =
-            [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), unkept].concat();
-        troubles.extend(self.collects_assertions().then(|| self.conductor.notes_on_sdk()).flatten());
-        troubles.append(&mut self.refusals);
-        self.check_replay(&mut facts)?;
-        let error_note = self.conductor.error_note();
-        let (recorder, report) = self.conductor.into_parts();
-        if let Some(failure) = report.failure {
-            return Err(anyhow!(failure));
-        }
-        if report.main_phase_ns > 0 {
-            troubles.extend(unmatched);
-        }
-        facts.ops = Some(recorder.ops());
-        let began = SystemTime::now().checked_sub(Duration::from_nanos(self.clock.now_ns()));
-        let began = began.and_then(|began| began.duration_since(UNIX_EPOCH).ok());
-        facts.began_unix_ms = began.map(|began| began.as_millis() as i64);
-        facts.main_phase_ns = Some(report.main_phase_ns);
-        facts.blame.clone_from(&recorder.blame);
-        facts.drain_worst_lateness_us = Some(report.lateness.worst_us());
-        let unwritten =
-            |name: &str, error: String| anyhow!("failed to write {}: {error}", self.setup.folder.file(name).display());
-        let has_late_replies = recorder.has_late_replies;
-        let merged = recorder.finish().and_then(|_| {
-            if has_late_replies {
-                late_replies::complete(&self.setup.folder.file("history.jsonl"))?;
-            }
-            self.collected.merge(self.setup)
-        });
-        if let Ok(Some(ops)) = merged {
-            facts.ops = Some(ops as u64);
-        }
-        let history = merged.err().map(|error| unwritten("history.jsonl", error.to_string()));
-        let failure =
-            full.map(anyhow::Error::new).or(history).or_else(|| traced.map(|error| unwritten("messages.jsonl", error)));
-        let notes = [report.notes, troubles].concat();
-        Ok(Ending { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
-    }
-
-    async fn end_processes(&mut self) {
-        (0..self.node_handles.len()).for_each(|node| self.kill(node));
-        let deadline = self.clock.at_ns(self.clock.now_ns() + END_TIMEOUT_NS);
-        while self.node_handles.iter().any(|node_handle| node_handle.life.is_some()) {
-            match tokio::time::timeout_at(deadline, self.events.recv()).await {
-                Ok(Some(ControllerEvent::Exited { node, .. })) => self.node_handles[node].life = None,
-                Ok(Some(_)) => {}
-                Ok(None) | Err(_) => break,
-            }
-        }
-        self.network.shutdown();
-    }
-
-    /// The details that differ from run to run.
-    fn facts(&self) -> RunFacts {
-        let Setup { plan, launch, .. } = *self.setup;
-        let mut nodes = BTreeMap::new();
-        for ((name, handle), nonsense) in plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nonsense()) {
-            let listen = handle.listen.map(|listen| listen.to_string());
-            nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
-        }
-        let features = launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
-        RunFacts {
-            nodes: Some(nodes),
-            network: Some(self.network.facts()),
-            served: self.services.served(),
-            disks: self.disks.facts(plan),
-            wrong_clocks: self.clocks.disturbed_nodes(plan),
-            scripted: self.socket.is_some().then(|| self.conductor.scripted_facts()),
-            ..self.conductor.facts(&features)
+        for event in events {
+            self.handle(event);
         }
     }
 }

@@ -1,5 +1,8 @@
-//! The network between the nodes of a run, which exists before them. Either frames pass through proxies on loopback, or each
-//! node has its own machine and packets pass between them.
+//! One interface to the two kinds of network on which temblor injects link faults.
+//!
+//! Either *frames* (whole messages) pass through a proxy on loopback for each pair of nodes. Or each node is a
+//! *machine*, with a network namespace of its own, and temblor routes IP packets between them. Both kinds write what
+//! they carry to the *trace*, `messages.jsonl`.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -36,27 +39,38 @@ pub enum Network {
 pub fn open(setup: &Setup<'_>, clock: RunClock) -> Result<Network> {
     let path = setup.folder.file("messages.jsonl");
     let trace = create(&path).with_context(|| format!("failed to write {}", path.display()))?;
-    let (nodes, seed) = (setup.plan.nodes.clone(), setup.plan.seed);
+    let nodes = setup.plan.nodes.clone();
+    let seed = setup.plan.seed;
     if setup.launch.in_machines {
-        let refused = |refusal: machines::Refusal| usage(refusal.remedied().to_string());
-        // A trial costs as much as a machine, and an exploration makes thousands of runs.
-        static WORKS: AtomicBool = AtomicBool::new(false);
-        if !WORKS.load(Ordering::Relaxed) {
-            examine().map_err(refused)?;
-            WORKS.store(true, Ordering::Relaxed);
-        }
-        let services = setup.launch.real.as_ref().map(|real| real.network_services(&nodes));
-        if services.as_ref().is_some_and(|services| !services.ports.is_empty()) {
-            super::descriptors::provide_most()?;
-        }
-        let settings = machines::SwitchSettings { names: nodes, seed, clock, trace };
-        return Ok(Network::Packets(Rc::new(
-            machines::MachineNetwork::open_with(settings, services).map_err(refused)?,
-        )));
+        return open_router(setup, machines::SwitchSettings { names: nodes, seed, clock, trace });
     }
+
     let framing = if setup.plan.http { FrameFormat::Http } else { FrameFormat::Lines };
     let settings = ProxySettings { nodes, seed, trace, clock, framing };
     Ok(Network::Frames(Proxy::bind(settings).context("failed to open the network between the nodes")?))
+}
+
+/// Opens the packet network between machines.
+fn open_router(setup: &Setup<'_>, settings: machines::SwitchSettings) -> Result<Network> {
+    // Check only once that the host allows machines. That costs as much as a machine, and there may be thousands of
+    // runs.
+    static WORKS: AtomicBool = AtomicBool::new(false);
+    if !WORKS.load(Ordering::Relaxed) {
+        examine().map_err(usage_error)?;
+        WORKS.store(true, Ordering::Relaxed);
+    }
+
+    let services = setup.launch.real.as_ref().map(|real| real.network_services(&settings.names));
+    if services.as_ref().is_some_and(|services| !services.ports.is_empty()) {
+        super::descriptors::raise_open_file_limit()?;
+    }
+    let network = machines::MachineNetwork::open_with(settings, services).map_err(usage_error)?;
+    Ok(Network::Packets(Rc::new(network)))
+}
+
+/// Explains why the host refuses to create machines, and what the user can do about it.
+fn usage_error(refusal: machines::Refusal) -> anyhow::Error {
+    usage(refusal.remedied().to_string())
 }
 
 impl Network {
@@ -76,7 +90,7 @@ impl Network {
         }
     }
 
-    /// A listener in place of a node.
+    /// Listens on behalf of a node that makes no connections itself.
     pub fn listener(&self, node: usize) -> io::Result<TcpListener> {
         let listen = self.listen(node);
         match self {
@@ -93,7 +107,7 @@ impl Network {
         }
     }
 
-    /// Sets the address of a node.
+    /// Gives the proxies the address where a node listens. Machines have fixed addresses.
     pub fn target(&self, node: usize, listen: SocketAddr) {
         if let Network::Frames(proxy) = self {
             proxy.target(node, listen);
@@ -116,7 +130,9 @@ impl Network {
 
     /// Limits the link fault `id` to these ports, before it begins. Only machines have ports of their own.
     pub fn limit(&self, id: u32, ports: &[u16]) {
-        if let (Network::Packets(network), [_, ..]) = (self, ports) {
+        if let Network::Packets(network) = self
+            && !ports.is_empty()
+        {
             network.limit(id, ports);
         }
     }
@@ -150,9 +166,10 @@ impl Network {
         match self {
             Network::Frames(proxy) => proxy.watch(frame, call),
             Network::Packets(network) => {
-                let (tell, notified) = oneshot::channel();
+                // The router has its own thread, and `call` must run on this one.
+                let (sender, notified) = oneshot::channel();
                 // There is no receiver after the end of the run.
-                network.watch(frame, move || tell.send(()).unwrap_or(()));
+                network.watch(frame, move || sender.send(()).unwrap_or(()));
                 tokio::task::spawn_local(async move {
                     if notified.await.is_ok() {
                         call()
@@ -171,11 +188,14 @@ impl Network {
         serde_json::from_value(counters).expect("both networks count frames and bytes")
     }
 
-    /// The frames or packets that temblor itself lost, if any.
-    pub fn shortcoming(&self) -> Option<String> {
+    /// A note on the packets that temblor itself lost, if any.
+    pub fn overrun_note(&self) -> Option<String> {
         let Network::Packets(network) = self else { return None };
         let lost = network.losses().overrun;
-        let lost = (lost > 0).then(|| counted(lost, "packet", "packets"))?;
+        if lost == 0 {
+            return None;
+        }
+        let lost = counted(lost, "packet", "packets");
         Some(format!("the harness was too slow and lost {lost} between the nodes that no fault should have dropped"))
     }
 

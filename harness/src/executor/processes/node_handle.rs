@@ -1,4 +1,6 @@
-//! The state of one node on this machine.
+//! What the executor knows about one node. All of it except `boots` belongs to one *life*, from a start to the exit.
+//!
+//! A node of a real system is a *machine*: a supervisor process, in namespaces of its own, that runs the daemons.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -10,22 +12,23 @@ use tokio::task::JoinSet;
 use super::child::NodeProcess;
 use super::logs::Log;
 use super::shim::Shim;
-use crate::testbed::machines::control::Response;
+use crate::run::order::Event;
+use crate::testbed::machines::control::{Request, Response};
 
 /// One node.
 #[derive(Debug, Default)]
 pub struct NodeHandle {
-    /// Its process, if it has one.
+    /// The node's process; `None` while the node is down.
     pub life: Option<NodeProcess>,
-    /// The outside pid of its last process.
+    /// The pid of the latest process, as seen from outside temblor's PID namespace.
     pub pid: Option<i32>,
-    /// When it was started, in ns.
+    /// When this life began, in ns.
     pub begun_ns: u64,
     /// Whether this process got SIGKILL; then it may have been in the middle of a line.
     pub is_killed: bool,
-    /// Whether it got SIGKILL, or its machine has lost power.
+    /// Whether a fault has killed the node or cut its power. Errors that it logs from then on are ignored.
     pub is_dying: bool,
-    /// The daemon that has ended its machine, and its status.
+    /// The name and exit status of the daemon whose exit ended the machine.
     pub ended_daemon: Option<(String, String)>,
     /// The daemons that have exited with code 0, and so have flushed their logs.
     pub finished: BTreeSet<String>,
@@ -38,18 +41,18 @@ pub struct NodeHandle {
     /// The logs of a real system.
     pub logs: Vec<Log>,
     /// Whether this life has answered `init`.
-    pub is_introduced: bool,
-    /// Whether it has offered to read its log again.
+    pub is_initialized: bool,
+    /// Whether the node has offered to read the system's replicated log again on request.
     pub can_reread: bool,
-    /// Whether it got its neighbours and has not confirmed that yet. If so: whether it reports its syncs.
-    pub placing: Option<bool>,
-    /// The indications and invalid lines of this life, in bytes.
+    /// The `Ready` event, held back until the node answers `topology` or its time for that is over.
+    pub pending_ready: Option<Event>,
+    /// The bytes of events and invalid lines that this life has written to stdout, which are limited.
     pub reported: u64,
-    /// Its address for peers.
+    /// The address where the node listens for peers.
     pub listen: Option<SocketAddr>,
-    /// The tasks of this life: they limit how long it may take to confirm its neighbours.
+    /// The timer for the reply to `topology`. The next life drops it.
     pub tasks: JoinSet<()>,
-    /// Its connections, if the harness makes them.
+    /// The connections to peers, if temblor makes them for the node.
     pub shim: Option<Shim>,
 }
 
@@ -59,13 +62,18 @@ impl NodeHandle {
         *self = Self { life: Some(life), pid: Some(pid), begun_ns, boots: self.boots, ..Self::default() };
     }
 
-    /// Takes a response of its machine.
+    /// Adds a daemon to `finished` if this response of the machine reports its clean exit.
     pub fn note_finished(&mut self, response: &Response) {
         if let Response::Ended { daemon, status, .. } = response
             && ProcessStatus::parse(status).is_success()
         {
             self.finished.insert(daemon.clone());
         }
+    }
+
+    /// Queues a request for the node's machine; `false` if the node is down or takes no requests.
+    pub fn request(&self, request: &Request) -> bool {
+        self.life.as_ref().is_some_and(|life| life.request(request))
     }
 
     /// Queues a line for the node; `false` if that failed, so the line is never sent.

@@ -1,4 +1,10 @@
-//! Carries out the conductor's orders on this machine.
+//! Carries out the commands of the *conductor*, which interprets the plan and writes the history but does no I/O.
+//!
+//! Commands start nodes, send client requests, and begin or end faults. Their results, including the evidence that a
+//! fault had an effect, go back to the conductor through `notify` and `apply`.
+//!
+//! A *life* of a node lasts from one start to the next exit. A *served disk* is an in-memory file system of temblor;
+//! without one, a node uses a directory of the host. A fault's `Aim` narrows it to some ports, a file or a disk call.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -11,8 +17,8 @@ use temblor_workloads::reboot::Write;
 
 use super::child::{self, LifeSetup};
 use super::events::ControllerEvent;
-use super::output::Still;
-use super::processor::crowded_ns;
+use super::output::PausedNode;
+use super::processor::cpu_pressure_ns;
 use super::sandbox::Sandbox;
 use super::signals::{self, ExpectedState};
 use super::writes::Watch;
@@ -35,7 +41,7 @@ const DELAY_MIN_NS: u64 = 10_000_000;
 
 impl<'a> ProcessExecutor<'a> {
     /// Carries out a command, which has already been recorded.
-    pub(super) fn obey(&mut self, command: Command) {
+    pub(super) fn execute(&mut self, command: Command) {
         match command {
             Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
             Command::Job { job, node, admin } => self.administer(job, node, admin),
@@ -46,6 +52,7 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
+    /// Asks a node to read the system's log again. If it can't, the request is reported as done at once.
     fn reread(&mut self, node: usize) {
         let body = serde_json::json!({ "type": "reread", "msg_id": 0 });
         let line =
@@ -60,96 +67,127 @@ impl<'a> ProcessExecutor<'a> {
         match order {
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request } => self.ask(node, request),
-            Order::CutPower(node) => {
-                self.read_last_lines(node);
-                self.node_handles[node].boots += 1;
-                self.network.unplug(node);
-                self.disks.of(node).inspect(|disk| disk.cut_power());
-            }
-            Order::WriteBack => self.disks.write_back(),
+            // Process faults.
+            Order::CutPower(node) => self.cut_power(node),
             Order::Kill(node) => {
                 self.read_last_lines(node);
                 self.kill(node);
             }
             Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {
-                let restless = self.stills.get(&fault).map_or(0, Still::restless);
+                // Output during a pause shows that the node was not really stopped.
+                let restless = self.paused_nodes.get(&fault).map_or(0, PausedNode::bytes_written);
                 self.notify(order::Event::Inspected { fault, restless });
             }
             Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
+            // Link faults: begin, heal, or reset connections once. `Bitten` reports what a fault has hit.
             Order::Disturb { fault, kind, links } => {
                 self.network.limit(fault, ports);
                 self.network.apply(fault, &kind, &links);
             }
             Order::Calm { fault, .. } => {
-                let bites = self.network.lift(fault);
-                self.notify(order::Event::Bitten { fault, bites });
+                self.notify(order::Event::Bitten { fault, bites: self.network.lift(fault) });
             }
             Order::Reset { fault, links } => {
                 self.network.limit(fault, ports);
-                let bites = self.network.reset(fault, &links);
-                self.notify(order::Event::Bitten { fault, bites });
+                self.notify(order::Event::Bitten { fault, bites: self.network.reset(fault, &links) });
             }
+            // Disk and clock faults.
+            Order::WriteBack => self.disks.write_back(),
             Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, aim, synced),
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::AwaitIo { fault, node, kind } => {
-                _ = self.disks.awaiting(fault, node).inspect(|disk| disk.begin(fault, &kind, None))
+                if let Some(disk) = self.disks.awaiting(fault, node) {
+                    disk.begin(fault, &kind, None);
+                }
             }
             Order::Degrade { fault, node, kind } => self.degrade(fault, node, &kind, aim),
             Order::Restore { fault, node } => self.restore(fault, node),
-            Order::Forget(fault) if self.end_wait_on_disk(fault) => {}
-            Order::Forget(fault) => {
-                let has_sprung = self.traps.take(fault);
-                let event = if has_sprung { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) };
-                self.notify(event);
-            }
+            Order::Forget(fault) => self.stop_waiting(fault),
+
+            // Operator commands and observation.
             Order::Administer { fault, node, admin } => self.administer(JobId::Fault(fault), node, admin),
-            Order::LookOut(anchors) => self.sniff(&anchors),
-            Order::Explain { node, what } => {
-                let is_unended = self.node_handles[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
-                self.troubles.push((node, if is_unended { format!("{what}; {}", envelope::UNENDED) } else { what }));
-            }
-            Order::Watch if self.recording.is_hasty => {}
-            Order::Watch => {
-                self.report_delay(self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
-                self.lag_monitor.reset();
-                let lives = self.node_handles.iter().filter_map(|node_handle| node_handle.life.as_ref());
-                self.waits = Waits::of(lives.map(|life| life.pid));
-                self.crowded_ns = crowded_ns();
-            }
-            Order::Weigh => self.weigh(),
+            Order::LookOut(anchors) => self.watch_frames(&anchors),
+            Order::Explain { node, what } => self.note_misbehaviour(node, what),
+            Order::Watch => self.begin_lag_measurement(),
+            Order::Weigh => self.report_lag(),
         }
     }
 
+    /// Disconnects a node from its network and its disk. The order to kill it follows.
+    fn cut_power(&mut self, node: usize) {
+        self.read_last_lines(node);
+        self.node_handles[node].boots += 1;
+        self.network.unplug(node);
+        if let Some(disk) = self.disks.of(node) {
+            disk.cut_power();
+        }
+    }
+
+    /// Ends a fault's wait for a write or a disk call, and reports whether that came in time.
+    fn stop_waiting(&mut self, fault: u32) {
+        if self.end_wait_on_disk(fault) {
+            return;
+        }
+        let has_killed = self.traps.disarm(fault);
+        self.notify(if has_killed { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) });
+    }
+
+    /// Keeps a note for the user, with a hint if the node's last line of output lacks its newline.
+    fn note_misbehaviour(&mut self, node: usize, what: String) {
+        let is_unended = self.node_handles[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
+        self.troubles.push((node, if is_unended { format!("{what}; {}", envelope::UNENDED) } else { what }));
+    }
+
+    /// Damages the files of a node that has just been killed. `synced` has the parts that are durable.
     fn damage(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>, mut synced: order::Synced) {
         let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
         let mut files = match self.disks.of(node) {
             Some(disk) => disk.damage(fault, kind, aim.and_then(|aim| aim.file.as_deref())),
             None => inflict(kind, &mut directory, &mut synced),
         };
+        // A wipe also erases what the node's containers wrote outside its data directory.
         if matches!(kind, Kind::Wipe { .. }) {
             files.extend(self.wipe_layers(node));
         }
+
         self.capture_after(fault, node);
         self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
     }
 
-    /// Tells the conductor how late the harness and the nodes were.
-    fn weigh(&mut self) {
+    /// Begins to measure how long temblor and the nodes wait for a CPU, so that an overloaded host is not mistaken for
+    /// a slow system. *Hasty* runs, the quick first tries of an exploration, measure nothing.
+    fn begin_lag_measurement(&mut self) {
+        if self.recording.is_hasty {
+            return;
+        }
+        self.report_delay(self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
+
+        self.lag_monitor.reset();
+        let lives = self.node_handles.iter().filter_map(|node_handle| node_handle.life.as_ref());
+        self.waits = Waits::of(lives.map(|life| life.pid));
+        self.cpu_pressure_ns = cpu_pressure_ns();
+    }
+
+    /// Reports the lag since the measurement began, after the latest log lines and errors.
+    fn report_lag(&mut self) {
         self.read_all_logs(Extent::Lines);
         self.quote_errors();
         if self.recording.is_hasty {
-            // What such a run misses is tried again with patience.
+            // If a hasty run times out, it is repeated with the ordinary timeouts.
             return self.notify(order::Event::Weighed(Lateness::default()));
         }
-        let (harness_ns, node_ns) = (self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
+
+        let harness_ns = self.lag_monitor.worst_ns();
+        let node_ns = self.waits.longest_since_ns();
         self.report_delay(harness_ns, node_ns);
-        // A small crowd is normal, so half of the time counts.
-        let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
+        // Some contention for the host's CPUs is normal, so only half of it counts.
+        let crowd_ns = cpu_pressure_ns().saturating_sub(self.cpu_pressure_ns) / 2;
         self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
     }
 
-    /// Tells the conductor of a delay that an idle machine would not have. A node's waits add up, so only a tenth of its time counts.
+    /// Reports a delay that an idle host would not have caused. A node's short waits add up, so they only count once
+    /// they reach a tenth of the measured time.
     fn report_delay(&mut self, harness_ns: u64, node_ns: u64) {
         let delay_ns = if node_ns >= self.waits.span_ns() / 10 { harness_ns.max(node_ns) } else { harness_ns };
         if delay_ns >= DELAY_MIN_NS {
@@ -157,22 +195,27 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
+    /// Gives the conductor an event.
     pub(super) fn notify(&mut self, event: order::Event) {
         self.apply(Input::Event(event));
     }
 
+    /// Gives the conductor an input, unless the host's disk is full.
     pub(super) fn apply(&mut self, input: Input) {
         if self.has_disk_space(Some(&input)) {
             self.conductor.apply(self.clock.now_ns(), input);
         }
     }
 
-    /// Whether the run can go on with this input, or with its timers. A full disk ends it before the system is blamed for anything.
+    /// Whether the run can go on with this input, or with its timers. A full disk ends it before the system is blamed
+    /// for anything.
     pub(super) fn has_disk_space(&mut self, input: Option<&Input>) -> bool {
         if self.free_space.error().is_some() {
             return false;
         }
+
         match input {
+            // A full disk could have caused these inputs, so check right now instead of periodically.
             Some(
                 Input::ExitCause { .. }
                 | Input::DaemonExited { .. }
@@ -180,60 +223,71 @@ impl<'a> ProcessExecutor<'a> {
                 | Input::JobEnded { .. },
             ) => {
                 self.free_space.check();
-                // On a disk that temblor serves, that error is an injected fault.
+                // Look for "no space" errors in the logs too. On a served disk, such an error is an injected fault.
                 if (0..self.node_handles.len()).all(|node| self.disks.of(node).is_none()) {
                     self.free_space.check_logs();
                 }
             }
             _ => self.free_space.poll(),
         }
+
         if self.free_space.error().is_some() && !self.conductor.is_over() {
             self.conductor.apply(self.clock.now_ns(), Input::HostFailed("the host's disk is full".to_owned()));
         }
         self.free_space.error().is_none()
     }
 
-    /// The version that a node has.
+    /// How to launch the version of the system that a node has now, which changes with an upgrade.
     pub(super) fn launch_of(&self, node: usize) -> &'a Launch {
         self.setup.launch.of_version(self.conductor.is_upgraded(node))
     }
 
-    /// Starts the process of a node, with its existing data directory, and introduces it.
+    /// Starts the process of a node, with its existing data directory, and sends it `init`.
     fn start(&mut self, node: usize, life: Life) {
         self.advance_capture(Some(node));
-        let (folder, plan) = (self.setup.folder, self.setup.plan);
-        let name = &plan.nodes[node];
-        let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
-        // Before the start, or a daemon's first lines would count as old ones.
-        let (launch, logs) = (self.launch_of(node), self.open_logs(node));
+        // Open the logs before the start, or a daemon's first lines would count as old ones.
+        let launch = self.launch_of(node);
+        let logs = self.open_logs(node);
         let life_starts = super::logs::lengths(&logs);
-        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, (launch, self.conductor.view()), node);
-        let sandbox = sandbox.map(|sandbox| {
-            sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after(self.node_handles[node].boots))
-        });
-        match sandbox.and_then(|sandbox| child::NodeProcess::start(launch, &place, sandbox, self.sender.clone())) {
-            Ok(process) => {
-                // The pid outside, which is different in a PID namespace.
-                let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
-                self.node_handles[node].begin(process, pid.as_raw(), self.clock.now_ns());
-                self.node_handles[node].logs = logs;
-                self.node_handles[node].life_starts = life_starts;
-                self.notify(order::Event::Started(node));
-                self.mark_logs(node, None);
-                self.conductor.flush();
-                // The queue of a new process is empty.
-                let _ = self.node_handles[node].send(introduction(self.setup, &self.network, node, life));
-            }
-            Err(error) => {
-                self.notify(order::Event::NotStarted { node, why: format!("{launch}: {error}") });
-            }
-        }
+
+        let process = match self.spawn(node, launch) {
+            Ok(process) => process,
+            Err(error) => return self.notify(order::Event::NotStarted { node, why: format!("{launch}: {error}") }),
+        };
+        // temblor may run in a PID namespace. Keep the pid that is valid outside it.
+        let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
+        let handle = &mut self.node_handles[node];
+        handle.begin(process, pid.as_raw(), self.clock.now_ns());
+        handle.logs = logs;
+        handle.life_starts = life_starts;
+
+        // The start is in the history before the node gets `init`.
+        self.notify(order::Event::Started(node));
+        self.mark_logs(node, None);
+        self.conductor.flush();
+        // The queue of a new process is empty, so this can't fail.
+        let _ = self.node_handles[node].send(init_line(self.setup, &self.network, node, life));
     }
 
+    /// Spawns the process of a node, in namespaces of its own if the run uses them.
+    fn spawn(&self, node: usize, launch: &Launch) -> std::io::Result<child::NodeProcess> {
+        let Setup { folder, plan, .. } = *self.setup;
+        let name = &plan.nodes[node];
+        let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
+
+        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, self.conductor.view(), node)?;
+        let boots = self.node_handles[node].boots;
+        let sandbox = sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after_power_failures(boots));
+        child::NodeProcess::start(launch, &place, sandbox, self.sender.clone())
+    }
+
+    /// Sends a client's request to a node.
     fn ask(&mut self, node: usize, request: OutgoingRequest) {
+        // The network labels the remote calls that follow with the type of this request.
         if let Network::Packets(network) = &self.network {
             network.begin_operation(request.asked.f());
         }
+
         let OutgoingRequest { client, msg_id, .. } = request;
         let line = request_line(self.setup.plan, node, request);
         if !self.node_handles[node].life.as_ref().is_some_and(|life| life.input.send_request(client, msg_id, line)) {
@@ -241,23 +295,29 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
+    /// Begins a lasting fault of a node's disk or clock.
     fn degrade(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>) {
-        if kind.needs_disk() {
-            self.disks.of(node).inspect(|disk| disk.begin(fault, kind, aim.and_then(|aim| aim.at.as_ref())));
+        if kind.needs_disk()
+            && let Some(disk) = self.disks.of(node)
+        {
+            disk.begin(fault, kind, aim.and_then(|aim| aim.at.as_ref()));
         }
         self.clocks.begin(fault, node, kind);
     }
 
+    /// Ends a lasting fault of a node's disk or clock, and reports its effects.
     fn restore(&mut self, fault: u32, node: usize) {
         if let Some(restored) = self.clocks.end(fault, node) {
             return self.notify(restored);
         }
-        self.heed_disks();
+
+        self.report_disk_notices();
         let evidence = self.disks.of(node).and_then(|disk| disk.end(fault));
-        let has_bitten = evidence.is_some();
-        self.notify(order::Event::Restored { fault, evidence: evidence.unwrap_or_default(), has_bitten });
+        let has_hit = evidence.is_some();
+        self.notify(order::Event::Restored { fault, evidence: evidence.unwrap_or_default(), has_bitten: has_hit });
     }
 
+    /// Sends SIGKILL to a node, if it is running. Its exit arrives later as an event.
     pub(super) fn kill(&mut self, node: usize) {
         let node_handle = &mut self.node_handles[node];
         if let Some(life) = &node_handle.life {
@@ -271,23 +331,28 @@ impl<'a> ProcessExecutor<'a> {
     /// Sends SIGSTOP or SIGCONT, and begins to check the effect.
     fn signal(&mut self, fault: u32, node: usize, change: ExpectedState) {
         let Some(life) = self.node_handles[node].life.as_ref() else { return };
-        let (pid, output) = (life.pid, Rc::clone(&life.output));
-        let restless = self.stills.remove(&fault).as_ref().map_or(0, Still::restless);
+        let pid = life.pid;
+        let output = Rc::clone(&life.output);
+        let restless = self.paused_nodes.remove(&fault).as_ref().map_or(0, PausedNode::bytes_written);
+
         let signal = match change {
             ExpectedState::Stopped => Signal::SIGSTOP,
             ExpectedState::Continued => Signal::SIGCONT,
         };
-        let (clock, events) = (self.clock, self.sender.clone());
+        let clock = self.clock;
+        let events = self.sender.clone();
         let sent_ns = clock.now_ns();
         let sent = signals::send(pid, signal).is_ok();
+
         tokio::task::spawn_local(async move {
             let seen = sent && signals::seen(pid, change).await;
             let after_ns = clock.now_ns() - sent_ns;
+            // Stopping a relay, such as `docker` or `ssh`, does not stop the service behind it.
             let relay = if seen && change == ExpectedState::Stopped { signals::relay(pid) } else { None };
             let signalled = Signalled { fault, seen, after_ns, restless, relay };
             let event = match change {
                 ExpectedState::Stopped => {
-                    ControllerEvent::Stopped { signalled, still: seen.then(|| Still::begin(output)) }
+                    ControllerEvent::Stopped { signalled, paused: seen.then(|| PausedNode::begin(output)) }
                 }
                 ExpectedState::Continued => ControllerEvent::Continued(signalled),
             };
@@ -296,10 +361,12 @@ impl<'a> ProcessExecutor<'a> {
         });
     }
 
+    /// Arranges to kill a node at its next write. A served disk sees the write itself; otherwise inotify reports it.
     fn await_write(&mut self, fault: u32, node: usize, write: Write, wait_us: u64) {
         if let Some(disk) = self.disks.awaiting(fault, node) {
             return disk.await_write(fault, write);
         }
+
         let name = &self.setup.plan.nodes[node];
         let Some(life) = &self.node_handles[node].life else { return };
         match Watch::begin(&self.setup.folder.data(name), write) {
@@ -312,7 +379,8 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
-    fn sniff(&self, anchors: &[FrameAnchor]) {
+    /// Asks the network to report these messages between nodes, each of which triggers an entry of the plan.
+    fn watch_frames(&self, anchors: &[FrameAnchor]) {
         for (at, anchor) in anchors.iter().enumerate() {
             let events = self.sender.clone();
             let seen = move || {
@@ -325,11 +393,11 @@ impl<'a> ProcessExecutor<'a> {
     }
 }
 
-/// The line with `init`.
-pub(super) fn introduction(setup: &Setup<'_>, network: &Network, node: usize, life: Life) -> Vec<u8> {
+/// The `init` message for a node: Maelstrom's fields, and temblor's extensions unless the plan forbids them.
+pub(super) fn init_line(setup: &Setup<'_>, network: &Network, node: usize, life: Life) -> Vec<u8> {
     let plan = setup.plan;
     let peers = (0..plan.nodes.len()).filter(|peer| *peer != node);
-    let address = |peer: usize| (plan.nodes[peer].as_str(), network.address(node, peer).to_string());
+    let peers = peers.map(|peer| (plan.nodes[peer].as_str(), network.address(node, peer).to_string()));
     let listen = network.listen(node).to_string();
     let extensions = Extensions {
         incarnation: life.incarnation,
@@ -337,12 +405,16 @@ pub(super) fn introduction(setup: &Setup<'_>, network: &Network, node: usize, li
         observe: OBSERVE,
         transport: Transport {
             listen: &listen,
-            peers: peers.map(address).collect::<BTreeMap<_, _>>(),
+            peers: peers.collect::<BTreeMap<_, _>>(),
             framing: plan.http.then_some("http"),
         },
     };
-    let is_added = |name: &&String| setup.launch.real.as_ref().is_some_and(|real| real.is_added(name));
-    let node_ids = Vec::from_iter(plan.nodes.iter().filter(|name| !is_added(name)).cloned());
+
+    // A node that temblor has added to run tests on is no member of the cluster.
+    let mut node_ids = plan.nodes.clone();
+    if let Some(real) = &setup.launch.real {
+        node_ids.retain(|name| !real.is_added(name));
+    }
     let init = Init {
         r#type: "init",
         msg_id: 1,
@@ -353,12 +425,13 @@ pub(super) fn introduction(setup: &Setup<'_>, network: &Network, node: usize, li
     envelope::line(CONTROLLER, &plan.nodes[node], &init)
 }
 
-/// The line with a request.
+/// The message with a client's request, as a line of JSON.
 pub(super) fn request_line(
     plan: &Plan,
     node: usize,
     OutgoingRequest { client, msg_id, asked }: OutgoingRequest,
 ) -> Vec<u8> {
-    let (name, body) = (serde_json::json!(plan.nodes[node]), wire_body(asked, plan, msg_id));
+    let name = serde_json::json!(plan.nodes[node]);
+    let body = wire_body(asked, plan, msg_id);
     format!("{{\"src\":\"c{client}\",\"dest\":{name},\"body\":{body}}}\n").into_bytes()
 }

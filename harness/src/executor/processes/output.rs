@@ -1,7 +1,7 @@
 //! A node's stdout: its content and its total amount.
 //!
-//! The amount of output proves whether a node is stopped: if it continues to write although all its processes are stopped, it
-//! runs somewhere else, in a container or on another machine.
+//! The amount of output proves whether a node is stopped: if it continues to write although all its processes are
+//! stopped, it runs somewhere else, in a container or on another machine.
 
 use std::cell::Cell;
 use std::io;
@@ -17,27 +17,28 @@ use crate::host::containment::waiting;
 #[derive(Debug)]
 pub struct OutputPipe {
     pipe: Receiver,
+    /// The number of bytes read so far.
     read: Cell<u64>,
     /// Whether the reader waits for the end of a line.
     pub(super) is_unended: Cell<bool>,
 }
 
-/// A stopped node, according to the kernel.
+/// Measures the output of a node that the kernel reports as stopped.
 #[derive(Debug)]
-pub struct Still {
+pub struct PausedNode {
     output: Rc<OutputPipe>,
-    /// Its output until then, in bytes.
+    /// The node's output before it stopped, in bytes.
     written: u64,
 }
 
-impl Still {
-    /// From now on.
+impl PausedNode {
+    /// Begins to measure, for a node that has just stopped.
     pub fn begin(output: Rc<OutputPipe>) -> Self {
         Self { written: output.written(), output }
     }
 
-    /// Its output since then, in bytes.
-    pub fn restless(&self) -> u64 {
+    /// The node's output since it stopped, in bytes.
+    pub fn bytes_written(&self) -> u64 {
         self.output.written().saturating_sub(self.written)
     }
 }
@@ -69,7 +70,7 @@ impl OutputPipe {
         }
     }
 
-    /// All output so far, read or not, in bytes.
+    /// All output so far in bytes, including what still waits in the pipe.
     pub fn written(&self) -> u64 {
         self.read.get() + waiting(self.pipe.as_fd())
     }

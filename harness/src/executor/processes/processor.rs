@@ -1,8 +1,8 @@
-//! The processor: how long nodes had to wait for it, because the machine was busy.
+//! Measures how long nodes had to wait for a processor because the host was busy.
 //!
-//! A node without a processor replies late, and is not to blame, but a harness that is on time does not notice this. The kernel
-//! knows: `/proc/PID/task/TID/schedstat` has how long a thread ran, and how long it waited on a run queue. The threads of a process may
-//! take turns, as those of Go do, so we look at all of them together.
+//! A node without a processor replies late, and is not to blame, but a harness that is on time does not notice this.
+//! The kernel knows: `/proc/PID/task/TID/schedstat` has how long a thread ran, and how long it waited on a run queue.
+//! The threads of a process may take turns, as those of Go do, so we look at all of them together.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,13 +16,14 @@ use crate::host::proc_stat::ProcStat;
 /// The most threads of a process to check. A node may have ten thousand, and each check takes some microseconds.
 const THREADS_MAX: usize = 256;
 
-/// How long nodes had waited for a processor at some moment.
+/// A snapshot of how long the nodes' threads had run and waited for a processor.
 #[derive(Clone, Debug)]
 pub struct Waits {
     /// The processes that nodes were started as.
     nodes: Vec<Pid>,
-    /// By the name of a thread in /proc.
+    /// The times at the snapshot, by thread id in /proc.
     before: BTreeMap<i32, Times>,
+    /// When the snapshot was taken.
     begun: Instant,
 }
 
@@ -34,10 +35,11 @@ struct Times {
 }
 
 impl Times {
-    /// For how long a process could not go on, if these are the times of all its threads together. Where several wait at once, that is
-    /// less than their sum.
+    /// How long a process was held up during `span`, if these are the summed times of its threads. Threads can wait at
+    /// the same time, so times that exceed the span are scaled down to it.
     fn held_up_ns(self, span: Duration) -> u64 {
-        let (wanted_ns, span_ns) = (self.ran_ns + self.waited_ns, span.as_nanos() as u64);
+        let wanted_ns = self.ran_ns + self.waited_ns;
+        let span_ns = span.as_nanos() as u64;
         if wanted_ns <= span_ns {
             return self.waited_ns;
         }
@@ -46,48 +48,46 @@ impl Times {
 }
 
 impl Waits {
-    /// The current waiting times of these processes and their descendants. If the system does not report one, it counts as
-    /// zero.
+    /// The current waiting times of these processes and their descendants. If the system does not report one, it counts
+    /// as zero.
     pub fn of(nodes: impl IntoIterator<Item = Pid>) -> Self {
         let nodes: Vec<Pid> = nodes.into_iter().collect();
         let before = processes(&nodes).flat_map(threads).collect();
         Self { nodes, before, begun: Instant::now() }
     }
 
-    /// The longest that one of their processes has waited since, ns. Many a node starts its daemon later.
+    /// The longest that any process of the nodes has waited since the snapshot, in ns. That includes new processes,
+    /// because many nodes start their daemon later.
     pub fn longest_since_ns(&self) -> u64 {
         let span = self.begun.elapsed();
         processes(&self.nodes).map(|process| self.since(process).held_up_ns(span)).max().unwrap_or(0)
     }
 
-    /// The time since then, in ns.
+    /// The time since the snapshot, in ns.
     pub(super) fn span_ns(&self) -> u64 {
         self.begun.elapsed().as_nanos() as u64
     }
 
-    /// For how long they had run by then.
+    /// The processor time that the nodes had used before the snapshot.
     pub(super) fn cpu(&self) -> Duration {
         Duration::from_nanos(self.before.values().map(|times| times.ran_ns).sum())
     }
 
-    /// Whether they have run for a tenth of the time since then, or a thread waits for a processor or a disk right now.
+    /// Whether the nodes have run for a tenth of the time since the snapshot, or a thread is active right now.
     pub(super) fn is_busy(&self) -> bool {
         let ran_ns: u64 = processes(&self.nodes).map(|process| self.since(process).ran_ns).sum();
-        let is_active = |thread: &i32| {
-            ProcStat::read(format!("/proc/{thread}")).is_some_and(|stat| matches!(stat.state, b'R' | b'D'))
-        };
-        ran_ns > self.span_ns() / 10 || self.before.keys().any(is_active)
+        ran_ns > self.span_ns() / 10 || self.before.keys().copied().any(is_active)
     }
 
-    /// The times of all threads of a process since then.
+    /// The summed times of a process's threads since the snapshot.
     fn since(&self, process: i32) -> Times {
-        threads(process).fold(Times::default(), |sum, (thread, now)| {
+        let mut sum = Times::default();
+        for (thread, now) in threads(process) {
             let before = self.before.get(&thread).copied().unwrap_or_default();
-            Times {
-                ran_ns: sum.ran_ns + now.ran_ns.saturating_sub(before.ran_ns),
-                waited_ns: sum.waited_ns + now.waited_ns.saturating_sub(before.waited_ns),
-            }
-        })
+            sum.ran_ns += now.ran_ns.saturating_sub(before.ran_ns);
+            sum.waited_ns += now.waited_ns.saturating_sub(before.waited_ns);
+        }
+        sum
     }
 }
 
@@ -97,9 +97,15 @@ impl Default for Waits {
     }
 }
 
-/// By which names /proc knows these processes and all that descends from them.
+/// Whether a thread is runnable or waits for a disk.
+fn is_active(thread: i32) -> bool {
+    ProcStat::read(format!("/proc/{thread}")).is_some_and(|stat| matches!(stat.state, b'R' | b'D'))
+}
+
+/// The ids in /proc of these processes and of their descendants (their *families*).
 fn processes(nodes: &[Pid]) -> impl Iterator<Item = i32> {
-    let (mut families, mut alone) = (Vec::new(), Vec::new());
+    let mut families = Vec::new();
+    let mut alone = Vec::new();
     for pid in nodes {
         match Family::of(*pid) {
             Some(family) => families.push(family),
@@ -109,8 +115,8 @@ fn processes(nodes: &[Pid]) -> impl Iterator<Item = i32> {
     Family::folders_of(&families).into_iter().chain(alone)
 }
 
-/// For how long somebody on this machine has waited for a processor, ns; 0 where the kernel does not count it.
-pub fn crowded_ns() -> u64 {
+/// The total time in which some task on the host was waiting for a processor, in ns; 0 if the kernel does not count it.
+pub fn cpu_pressure_ns() -> u64 {
     let text = fs::read_to_string("/proc/pressure/cpu").unwrap_or_default();
     let total_us = text.lines().next().and_then(|some| some.rsplit_once("total=")?.1.parse::<u64>().ok());
     total_us.unwrap_or(0) * 1_000
@@ -136,7 +142,7 @@ mod tests {
 
     use nix::unistd::Pid;
 
-    use super::{Times, Waits, crowded_ns, threads};
+    use super::{Times, Waits, cpu_pressure_ns, threads};
     use crate::host::containment::Family;
 
     #[test]
@@ -147,8 +153,8 @@ mod tests {
 
     #[test]
     fn a_crowd_is_counted_where_the_kernel_does() {
-        let before = crowded_ns();
-        assert!(crowded_ns() >= before);
+        let before = cpu_pressure_ns();
+        assert!(cpu_pressure_ns() >= before);
         assert_eq!(before > 0, std::fs::read("/proc/pressure/cpu").is_ok());
     }
 

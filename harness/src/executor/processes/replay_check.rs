@@ -1,4 +1,5 @@
-//! A self-check, which temblor's tests turn on: a second conductor gets the inputs of a run, and has to write the same history.
+//! A self-check that temblor's tests turn on. The conductor, which interprets the plan and writes the history, must
+//! depend on its inputs alone. So a second one, the *twin*, replays a run's inputs and has to write the same history.
 
 use anyhow::{Result, bail};
 
@@ -13,11 +14,18 @@ pub(super) fn is_wanted() -> bool {
 impl ProcessExecutor<'_> {
     /// Makes the check if it is wanted, and notes that in the facts of the run.
     pub(super) fn check_replay(&mut self, facts: &mut RunFacts) -> Result<()> {
-        let Some(mut twin) = self.twin.take().filter(|_| self.conductor.flush()) else { return Ok(()) };
+        let Some(mut twin) = self.twin.take() else { return Ok(()) };
+        // A history that could not be written can't be compared.
+        if !self.conductor.flush() {
+            return Ok(());
+        }
+
         let inputs = self.conductor.take_inputs().expect("a run with a twin records its inputs");
         twin.replay(&inputs);
-        let (written, replayed) =
-            (std::fs::read(self.setup.folder.file("history.jsonl"))?, twin.into_parts().0.finish()?);
+        let written = std::fs::read(self.setup.folder.file("history.jsonl"))?;
+        let (recorder, _) = twin.into_parts();
+        let replayed = recorder.finish()?;
+
         if let Some(difference) = Difference::first(&written, &replayed) {
             bail!(
                 "the recorded inputs produce a different history, starting at line {}\n{difference}",

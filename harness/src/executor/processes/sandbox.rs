@@ -1,5 +1,8 @@
-//! The sandbox of a node: where its processes start. A node with its own machine has a network, and a file that describes the
-//! machine.
+//! Builds the command that starts a node as a *machine*: `temblor machine SPEC`, in namespaces of its own.
+//!
+//! The spec file lists what the machine runs: *preparations* that initialize its data directory, the daemons of a real
+//! system, and the *adapter*, which answers temblor's requests on stdin. For faults, a machine may also get its own
+//! wall clock and a *served disk*, a file system that temblor keeps in memory.
 
 use std::ffi::OsString;
 use std::io;
@@ -24,82 +27,86 @@ use crate::testbed::machines::{
 /// The variable that tells adapters and commands the workload.
 pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
 
-/// The sandbox of a machine.
+/// Everything that one start of a machine needs.
 pub struct Sandbox<'a> {
     network: Namespace,
     machine_spec: PathBuf,
-    /// The variables of the user that must not reach it.
+    /// The user's environment variables that must not reach the machine.
     unset: Vec<OsString>,
     /// The host names of all machines that have some of their own, as JSON.
     hosts: String,
     disk: Option<&'a ServedDisk>,
-    /// The served disks of other nodes that its commands read.
+    /// The served disks of other nodes that this machine reads, by node name.
     views: Vec<(String, &'a ServedDisk)>,
     clock: Option<&'a WallClock>,
-    /// Decides its boot id.
+    /// The seed of the machine's boot id.
     seed: u64,
 }
 
 impl<'a> Sandbox<'a> {
-    /// Connects the machine of a node, and writes its description; `None` if nodes are not machines.
+    /// Connects the machine of a node, and writes its spec; `None` if nodes are not machines. `view` has the current
+    /// members of the cluster.
     pub(super) fn prepare(
         network: &Network,
         disks: &'a Disks,
         setup: &Setup<'_>,
-        (launch, view): (&Launch, &MemberView),
+        launch: &Launch,
+        view: &MemberView,
         node: usize,
     ) -> io::Result<Option<Self>> {
         let Network::Packets(network) = network else { return Ok(None) };
         let Setup { plan, folder, .. } = *setup;
-        let (name, disk) = (&plan.nodes[node], disks.of(node));
+        let name = &plan.nodes[node];
+        let disk = disks.of(node);
         let data = absolute(folder.data(name))?;
         let logs = data.parent().unwrap_or(Path::new("/")).to_owned();
-        if let Some(real) = &launch.real {
-            let is_empty = || std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none());
-            // An operator would begin again too. What half a preparation leaves says nothing about the system.
-            let mark = logs.join(machines::preparing(name));
-            if mark.exists() {
-                disk.inspect(|disk| disk.erase());
-                Directory::new(&data).clear()?;
-                WritableLayers::of(&logs, name).erase()?;
-            }
-            let is_new = disk.map_or_else(is_empty, ServedDisk::is_empty);
-            std::fs::create_dir_all(&data)?;
-            let mut machine_spec =
-                real.machine_spec_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
-            if !machine_spec.preparations.is_empty() && (is_new || plan.surroundings.from_first_start) {
-                std::fs::write(mark, "")?;
-            }
-            machine_spec.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
-            disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&machine_spec.data))?;
-            let (unset, hosts) = (real.unset(), serde_json::to_string(&real.hosts(&plan.nodes))?);
-            let mut views = Vec::new();
-            for other in real.description.nodes_read_by(name) {
-                let absent = || io::Error::other(format!("`volumes` refers to {other}, but this run has no such node"));
-                let at = plan.nodes.iter().position(|its| its == other).ok_or_else(absent)?;
-                views.extend(disks.of(at).map(|disk| (other.to_owned(), disk)));
-            }
-            return Ok(Some(Self {
-                unset,
-                hosts,
-                disk,
-                views,
-                ..Self::begin(network, plan.seed, node, &machine_spec)?
-            }));
-        }
-        let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
-        let machine_spec = MachineSpec {
-            name: name.clone(),
-            hosts: plan.nodes.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect(),
-            data,
-            preparations: Vec::new(),
-            daemons: Vec::new(),
-            adapter: Program { name: "node".to_owned(), command, environment: launch.environment.clone() },
-            logs,
+        let Some(real) = &launch.real else {
+            let machine_spec = single_program_spec(launch, &plan.nodes, node, data, logs);
+            return Ok(Some(Self { disk, ..Self::begin(network, plan.seed, node, &machine_spec)? }));
         };
-        Ok(Some(Self { disk, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
+
+        // The marker exists until the preparations are complete. If a crash interrupted them, start from scratch, as an
+        // operator would. What half a preparation leaves says nothing about the system.
+        let marker = logs.join(machines::preparing(name));
+        if marker.exists() {
+            if let Some(disk) = disk {
+                disk.erase();
+            }
+            Directory::new(&data).clear()?;
+            WritableLayers::of(&logs, name).erase()?;
+        }
+
+        let is_new = match disk {
+            Some(disk) => disk.is_empty(),
+            None => std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none()),
+        };
+        std::fs::create_dir_all(&data)?;
+        let mut machine_spec =
+            real.machine_spec_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
+        if !machine_spec.preparations.is_empty() && (is_new || plan.surroundings.from_first_start) {
+            std::fs::write(marker, "")?;
+        }
+        machine_spec.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
+        // A new served disk begins with the files of the data directory on the host.
+        if is_new && let Some(disk) = disk {
+            disk.import(&machine_spec.data)?;
+        }
+
+        let unset = real.unset();
+        let hosts = serde_json::to_string(&real.hosts(&plan.nodes))?;
+        let mut views = Vec::new();
+        for other in real.description.nodes_read_by(name) {
+            let Some(position) = plan.nodes.iter().position(|name| name == other) else {
+                return Err(io::Error::other(format!("`volumes` refers to {other}, but this run has no such node")));
+            };
+            if let Some(disk) = disks.of(position) {
+                views.push((other.to_owned(), disk));
+            }
+        }
+        Ok(Some(Self { unset, hosts, disk, views, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
     }
 
+    /// Writes the spec file and gets the machine's network namespace. The sandbox has no disk or clock yet.
     fn begin(
         network: &machines::MachineNetwork,
         seed: u64,
@@ -108,27 +115,35 @@ impl<'a> Sandbox<'a> {
     ) -> io::Result<Self> {
         let path = machine_spec.logs.join(format!("{}.machine.json", machine_spec.name));
         std::fs::write(&path, serde_json::to_vec_pretty(machine_spec)?)?;
-        let (network, seed) = (network.begin_life(node)?, mix(seed, &[node as u64]));
-        let (unset, hosts, disk, views, clock) = Default::default();
-        Ok(Self { network, machine_spec: path, unset, hosts, disk, views, clock, seed })
+        Ok(Self {
+            network: network.begin_life(node)?,
+            machine_spec: path,
+            unset: Vec::new(),
+            hosts: String::new(),
+            disk: None,
+            views: Vec::new(),
+            clock: None,
+            seed: mix(seed, &[node as u64]),
+        })
     }
 
-    /// The same, with a clock of its own if there is one.
+    /// Gives the machine a wall clock of its own, if there is one.
     pub fn with_clock(self, clock: Option<&'a WallClock>) -> Self {
         Self { clock, ..self }
     }
 
-    /// The same after so many losses of power.
-    pub fn after(self, boots: u64) -> Self {
+    /// Gives the machine the boot id that it has after this many power failures.
+    pub fn after_power_failures(self, boots: u64) -> Self {
         Self { seed: mix(self.seed, &[boots]), ..self }
     }
 
-    /// The same for a machine that gets its disks later.
+    /// Leaves out the served disk, for a machine that mounts its disks later.
     pub fn without_disk(self) -> Self {
         Self { disk: None, ..self }
     }
 
-    /// Replaces its adapter with a program that only waits. That keeps the arguments, since a machine sees the folders that they name.
+    /// Replaces the adapter with a program that only waits. The arguments stay, since a machine sees the folders that
+    /// they name.
     pub fn leave_out_adapter(&self) -> io::Result<()> {
         let mut machine_spec = MachineSpec::read(&self.machine_spec).map_err(io::Error::other)?;
         machine_spec
@@ -146,11 +161,29 @@ impl<'a> Sandbox<'a> {
         for name in self.unset {
             command.env_remove(name);
         }
-        self.disk.map(|disk| disk.connect(command.as_std_mut())).transpose()?;
+        if let Some(disk) = self.disk {
+            disk.connect(command.as_std_mut())?;
+        }
         ServedDisk::show(&self.views, command.as_std_mut())?;
-        self.clock.map(|clock| clock.give_to(command.as_std_mut())).transpose()?;
+        if let Some(clock) = self.clock {
+            clock.give_to(command.as_std_mut())?;
+        }
         self.network.enclose(command.as_std_mut());
         Ok(command)
+    }
+}
+
+/// The spec of a machine without daemons, on which the node's own program takes the place of the adapter.
+fn single_program_spec(launch: &Launch, names: &[String], node: usize, data: PathBuf, logs: PathBuf) -> MachineSpec {
+    let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
+    MachineSpec {
+        name: names[node].clone(),
+        hosts: names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect(),
+        data,
+        preparations: Vec::new(),
+        daemons: Vec::new(),
+        adapter: Program { name: "node".to_owned(), command, environment: launch.environment.clone() },
+        logs,
     }
 }
 

@@ -1,4 +1,5 @@
-//! Reads the files of the Antithesis SDK while they grow. Each start of a process has a folder with two of them.
+//! Follows the files in which programs report assertions through the Antithesis SDK, and passes their lines to the
+//! conductor (the plan's interpreter). Each start of a process has its own folder, whose name begins with `PROCESS@`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,43 +16,58 @@ use crate::systems::daemons::{Extent, sdk_folder};
 const FILES: [&str; 2] = ["local.jsonl", "sdk.jsonl"];
 /// The most that is read at once, in bytes. A longer line is not read.
 const PIECE: u64 = 4 << 20;
-/// So many bytes before the position show whether a file was written anew.
-const MARK: usize = 256;
+/// The length of [`Cursor::tail`], in bytes.
+const TAIL_MAX: usize = 256;
 
-/// How far each file has been read, and the bytes before that position.
-pub(super) type SdkFiles = BTreeMap<PathBuf, (u64, Vec<u8>)>;
+/// How far each file has been read.
+pub(super) type SdkFiles = BTreeMap<PathBuf, Cursor>;
+
+/// A read position in a file that another process may truncate.
+#[derive(Default)]
+pub(super) struct Cursor {
+    position: u64,
+    /// The bytes just before `position`. If the file no longer has them, it was rewritten.
+    tail: Vec<u8>,
+}
 
 impl ProcessExecutor<'_> {
-    /// Tells the conductor what the processes of a node have written since the last time.
+    /// Reports the new lines of all processes of a node. `Extent::Piece` limits that to one read per file.
     pub(super) fn read_sdk(&mut self, node: usize, extent: Extent) {
         for (process, folder) in self.sdk_folders(node) {
-            for path in FILES.map(|name| folder.join(name)) {
-                while let Ok(piece) = next_piece(&path, self.sdk.entry(path.clone()).or_default()) {
-                    // Where two processes share a file, one may leave a hole.
-                    let lines =
-                        piece.split(|byte| [b'\n', 0].contains(byte)).filter(|line| !line.trim_ascii().is_empty());
-                    for line in lines {
-                        self.apply(Input::SdkLine { node, process: process.clone(), line: line.to_vec() });
-                    }
-                    if piece.is_empty() || matches!(extent, Extent::Piece) {
-                        break;
-                    }
-                }
+            for name in FILES {
+                self.read_sdk_file(node, &process, &folder.join(name), extent);
             }
         }
     }
 
-    /// Removes the files of an execution that has ended. A run may have thousands. Returns whether one ends within a line.
+    fn read_sdk_file(&mut self, node: usize, process: &str, path: &Path, extent: Extent) {
+        while let Ok(piece) = next_piece(path, self.sdk.entry(path.to_owned()).or_default()) {
+            // Zero bytes separate lines too: where two processes share a file, one may leave a hole.
+            let lines = piece.split(|byte| [b'\n', 0].contains(byte)).filter(|line| !line.trim_ascii().is_empty());
+            for line in lines {
+                self.apply(Input::SdkLine { node, process: process.to_owned(), line: line.to_vec() });
+            }
+            if piece.is_empty() || matches!(extent, Extent::Piece) {
+                break;
+            }
+        }
+    }
+
+    /// Removes the files of the finished test execution `id`, since a run may have thousands. Returns whether one of
+    /// the files ends in the middle of a line.
     pub(super) fn forget_sdk(&mut self, node: usize, id: u32) -> bool {
         let mut is_torn = false;
         let tag = format!("@{id}@1");
-        for (_, folder) in
-            self.sdk_folders(node).into_iter().filter(|(_, folder)| folder.to_string_lossy().ends_with(&tag))
-        {
+        for (_, folder) in self.sdk_folders(node) {
+            if !folder.to_string_lossy().ends_with(&tag) {
+                continue;
+            }
+            // All complete lines have been read, so any further bytes are a torn one.
             let mut files = self.sdk.iter().filter(|(path, _)| path.starts_with(&folder));
-            is_torn |= files.any(|(path, (read, _))| path.metadata().is_ok_and(|facts| facts.len() > *read));
+            is_torn |= files.any(|(path, cursor)| path.metadata().is_ok_and(|file| file.len() > cursor.position));
+
             self.sdk.retain(|path, _| !path.starts_with(&folder));
-            // They only take room.
+            // If this fails, the files only take room.
             let _ = fs::remove_dir_all(folder);
         }
         is_torn
@@ -63,9 +79,8 @@ impl ProcessExecutor<'_> {
             return Vec::new();
         }
         let entries = fs::read_dir(sdk_folder(&self.setup.folder.file("nodes"), &self.setup.plan.nodes[node]));
-        let named =
-            |entry: fs::DirEntry| Some((entry.file_name().to_str()?.split_once('@')?.0.to_owned(), entry.path()));
-        entries.into_iter().flatten().flatten().filter_map(named).collect()
+        let entries = entries.into_iter().flatten().flatten();
+        entries.filter_map(|entry| Some((process_name(&entry)?, entry.path()))).collect()
     }
 
     pub(super) fn collects_assertions(&self) -> bool {
@@ -73,38 +88,49 @@ impl ProcessExecutor<'_> {
     }
 }
 
-/// The next whole lines of a file. If another process has emptied it, they are its first ones.
-fn next_piece(path: &Path, (position, mark): &mut (u64, Vec<u8>)) -> io::Result<Vec<u8>> {
-    let (mut file, mut piece) = (open_regular(path)?, Vec::new());
-    file.seek(SeekFrom::Start(*position - mark.len() as u64))?;
-    file.take(mark.len() as u64 + PIECE).read_to_end(&mut piece)?;
-    if !piece.starts_with(mark) {
-        (*position, *mark) = (0, Vec::new());
-        return next_piece(path, &mut (0, Vec::new())).inspect(|piece| advance(position, mark, piece));
+fn process_name(folder: &fs::DirEntry) -> Option<String> {
+    Some(folder.file_name().to_str()?.split_once('@')?.0.to_owned())
+}
+
+/// Reads the next complete lines of a file. If another process has rewritten the file, reading starts over.
+fn next_piece(path: &Path, cursor: &mut Cursor) -> io::Result<Vec<u8>> {
+    let mut file = open_regular(path)?;
+    let mut piece = Vec::new();
+    file.seek(SeekFrom::Start(cursor.position - cursor.tail.len() as u64))?;
+    file.take(cursor.tail.len() as u64 + PIECE).read_to_end(&mut piece)?;
+    if !piece.starts_with(&cursor.tail) {
+        *cursor = Cursor::default();
+        return next_piece(path, cursor);
     }
-    piece.drain(..mark.len());
-    let whole = memchr::memrchr(b'\n', &piece).map(|end| end + 1);
-    // The last line may be complete without its line break.
-    let rest = piece[whole.unwrap_or(0)..].trim_ascii();
-    let whole = (rest.is_empty() || rest.ends_with(b"}") && parse(rest).is_some()).then_some(piece.len()).or(whole);
-    piece.truncate(whole.unwrap_or(if piece.len() as u64 == PIECE { piece.len() } else { 0 }));
-    advance(position, mark, &piece);
+
+    piece.drain(..cursor.tail.len());
+    piece.truncate(complete_length(&piece));
+
+    cursor.position += piece.len() as u64;
+    cursor.tail.extend(&piece[piece.len().saturating_sub(TAIL_MAX)..]);
+    cursor.tail.drain(..cursor.tail.len().saturating_sub(TAIL_MAX));
     Ok(piece)
 }
 
-fn advance(position: &mut u64, mark: &mut Vec<u8>, piece: &[u8]) {
-    *position += piece.len() as u64;
-    mark.extend(&piece[piece.len().saturating_sub(MARK)..]);
-    mark.drain(..mark.len().saturating_sub(MARK));
+/// The length of a piece without its incomplete last line.
+fn complete_length(piece: &[u8]) -> usize {
+    let last_line_start = memchr::memrchr(b'\n', piece).map_or(0, |end| end + 1);
+    let last_line = piece[last_line_start..].trim_ascii();
+
+    // The last line may be complete without its line break.
+    let is_complete = last_line.is_empty() || last_line.ends_with(b"}") && parse(last_line).is_some();
+    // A line that fills a whole piece is consumed, or reading would never get past it.
+    let is_too_long = last_line_start == 0 && piece.len() as u64 == PIECE;
+    if is_complete || is_too_long { piece.len() } else { last_line_start }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::next_piece;
+    use super::{Cursor, next_piece};
 
     #[test]
     fn whole_lines_are_read_once_and_a_file_that_was_emptied_from_its_beginning() {
-        let (file, mut state) = (tempfile::NamedTempFile::new().unwrap(), (0, Vec::new()));
+        let (file, mut state) = (tempfile::NamedTempFile::new().unwrap(), Cursor::default());
         let mut read = |text: &str| {
             std::fs::write(&file, text).unwrap();
             String::from_utf8(next_piece(file.path(), &mut state).unwrap()).unwrap()

@@ -1,11 +1,11 @@
 //! The shim: makes the TCP connections for a plain node, which only uses stdin and stdout.
 //!
-//! A node that does not accept the transport (any node written for Maelstrom) writes frames for peers to stdout. The shim
-//! connects to the peers' proxies and listens in its place. So every link fault affects its frames in the same way as those of
-//! other nodes. It lives as long as the process.
+//! A node that does not accept temblor's TCP transport (any node written for Maelstrom) writes its *frames*, the
+//! messages for peers, to stdout. The shim listens in its place, and connects to the proxies that inject link faults.
+//! It lives as long as the node's process.
 //!
-//! **Why do plain nodes get proxies too?** The controller could carry their frames itself. But then partitions would be its
-//! decision, not a fault of a network. So these frames take the same way as all others; `shim.rs` opens the connections.
+//! temblor could hand these frames straight to the peer's stdin. But then a partition would be its decision, not a
+//! fault of a network. With the shim, every link fault affects all nodes in the same way.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ const QUEUE_MAX: usize = 4 << 10;
 /// The pause before a broken connection is opened again.
 const REDIAL: Duration = Duration::from_millis(20);
 
-/// The connections of one life.
+/// The connections of one node process.
 #[derive(Debug)]
 pub struct Shim {
     /// The address for the node's peers.
@@ -37,8 +37,8 @@ pub struct Shim {
 }
 
 impl Shim {
-    /// Listens in place of this node, and connects to its peers, with `nodes` in total. Frames from peers go to `inbox`. Call
-    /// this within a `LocalSet`.
+    /// Listens in place of this node, and connects to its peers, with `nodes` in total. Frames from peers go to
+    /// `inbox`. Call this within a `LocalSet`.
     ///
     /// # Errors
     /// No port is left to listen on.
@@ -48,12 +48,12 @@ impl Shim {
         let listen = listener.local_addr()?;
         let mut tasks = JoinSet::new();
         tasks.spawn_local(accept(TcpListener::from_std(listener)?, inbox));
-        let mut open = |peer| {
+        let mut queues = vec![None; nodes];
+        for peer in (0..nodes).filter(|peer| *peer != node) {
             let (queue, frames) = mpsc::channel(QUEUE_MAX);
             tasks.spawn_local(send(network.clone(), node, peer, frames));
-            queue
-        };
-        let queues = (0..nodes).map(|peer| (peer != node).then(|| open(peer))).collect();
+            queues[peer] = Some(queue);
+        }
         Ok(Self { listen, queues, _tasks: tasks })
     }
 
@@ -96,17 +96,21 @@ async fn receive(connection: TcpStream, inbox: mpsc::Sender<Line>) {
     }
 }
 
-/// Writes frames to a peer, and connects again as soon as the connection breaks. Otherwise frames on the broken connection
-/// would be lost without a known fault.
+/// Writes frames to a peer, and connects again as soon as the connection breaks. Otherwise frames on the broken
+/// connection would be lost without a known fault.
 async fn send(network: Network, node: usize, peer: usize, mut frames: mpsc::Receiver<Vec<u8>>) {
-    let dial = async || network.socket(node)?.connect(network.address(node, peer)).await;
-    let (mut nothing, mut waiting) = ([0; 1], Vec::new());
-    // The adapter of a real system sends nothing to peers. An idle connection of ours would count as the system's traffic.
+    let mut nothing = [0; 1];
+    let mut waiting = Vec::new();
+    // On a packet network, connect only once there is a frame. The daemons of a real system make their own connections,
+    // and an idle one of ours would count as their traffic.
     if matches!(network, Network::Packets(_)) && frames.recv_many(&mut waiting, 1).await == 0 {
         return;
     }
+
     loop {
-        if let Ok(mut connection) = dial().await {
+        if let Ok(socket) = network.socket(node)
+            && let Ok(mut connection) = socket.connect(network.address(node, peer)).await
+        {
             let _ = connection.set_nodelay(true);
             while connection.write_all(&std::mem::take(&mut waiting).concat()).await.is_ok() {
                 let taken = tokio::select! {

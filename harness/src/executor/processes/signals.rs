@@ -1,10 +1,11 @@
 //! Signals to a node's processes, and the evidence of their effect.
 //!
-//! A node can have more than one process: a wrapper may have moved the service to another session, and its parent may be dead.
-//! So a signal goes to the whole [`Family`], and each member counts.
+//! A node can have more than one process: a wrapper may have moved the service to another session, and its parent may
+//! be dead. So a signal goes to the whole [`Family`], the node's process and all its descendants, and each member
+//! counts.
 //!
-//! SIGSTOP takes time: a busy process may need many milliseconds until all threads have stopped. The kernel reports that
-//! (waitid with WSTOPPED, WCONTINUED; /proc for descendants), and only this report counts.
+//! SIGSTOP takes time: a busy process may need many milliseconds until all threads have stopped. The kernel reports
+//! that (waitid with WSTOPPED, WCONTINUED; /proc for descendants), and only this report counts.
 
 use std::time::Duration;
 
@@ -14,37 +15,44 @@ use nix::unistd::Pid;
 
 use crate::host::containment::{Family, Halt};
 
-/// The interval of these checks.
+/// How often the state of the processes is polled.
 const STEP: Duration = Duration::from_micros(500);
 /// The number of checks after which the fault counts as unverified.
 const STEPS: u32 = 4_000;
 
-/// Programs that have a daemon or another machine run the service. They fall silent when they are stopped, but it runs on.
+/// Programs that have a daemon or another machine run the service. They fall silent when they are stopped, but it runs
+/// on.
 const RELAYS: &[&str] =
     &["docker", "docker-compose", "podman-remote", "nerdctl", "ctr", "kubectl", "lxc", "incus", "ssh"];
 
 /// The expected state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedState {
-    /// All its threads have stopped.
+    /// All threads of the process have stopped.
     Stopped,
-    /// It runs again.
+    /// The process runs again.
     Continued,
 }
 
-/// Sends a signal to a node's process, which leads a process group, and to all its descendants. Call this in a `LocalSet`.
+/// Sends a signal to a node's process, which leads a process group, and to all its descendants. Call this in a
+/// `LocalSet`.
 pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
-    // This fails once the process has been reaped: its pid may then belong to anybody, and `clear` ends its descendants.
+    // This fails once the process has been reaped: its pid may then belong to anybody, and `clear` ends its
+    // descendants.
     waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)?;
+
     let family = Family::of(pid);
     if signal == Signal::SIGCONT {
-        family.inspect(|family| family.signal(pid, signal));
+        if let Some(family) = family {
+            family.signal(pid, signal);
+        }
         return killpg(pid, signal);
     }
+
     let sent = killpg(pid, signal);
     if let Some(family) = family {
-        // Usually there are no others, and the search takes longer than the signal, but a fault may have to hit fifty nodes at
-        // once.
+        // Members outside the process group get the signal later. Usually there are none, the search for them is slow,
+        // and a fault may have to hit fifty nodes at once.
         tokio::task::spawn_local(async move { family.signal(pid, signal) });
     }
     sent
@@ -55,21 +63,24 @@ pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
 pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
     let family = Family::of(pid);
     let mut halt = family.map(|family| Halt::new(family, pid));
-    let mut first = false;
+    let mut has_leader_changed = false;
     for _ in 0..STEPS {
-        if !first {
+        // waitid reports a change only once.
+        if !has_leader_changed {
             match waitid(Id::Pid(pid), flags(change)) {
                 Ok(WaitStatus::StillAlive) => {}
-                Ok(_) => first = true,
+                Ok(_) => has_leader_changed = true,
                 Err(_) => return false,
             }
         }
-        let mut others = || match change {
-            ExpectedState::Stopped => halt.as_mut().is_none_or(Halt::is_complete),
-            ExpectedState::Continued => family.is_none_or(Family::goes_on),
-        };
-        if first && others() {
-            return true;
+        if has_leader_changed {
+            let have_all_changed = match change {
+                ExpectedState::Stopped => halt.as_mut().is_none_or(Halt::is_complete),
+                ExpectedState::Continued => family.is_none_or(Family::goes_on),
+            };
+            if have_all_changed {
+                return true;
+            }
         }
         tokio::time::sleep(STEP).await;
     }
@@ -82,10 +93,11 @@ pub fn relay(pid: Pid) -> Option<&'static str> {
     RELAYS.iter().copied().find(|relay| programs.iter().any(|program| program == relay))
 }
 
-/// Ends the leftover processes of a life; `false` if that is impossible.
+/// Kills the processes that a node has left behind, until none remains; `false` if some survive.
 pub async fn clear(family: Family) -> bool {
     for _ in 0..STEPS {
-        if !family.end() {
+        let had_members = family.end();
+        if !had_members {
             return true;
         }
         tokio::time::sleep(STEP).await;
@@ -93,7 +105,7 @@ pub async fn clear(family: Family) -> bool {
     false
 }
 
-/// Without WEXITED, so that another task can still wait for the process.
+/// The flags that poll for a change. They lack WEXITED, so that another task can still reap the process.
 fn flags(change: ExpectedState) -> WaitPidFlag {
     let which = match change {
         ExpectedState::Stopped => WaitPidFlag::WSTOPPED,

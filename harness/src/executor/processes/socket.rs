@@ -1,4 +1,7 @@
-//! The control socket of a run: scripts send a line of JSON, and get one back. Only this user can open it.
+//! The control socket of a run, over which the user's scripts and tests request faults.
+//!
+//! A script sends a line of JSON and gets one back. This file only carries the lines to and from the run's event loop.
+//! Only the user who runs temblor can open the socket.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, Permissions};
@@ -20,7 +23,7 @@ use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, 
 const LINE_MAX: u64 = 256 << 10;
 const CONNECTIONS_MAX: usize = 256;
 
-/// The socket, and what lies beside it. All of that goes when this does.
+/// The socket and the helper programs in its folder. Dropping this removes the folder.
 #[derive(Debug)]
 pub(super) struct Socket {
     folder: PathBuf,
@@ -36,17 +39,20 @@ pub(crate) fn control_folder(logs: &Path) -> io::Result<PathBuf> {
 }
 
 impl Socket {
-    /// Call this within a `LocalSet`.
+    /// Creates the socket in a subfolder of `logs`, and starts to accept connections. Call this within a `LocalSet`.
     pub fn open(logs: &Path, events: mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
         let mut socket = Self { folder: control_folder(logs)?, waiting: BTreeMap::new(), _tasks: JoinSet::new() };
-        let (path, pause) = (socket.folder.join(SOCKET), socket.folder.join(STOP_FAULTS));
+        let path = socket.folder.join(SOCKET);
         let listener = by_short_path(&path, |path| UnixListener::bind(path))?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+        // Nodes see this folder as `CONTROL_INSIDE`. Give them temblor itself, and a script that pauses the faults.
+        let pause = socket.folder.join(STOP_FAULTS);
         fs::create_dir(socket.folder.join("bin"))?;
         symlink(std::env::current_exe()?, socket.folder.join("bin/temblor"))?;
         let command = format!("{CONTROL_INSIDE}/bin/temblor ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet");
         fs::write(&pause, format!("#!/bin/sh\nexec {command} \"$1\" >/dev/null\n"))?;
         fs::set_permissions(&pause, Permissions::from_mode(0o700))?;
+
         socket._tasks.spawn_local(accept(listener, events));
         Ok(socket)
     }
@@ -59,21 +65,23 @@ impl Drop for Socket {
     }
 }
 
+/// Numbers the connections, and serves each in a task of its own.
 async fn accept(listener: UnixListener, events: mpsc::Sender<ControllerEvent>) {
     let mut connections = JoinSet::new();
     for number in 0.. {
         let Ok((mut stream, _)) = listener.accept().await else {
             // Out of descriptors, for now.
-            tokio::time::sleep(super::logs::PAUSE).await;
+            tokio::time::sleep(super::logs::POLL_INTERVAL).await;
             continue;
         };
+        // Closed connections don't count towards the limit.
         while connections.try_join_next().is_some() {}
         if connections.len() >= CONNECTIONS_MAX {
-            let _ = stream
-                .write_all(&refusal(&format!("the socket accepts at most {CONNECTIONS_MAX} connections at a time")))
-                .await;
+            let why = format!("the socket accepts at most {CONNECTIONS_MAX} connections at a time");
+            let _ = stream.write_all(&refusal(&why)).await;
             continue;
         }
+
         let events = events.clone();
         connections.spawn_local(async move {
             serve(number, stream, &events).await;
@@ -87,11 +95,14 @@ async fn serve(connection: u64, stream: UnixStream, events: &mpsc::Sender<Contro
     let mut stream = BufReader::new(stream);
     loop {
         let mut request = Vec::new();
-        let length =
-            (&mut stream).take(LINE_MAX + 1).read_until(b'\n', &mut request).await.ok().filter(|length| *length > 0)?;
+        let length = (&mut stream).take(LINE_MAX + 1).read_until(b'\n', &mut request).await.ok()?;
+        if length == 0 {
+            return None;
+        }
         if length as u64 > LINE_MAX {
             return stream.write_all(&refusal(&format!("a request can be at most {} KB", LINE_MAX >> 10))).await.ok();
         }
+
         let (reply, replied) = oneshot::channel();
         events.send(ControllerEvent::Requested { connection, request, reply }).await.ok()?;
         stream.write_all(&line(&replied.await.ok()?)).await.ok()?;

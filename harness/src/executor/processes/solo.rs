@@ -1,4 +1,12 @@
-//! Starts one node of a real system alone on a copy of its disk, and watches its recovery. There is no history and no verdict.
+//! Starts one node of a real system alone on a copy of its disk, and watches its recovery. There is no history and no
+//! verdict.
+//!
+//! This is far cheaper than a run of the cluster, so it is used to screen crash states for those that deserve one.
+//! Without peers a node may never get ready, so its recovery counts as over once it is idle: it reads no new pages,
+//! takes no new *step* (a kind of log line or disk call), and hardly computes.
+//!
+//! The node runs as a *machine*, in namespaces of its own. Its *adapter* is the program that answers temblor's
+//! requests.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,8 +20,8 @@ use tokio::time::timeout;
 
 use super::child::{LifeSetup, NodeProcess};
 use super::events::ControllerEvent;
-use super::logs::{Log, PAUSE};
-use super::orders::introduction;
+use super::logs::{Log, POLL_INTERVAL};
+use super::orders::init_line;
 use super::sandbox::Sandbox;
 use super::{Captured, Disks, END_TIMEOUT_NS, EVENTS_MAX, Network, Setup, Waits, network, signals, status_text};
 use crate::host::clock::RunClock;
@@ -34,10 +42,12 @@ const BUSY_CALLS: f64 = 100.0;
 /// The least idle time of a node that has not got to its files yet. The start of a machine can sleep in the kernel.
 const START_QUIET: Duration = Duration::from_secs(1);
 
-/// The machine of such a node. Its peers are down.
+/// Runs one node again and again. Its peers are down.
 pub(crate) struct Solo<'a> {
     setup: &'a Setup<'a>,
+    /// The node and the members of its cluster, from the run whose disk was copied.
     captured: &'a Captured,
+    /// Returns `false` once the caller wants to stop.
     goes_on: &'a dyn Fn() -> bool,
     network: Network,
     disks: Disks,
@@ -49,12 +59,12 @@ pub(crate) struct Solo<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recovery {
     pub failure: Option<RecoveryFailure>,
-    /// Whether it answered `init`. Only a store that lives in its adapter is asked.
+    /// Whether the node answered `init`. Only a store that is embedded in its adapter is asked.
     pub is_ready: bool,
-    /// The kinds of its log lines and of its calls.
+    /// The node's log lines and disk calls, with their variable parts masked.
     pub steps: BTreeSet<String>,
     pub pages_read: usize,
-    /// The longest wait after which it read more of its files, became ready or exited.
+    /// The longest wait after which the node read more of its files, became ready or exited.
     pub longest_pause: Duration,
     pub cpu: Duration,
 }
@@ -84,10 +94,11 @@ pub(crate) enum FailureKind {
 struct Watch {
     recovery: Recovery,
     logs: Vec<Log>,
-    /// When it last did something new, and its processor times some time after that.
+    /// When the node last did something new.
     active: Instant,
+    /// A snapshot of the node's processor times, taken halfway through the idle time.
     sample: Option<Waits>,
-    /// The number of its calls since then.
+    /// The number of disk calls since `active`.
     calls: u64,
     has_exited: bool,
 }
@@ -105,20 +116,20 @@ impl RecoveryFailure {
 }
 
 impl<'a> Solo<'a> {
-    /// Call this within a `LocalSet`.
+    /// Creates the network and the disks, without starting the node. Call this within a `LocalSet`.
     pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, goes_on: &'a dyn Fn() -> bool) -> Result<Self> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let network = network::open(setup, RunClock::start())?;
         Ok(Self { setup, captured, goes_on, network, disks: Disks::open(setup.plan, false, &sender)?, sender, events })
     }
 
-    /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time `quiet`.
-    /// Returns what it did, and the files that it left.
+    /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time
+    /// `quiet`. Returns what it did, and the files that it left.
     pub async fn recover(&mut self, files: &DiskState, boots: u64, quiet: Duration) -> Result<(Recovery, DiskState)> {
         let (process, mut watch) = self.start(files, boots)?;
         let begun = Instant::now();
         while watch.recovery.failure.is_none() && !watch.is_quiet(&process, quiet) && (self.goes_on)() {
-            let event = timeout(PAUSE, self.events.recv()).await.ok().flatten();
+            let event = timeout(POLL_INTERVAL, self.events.recv()).await.ok().flatten();
             watch.read(self.disk());
             if let Some(event) = event {
                 self.handle(event, &mut watch);
@@ -127,6 +138,7 @@ impl<'a> Solo<'a> {
                 watch.recovery.failure = Some(RecoveryFailure::new(FailureKind::Endless, "is still busy"));
             }
         }
+
         if !watch.has_exited {
             // It may have ended by itself just now.
             let _ = signals::send(process.pid, Signal::SIGKILL);
@@ -135,41 +147,51 @@ impl<'a> Solo<'a> {
                 async { while !matches!(self.events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
             timeout(Duration::from_nanos(END_TIMEOUT_NS), gone).await.context("the node did not end after SIGKILL")?;
         }
+
         self.disk().end_life();
-        // The next start must not be blamed for these errors.
-        watch.logs.iter().for_each(|(_, log)| drop(std::fs::remove_file(log.path())));
+        // Remove the logs and the containers' files. The next start must not be blamed for these errors.
+        for (_, log) in &watch.logs {
+            let _ = std::fs::remove_file(log.path());
+        }
         WritableLayers::of(&self.setup.folder.file("nodes"), self.name()).erase()?;
         ensure!((self.goes_on)(), "interrupted");
         Ok((watch.recovery, self.disk().copy()))
     }
 
+    /// Starts the node on these files, and sends it `init`.
     fn start(&self, files: &DiskState, boots: u64) -> Result<(NodeProcess, Watch)> {
         let Setup { plan, launch, folder, .. } = *self.setup;
         let Captured { node, ref members, .. } = *self.captured;
         let place = LifeSetup { node, data: folder.data(self.name()), stderr: folder.stderr(self.name()) };
         let disk = self.disk();
         disk.restore(files);
+        // Discard the calls and page reads of the previous start.
         drop((disk.calls(), disk.footprint()));
+
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, members);
-        let mut logs = launch.real.as_ref().context("it is not a real system")?.logs_of(
-            cluster,
-            &place.data,
-            place.stderr.clone(),
-        );
-        logs.iter_mut().for_each(|(_, log)| log.skip(Some(disk)));
-        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, (launch, members), node)?;
-        let sandbox = sandbox.context("it is not a machine")?.after(boots);
-        if logs.iter().any(|(daemon, _)| daemon.is_some()) {
+        let real = launch.real.as_ref().context("it is not a real system")?;
+        let mut logs = real.logs_of(cluster, &place.data, place.stderr.clone());
+        for (_, log) in &mut logs {
+            log.skip(Some(disk));
+        }
+
+        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, members, node)?;
+        let sandbox = sandbox.context("it is not a machine")?.after_power_failures(boots);
+        // If the node has daemons, they hold the data and the adapter is only a client.
+        let has_daemons = logs.iter().any(|(daemon, _)| daemon.is_some());
+        if has_daemons {
             sandbox.leave_out_adapter()?;
         }
+
         let recovery = Recovery { pages_read: disk.pages_read(), ..Recovery::default() };
         let process = NodeProcess::start(launch, &place, Some(sandbox), self.sender.clone())?;
         // The queue of a new process is empty.
         let _ =
-            process.input.send(introduction(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
+            process.input.send(init_line(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
         Ok((process, Watch { recovery, logs, active: Instant::now(), sample: None, calls: 0, has_exited: false }))
     }
 
+    /// Notes a reply to `init`. An exit of the machine or of a daemon fails the recovery.
     fn handle(&self, event: ControllerEvent, watch: &mut Watch) {
         let stderr = self.setup.folder.stderr(self.name());
         let (status, log) = match event {
@@ -191,6 +213,7 @@ impl<'a> Solo<'a> {
             }
             _ => return,
         };
+
         watch.note_progress();
         let error = last_error(&log, 0, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
         let kind = match ProcessStatus::parse(&status) {
@@ -210,11 +233,14 @@ impl<'a> Solo<'a> {
 }
 
 impl Watch {
-    /// Takes the latest calls and log lines.
+    /// Reads the node's new page reads, disk calls and log lines.
     fn read(&mut self, disk: &ServedDisk) {
-        if std::mem::replace(&mut self.recovery.pages_read, disk.pages_read()) < self.recovery.pages_read {
+        let pages_before = self.recovery.pages_read;
+        self.recovery.pages_read = disk.pages_read();
+        if self.recovery.pages_read > pages_before {
             self.note_progress();
         }
+
         let calls = disk.calls();
         self.calls += calls.values().sum::<u64>();
         let calls = calls.into_keys().map(|(call, path)| format!("{} {}", call.name(), pattern_of_file(&path)));
@@ -222,6 +248,7 @@ impl Watch {
         for sign in self.logs.iter_mut().flat_map(|(_, log)| log.signs(Extent::Lines, Some(disk))) {
             match sign {
                 Sign::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
+                // A forbidden line is a failure, unless it is about a connection: the peers are down.
                 Sign::Hit(hit) if hit.is_forbidden && !hit.is_of_connection => {
                     let line = hit.lines.first().unwrap_or(&hit.text);
                     let text = format!("logs \"{}\"", template(line));
@@ -230,6 +257,7 @@ impl Watch {
                 _ => {}
             }
         }
+
         for step in steps {
             if self.recovery.steps.len() < STEPS_MAX && self.recovery.steps.insert(step) {
                 self.note_activity();
@@ -237,29 +265,34 @@ impl Watch {
         }
     }
 
+    /// Notes that the recovery has advanced, and how long that took.
     fn note_progress(&mut self) {
         self.recovery.longest_pause = self.recovery.longest_pause.max(self.active.elapsed());
         self.note_activity();
     }
 
+    /// Restarts the idle time.
     fn note_activity(&mut self) {
         self.active = Instant::now();
         self.sample = None;
         self.calls = 0;
     }
 
-    /// Whether it has done nothing new for this long, and is not working on its files, computing or waiting for a processor.
+    /// Whether the node has done nothing new for this long, and is not working on its files, computing or waiting for a
+    /// processor.
     fn is_quiet(&mut self, process: &NodeProcess, quiet: Duration) -> bool {
         let has_begun = self.recovery.is_ready || self.recovery.pages_read > 0;
         let quiet = if has_begun { quiet } else { quiet.max(START_QUIET) };
         if self.active.elapsed() < quiet / 2 {
             return false;
         }
+        // The use of the processor is measured over the second half of the idle time.
         let sample = self.sample.get_or_insert_with(|| Waits::of([process.pid]));
         self.recovery.cpu = sample.cpu();
         if Duration::from_nanos(sample.span_ns()) < quiet / 2 {
             return false;
         }
+
         let is_busy = self.calls as f64 > BUSY_CALLS * quiet.as_secs_f64() || sample.is_busy();
         if is_busy {
             self.note_activity();

@@ -1,4 +1,5 @@
-//! A start check: starts a single node, waits for its reply to `init`, stops and continues it, and ends it.
+//! Checks that a node program works on this host, without a run: starts a single node, waits for its reply to `init`,
+//! pauses and resumes it, and kills it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,9 +21,9 @@ use crate::systems::launch::Launch;
 /// The name of the only node.
 const NODE: &str = "n1";
 /// The longest time for each step.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The results; each `Err` has the problem in words.
+/// The results of a start check; each `Err` describes the problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartCheck {
     /// The time from the start of the process until its reply to `init`.
@@ -44,18 +45,20 @@ pub async fn check_start(launch: &Launch, folder: &Path) -> StartCheck {
             return StartCheck { answered, stopped: Err("no process found to stop".to_owned()) };
         }
     };
-    let answered = answer(&life, &mut events).await.map(|()| begun.elapsed());
+
+    let answered = initialize(&life, &mut events).await.map(|()| begun.elapsed());
     let answered = answered.map_err(|reason| with_log(reason, &stderr));
-    let stopped = stand_still(life.pid).await;
+    let stopped = pause_and_resume(life.pid).await;
+
     // A process that has ended needs no signal.
     let _ = signals::send(life.pid, Signal::SIGKILL);
     let gone = async { while !matches!(events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
-    let _ = timeout(PATIENCE, gone).await;
+    let _ = timeout(STEP_TIMEOUT, gone).await;
     StartCheck { answered, stopped }
 }
 
 /// Sends `init` and waits for the reply.
-async fn answer(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>) -> Result<(), String> {
+async fn initialize(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>) -> Result<(), String> {
     let transport = Transport { listen: "127.0.0.1:0", peers: BTreeMap::new(), framing: None };
     let extensions = Extensions { incarnation: 1, seed: 1, observe: OBSERVE, transport };
     let init =
@@ -63,40 +66,46 @@ async fn answer(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>
     if !life.input.send(envelope::line(CONTROLLER, NODE, &init)) {
         return Err("it did not accept a request".to_owned());
     }
-    let listen = async {
-        loop {
-            match events.recv().await {
-                Some(ControllerEvent::Output { lines, .. }) => {
-                    if let Some(answer) = lines.split(|byte| *byte == b'\n').find_map(reply) {
-                        return answer;
-                    }
-                }
-                Some(ControllerEvent::Exited { status, .. }) => {
-                    return Err(format!("it exited with {}", status_text(status)));
-                }
-                Some(_) => {}
-                None => return Err("failed to read its output".to_owned()),
-            }
-        }
-    };
-    timeout(PATIENCE, listen).await.unwrap_or_else(|_| Err("it did not answer init within 10 s".to_owned()))
+    let reply = timeout(STEP_TIMEOUT, await_init_reply(events)).await;
+    reply.unwrap_or_else(|_| Err("it did not answer init within 10 s".to_owned()))
 }
 
-/// The reply to request 1 in a line, if any.
+async fn await_init_reply(events: &mut mpsc::Receiver<ControllerEvent>) -> Result<(), String> {
+    loop {
+        match events.recv().await {
+            Some(ControllerEvent::Output { lines, .. }) => {
+                if let Some(answer) = lines.split(|byte| *byte == b'\n').find_map(reply) {
+                    return answer;
+                }
+            }
+            Some(ControllerEvent::Exited { status, .. }) => {
+                return Err(format!("it exited with {}", status_text(status)));
+            }
+            Some(_) => {}
+            None => return Err("failed to read its output".to_owned()),
+        }
+    }
+}
+
+/// Whether a line accepts or refuses `init`; `None` if it is no reply to `init`.
 fn reply(line: &[u8]) -> Option<Result<(), String>> {
     let (_, body) = envelope::read(line).ok()?;
-    (body.in_reply_to == Some(1)).then(|| match body.kind.as_ref() {
-        "init_ok" => Ok(()),
-        kind => Err(format!("it answered init with {kind}")),
-    })
+    if body.in_reply_to != Some(1) {
+        return None;
+    }
+    match body.kind.as_ref() {
+        "init_ok" => Some(Ok(())),
+        kind => Some(Err(format!("it answered init with {kind}"))),
+    }
 }
 
 /// Stops and continues the process, like a pause.
-async fn stand_still(pid: Pid) -> Result<(Duration, Duration), String> {
+async fn pause_and_resume(pid: Pid) -> Result<(Duration, Duration), String> {
     let stop = signalled(pid, Signal::SIGSTOP, ExpectedState::Stopped).await?;
     Ok((stop, signalled(pid, Signal::SIGCONT, ExpectedState::Continued).await?))
 }
 
+/// Sends a signal, and returns how long the kernel took to report the change.
 async fn signalled(pid: Pid, signal: Signal, change: ExpectedState) -> Result<Duration, String> {
     let begun = Instant::now();
     signals::send(pid, signal).map_err(|error| format!("failed to send {signal}: {error}"))?;

@@ -1,6 +1,7 @@
-//! Faults that kill a node at its next write to its files.
+//! *Traps*: faults that crash a node at its next write to its files, before it can sync them.
 //!
-//! A sync is faster than an event in the queue, so the signal goes first. The history already has the request for it.
+//! A sync takes less time than an event takes through the executor's queue. So the task that sees the write kills the
+//! node itself, and reports that afterwards. The history already has the fault's invocation.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -19,28 +20,34 @@ use super::writes::Watch;
 /// All active traps, by their faults.
 pub struct Traps {
     network: Network,
-    set: BTreeMap<u32, (usize, Rc<Cell<Trap>>)>,
+    by_fault: BTreeMap<u32, Trap>,
+}
+
+struct Trap {
+    node: usize,
+    /// The state, shared with the task that waits for the write.
+    state: Rc<Cell<State>>,
 }
 
 /// The state of a trap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trap {
-    /// It will kill its node at the next write.
-    Set,
-    /// It has sent the signal.
-    Sprung,
-    /// It is inactive.
-    Off,
+enum State {
+    /// The trap will kill its node at the next write.
+    Armed,
+    /// The trap has sent SIGKILL.
+    Fired,
+    /// The trap was removed, and its task must do nothing.
+    Disarmed,
 }
 
 impl Traps {
-    /// None yet, for nodes on this network.
+    /// Creates an empty set of traps for the nodes on this network.
     pub fn new(network: Network) -> Self {
-        Self { network, set: BTreeMap::new() }
+        Self { network, by_fault: BTreeMap::new() }
     }
 
-    /// Sets a trap for the process of a node, with a time limit. If files can't be watched, the kill comes at the end of this
-    /// time.
+    /// Sets a trap that fires if `watch` sees a write within `wait`. Otherwise the fault's kill is left to the caller,
+    /// at the end of that time.
     pub fn set(
         &mut self,
         fault: u32,
@@ -50,13 +57,15 @@ impl Traps {
         wait: Duration,
         events: mpsc::Sender<ControllerEvent>,
     ) {
-        let trap = Rc::new(Cell::new(Trap::Set));
-        self.set.insert(fault, (node, Rc::clone(&trap)));
+        let state = Rc::new(Cell::new(State::Armed));
+        self.by_fault.insert(fault, Trap { node, state: Rc::clone(&state) });
+
         let network = self.network.clone();
         tokio::task::spawn_local(async move {
             let seen = tokio::time::timeout(wait, watch.seen()).await;
-            if matches!(seen, Ok(Ok(()))) && trap.get() == Trap::Set {
-                trap.set(Trap::Sprung);
+            if matches!(seen, Ok(Ok(()))) && state.get() == State::Armed {
+                state.set(State::Fired);
+                // As in a power failure, no packet leaves the node any more.
                 network.unplug(node);
                 let _ = signals::send(pid, Signal::SIGKILL);
                 // There is no receiver after the end of the run.
@@ -67,18 +76,19 @@ impl Traps {
 
     /// Whether a trap has killed this node.
     pub fn have_killed(&self, node: usize) -> bool {
-        self.set.values().any(|(trapped, trap)| *trapped == node && trap.get() == Trap::Sprung)
+        self.by_fault.values().any(|trap| trap.node == node && trap.state.get() == State::Fired)
     }
 
     /// Removes the trap of a fault. Returns whether it killed the node.
-    pub fn take(&mut self, fault: u32) -> bool {
-        self.set.remove(&fault).is_some_and(|(_, trap)| trap.replace(Trap::Off) == Trap::Sprung)
+    pub fn disarm(&mut self, fault: u32) -> bool {
+        self.by_fault.remove(&fault).is_some_and(|trap| trap.state.replace(State::Disarmed) == State::Fired)
     }
 
     /// Removes all traps of a node. Returns the faults whose traps killed it.
-    pub fn take_all(&mut self, node: usize) -> Vec<u32> {
-        let faults: Vec<u32> =
-            self.set.iter().filter(|(_, (trapped, _))| *trapped == node).map(|(id, _)| *id).collect();
-        faults.into_iter().filter(|fault| self.take(*fault)).collect()
+    pub fn disarm_all(&mut self, node: usize) -> Vec<u32> {
+        let traps = self.by_fault.iter().filter(|(_, trap)| trap.node == node);
+        let mut faults: Vec<u32> = traps.map(|(fault, _)| *fault).collect();
+        faults.retain(|fault| self.disarm(*fault));
+        faults
     }
 }

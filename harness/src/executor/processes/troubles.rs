@@ -1,4 +1,8 @@
-//! The notes of a run on nodes that misbehaved.
+//! Writes the notes that the user gets about *troubles*: nodes that misbehaved, for example by exiting or never getting
+//! ready. Each note quotes the log that most likely has the cause.
+//!
+//! A node of a real system runs daemons, each with its own log. Its stderr comes from their supervisor and from the
+//! *adapter*, the client program that answers temblor's requests.
 
 use super::ProcessExecutor;
 use crate::host::text::listed;
@@ -14,48 +18,56 @@ impl ProcessExecutor<'_> {
         let mut notes = Vec::new();
         let mut reported: Vec<&String> = Vec::new();
         for (node, trouble) in &self.troubles {
-            // A problem of several nodes probably has one cause.
-            if reported.contains(&trouble) {
-                continue;
-            }
-            reported.push(trouble);
-            let alike = self.troubles.iter().filter(|(other, what)| other != node && what == trouble);
-            let alike: Vec<&str> = alike.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
-            let name = &self.setup.plan.nodes[*node];
-            // A real system has several, and its machine has logged which one ended.
-            let command = match self.setup.launch.real {
-                Some(_) => String::new(),
-                None => format!("; its command was: {}", self.launch_of(*node)),
-            };
-            notes.push(format!("{name} {trouble}{command}"));
-            let stderr = self.setup.folder.stderr(name);
-            // If a daemon ended, the adapter's complaints are only the consequence.
-            let daemon = self.setup.launch.real.as_ref().and_then(|_| ended_daemon(&stderr));
-            let log = daemon
-                .as_ref()
-                .map_or(stderr.clone(), |(daemon, _)| stderr.with_file_name(format!("{name}.{daemon}.log")));
-            let source = daemon.as_ref().map_or("stderr", |(daemon, _)| daemon);
-            notes.extend(daemon.iter().map(|(_, line)| format!("{name}: {line}")));
-            let mut lines = last_lines(&log, LOG_LINES);
-            lines.dedup();
-            if lines.is_empty() && daemon.is_none() {
-                notes.push(format!("{name} wrote nothing to stderr"));
-            }
-            notes.extend(lines.iter().map(|line| format!("{name} {source}: {line}")));
-            if !lines.is_empty() {
-                let error = first_error(&log).filter(|error| !lines.contains(error));
-                notes.extend(error.map(|error| format!("the first error in that log: {error}")));
-                notes.push(format!("log: {}", log.display()));
-            }
-            if !alike.is_empty() {
-                notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.iter().copied())));
-            }
-            if daemon.is_none() && self.setup.launch.real.is_some() {
-                notes.extend(self.other_last_lines(&alike, lines));
-                notes.push("log: the servers' own output is in nodes/NODE.PROCESS.log".to_owned());
+            // A trouble of several nodes probably has one cause, so it is described once.
+            if !reported.contains(&trouble) {
+                reported.push(trouble);
+                self.describe_trouble(*node, trouble, &mut notes);
             }
         }
         notes
+    }
+
+    /// Adds the notes on a trouble that `node` was the first to have.
+    fn describe_trouble(&self, node: usize, trouble: &str, notes: &mut Vec<String>) {
+        let name = &self.setup.plan.nodes[node];
+        let is_real = self.setup.launch.real.is_some();
+        // A real system has several commands, and its supervisor has logged which one ended.
+        let command = if is_real { String::new() } else { format!("; its command was: {}", self.launch_of(node)) };
+        notes.push(format!("{name} {trouble}{command}"));
+        // If a daemon ended, quote its log. The adapter's complaints are only the consequence.
+        let stderr = self.setup.folder.stderr(name);
+        let daemon = if is_real { ended_daemon(&stderr) } else { None };
+        let (source, log) = match &daemon {
+            Some((daemon, exit_line)) => {
+                notes.push(format!("{name}: {exit_line}"));
+                (daemon.as_str(), stderr.with_file_name(format!("{name}.{daemon}.log")))
+            }
+            None => ("stderr", stderr),
+        };
+
+        let mut lines = last_lines(&log, LOG_LINES);
+        lines.dedup();
+        if lines.is_empty() && daemon.is_none() {
+            notes.push(format!("{name} wrote nothing to stderr"));
+        }
+        notes.extend(lines.iter().map(|line| format!("{name} {source}: {line}")));
+        if !lines.is_empty() {
+            if let Some(error) = first_error(&log)
+                && !lines.contains(&error)
+            {
+                notes.push(format!("the first error in that log: {error}"));
+            }
+            notes.push(format!("log: {}", log.display()));
+        }
+        let alike = self.troubles.iter().filter(|(other, what)| *other != node && what == trouble);
+        let alike: Vec<&str> = alike.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
+        if !alike.is_empty() {
+            notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.iter().copied())));
+        }
+        if daemon.is_none() && is_real {
+            notes.extend(self.other_last_lines(&alike, lines));
+            notes.push("log: the servers' own output is in nodes/NODE.PROCESS.log".to_owned());
+        }
     }
 
     /// The last lines of these nodes' adapters that have not been shown. The same trouble may have different causes.

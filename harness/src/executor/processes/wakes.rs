@@ -1,4 +1,6 @@
-//! Wakes: detects that something stopped the harness with SIGSTOP, and its reaper continued it.
+//! Detects that temblor itself was suspended, so that the history can record it.
+//!
+//! SIGSTOP can't be caught. But temblor's supervising process answers it with SIGCONT at once, and that can.
 
 use std::io;
 
@@ -11,10 +13,10 @@ use super::events::ControllerEvent;
 /// The text for the history.
 pub const HALTED: &str = "something suspended the harness with SIGSTOP, perhaps a node; it continued at once";
 
-/// Begins to listen, on the current `LocalSet`.
+/// Sends an event for each SIGCONT from now on. Call this within a `LocalSet`.
 ///
 /// # Errors
-/// The system does not allow it.
+/// The signal handler can't be installed.
 pub fn listen(events: mpsc::Sender<ControllerEvent>) -> io::Result<()> {
     let mut wakes = signal(SignalKind::from_raw(Signal::SIGCONT as i32))?;
     tokio::task::spawn_local(async move {

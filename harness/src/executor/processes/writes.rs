@@ -1,4 +1,4 @@
-//! Writes: detects changes of a node's files with inotify(7).
+//! Detects changes of a node's files with inotify(7), so that a fault can crash the node between a write and its sync.
 //!
 //! Unsynced data only exists for the length of one sync, a millisecond or less, so no timer can hit this moment.
 
@@ -13,7 +13,7 @@ use tokio::net::unix::pipe::Receiver;
 use crate::host::inotify;
 use crate::testbed::disk::directory::entries;
 
-/// A watched directory. For tokio, the reading end of a pipe can be any readable descriptor.
+/// The inotify descriptor of a watched directory. tokio's pipe type can wait for any readable descriptor.
 pub struct Watch(Receiver);
 
 impl Watch {
@@ -27,6 +27,7 @@ impl Watch {
             Write::NewFile => AddWatchFlags::IN_CREATE | AddWatchFlags::IN_MOVED_TO,
         };
         let inotify = inotify::watch(directory, flags)?;
+        // inotify is not recursive.
         for (folder, _) in entries(directory).into_iter().flatten().filter(|(_, facts)| facts.is_dir()) {
             // The node is running, and may have removed it by now.
             let _ = inotify.add_watch(&folder, flags);
@@ -37,7 +38,7 @@ impl Watch {
     /// Waits for a write to a file of the directory.
     ///
     /// # Errors
-    /// The kernel can't say.
+    /// The descriptor can't be polled.
     pub async fn seen(&self) -> io::Result<()> {
         self.0.readable().await
     }

@@ -1,4 +1,8 @@
-//! The replies of a store, by what it could see when it gave them: all names and sizes, its boot id, and the pages that it read.
+//! Caches the replies of a storage library that was reopened after a crash.
+//!
+//! Many crash states differ only in bytes that the library never reads, and then it need not run again. So replies are
+//! cached by all that it could see: the names and sizes of its files, its boot id, and the content of its *footprint*,
+//! the pages that it read.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -6,8 +10,9 @@ use std::sync::Arc;
 use crate::run::node_output::Reply;
 use crate::testbed::disk::served::{Digest, DiskState, Footprint};
 
-/// The most bytes of one transcript, and of all.
+/// The size of the largest transcript that is cached, in bytes.
 const TRANSCRIPT_MAX: usize = 500_000;
+/// The size at which the cache is emptied, in bytes.
 const BYTES_MAX: usize = 64_000_000;
 /// The memory for an entry beside its replies, and for a page of a footprint, in bytes.
 const ENTRY_COST: usize = 8_000;
@@ -17,18 +22,26 @@ const FOOTPRINTS_MAX: usize = 6;
 
 /// The digest of the metadata, and the boot id.
 pub(super) type Key = (Digest, String);
-type ByPages = (Footprint, HashMap<Digest, Arc<Transcript>>);
+/// The transcripts whose runs read the same pages.
+#[derive(Debug)]
+struct ByPages {
+    footprint: Footprint,
+    /// The transcripts by the digest of those pages' content.
+    transcripts: HashMap<Digest, Arc<Transcript>>,
+}
 
-/// Those replies.
+/// The transcripts of earlier runs.
 #[derive(Debug, Default)]
 pub(crate) struct ReplyCache {
+    /// The footprints seen for each key, newest first.
     known: HashMap<Key, VecDeque<ByPages>>,
     bytes: usize,
 }
 
-/// What a store said in one life.
+/// The replies of the library from one start to its end.
 #[derive(Debug, Default)]
 pub(super) struct Transcript {
+    /// The kinds of events that its reply to `init` offered to report.
     pub offers: Vec<String>,
     pub exchanges: Vec<Exchange>,
     bytes: usize,
@@ -44,15 +57,20 @@ impl Transcript {
     /// Adds a reply of this size, if there is room.
     pub fn add(&mut self, bytes: usize, exchange: impl FnOnce() -> Exchange) {
         self.bytes += bytes;
-        self.exchanges.extend((self.bytes <= TRANSCRIPT_MAX).then(exchange));
+        if self.bytes <= TRANSCRIPT_MAX {
+            self.exchanges.push(exchange());
+        }
     }
 }
 
 impl ReplyCache {
+    /// The transcript of an earlier run that would have read the same bytes from `disk`.
     pub(super) fn find(&self, key: &Key, disk: &DiskState) -> Option<Arc<Transcript>> {
-        self.known.get(key)?.iter().find_map(|(pages, all)| all.get(&disk.digest_of_pages(pages)).cloned())
+        let mut groups = self.known.get(key)?.iter();
+        groups.find_map(|group| group.transcripts.get(&disk.digest_of_pages(&group.footprint)).cloned())
     }
 
+    /// Caches the transcript of a run that started on `disk` and read the pages in `footprint`.
     pub(super) fn add(&mut self, key: Key, disk: &DiskState, footprint: Footprint, transcript: Transcript) {
         if transcript.bytes > TRANSCRIPT_MAX {
             return;
@@ -61,12 +79,12 @@ impl ReplyCache {
             *self = Self::default();
         }
         self.bytes += transcript.bytes + ENTRY_COST + footprint.len() * PAGE_COST;
-        let (all, entry) =
-            (self.known.entry(key).or_default(), [(disk.digest_of_pages(&footprint), Arc::new(transcript))]);
-        match all.iter_mut().find(|(pages, _)| *pages == footprint) {
-            Some((_, known)) => known.extend(entry),
-            None => all.push_front((footprint, entry.into())),
+        let groups = self.known.entry(key).or_default();
+        let entry = [(disk.digest_of_pages(&footprint), Arc::new(transcript))];
+        match groups.iter_mut().find(|group| group.footprint == footprint) {
+            Some(group) => group.transcripts.extend(entry),
+            None => groups.push_front(ByPages { footprint, transcripts: entry.into() }),
         }
-        all.truncate(FOOTPRINTS_MAX);
+        groups.truncate(FOOTPRINTS_MAX);
     }
 }

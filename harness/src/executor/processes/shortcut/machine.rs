@@ -1,4 +1,10 @@
-//! The harness's side of a [reused machine](crate::testbed::machines::reuse). After any failure it has to be dropped.
+//! Drives a [reused machine](crate::testbed::machines::reuse), on which a storage library reopens many crash states.
+//!
+//! A *machine* is a supervisor process in namespaces of its own, which are slow to create. This one stays up. For each
+//! *life* it mounts other files and restarts only the *adapter*, the program that embeds the library and answers
+//! requests. An adapter may offer to be a *fork server*, which is forked for each life instead of being started.
+//!
+//! All calls block. `None` means that something unusual happened, and the machine must then be dropped.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -11,9 +17,9 @@ use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use temblor_workloads::plan::Plan;
 
-use super::super::child::{LINE_MAX, LifeSetup, provision};
+use super::super::child::{LINE_MAX, LifeSetup, configure_node};
 use super::super::logs::Log;
-use super::super::orders::{introduction, request_line};
+use super::super::orders::{init_line, request_line};
 use super::super::sandbox::Sandbox;
 use super::super::{Disks, Network, Setup, network};
 use crate::host::clock::RunClock;
@@ -36,46 +42,57 @@ const LOG_MAX: u64 = 16 << 20;
 
 pub(super) struct ReusedMachine {
     child: Child,
+    /// The child and all its descendants.
     family: Family,
+    /// The control channel, on which each line begins a life.
     requests: File,
-    /// Where it sends its mounts.
+    /// The socket over which the machine hands us each new FUSE mount to serve.
     mounts: UnixStream,
     disks: Disks,
     network: Network,
     stderr: File,
     logs: Vec<Log>,
-    /// The present life, with its first files and the end of its time.
+    /// The request that began the present life.
     life: NextLife,
+    /// The files with which the present life began.
     files: DiskState,
+    /// When the present life must have given all its replies.
     deadline: Instant,
 }
 
 impl ReusedMachine {
-    /// Starts it, without an adapter yet.
+    /// Starts the machine, without an adapter yet.
     pub fn start(setup: &Setup<'_>, view: &MemberView, files: &DiskState) -> Result<Self> {
         let Setup { plan, launch, folder, .. } = *setup;
         let place = LifeSetup { node: 0, data: folder.data(&plan.nodes[0]), stderr: folder.stderr(&plan.nodes[0]) };
         // An earlier machine may have had this folder.
         let _ = std::fs::remove_file(folder.file("messages.jsonl"));
-        let (network, disks) = (network::open(setup, RunClock::start())?, Disks::single(plan)?);
-        disks.of(0).inspect(|disk| disk.restore(files));
-        let mut command = Sandbox::prepare(&network, &disks, setup, (launch, view), 0)?
+        let network = network::open(setup, RunClock::start())?;
+        let disks = Disks::single(plan)?;
+        if let Some(disk) = disks.of(0) {
+            disk.restore(files);
+        }
+
+        let mut command = Sandbox::prepare(&network, &disks, setup, launch, view, 0)?
             .context("it is not a machine")?
             .without_disk()
             .command()?;
-        provision(&mut command, launch, &place);
-        let (command, (mounts, there), stderr) =
-            (command.as_std_mut(), UnixStream::pair()?, File::create(&place.stderr)?);
+        configure_node(&mut command, launch, &place);
+        let command = command.as_std_mut();
+
+        // `pass_on` lets the machine inherit a descriptor.
+        let (mounts, there) = UnixStream::pair()?;
+        let stderr = File::create(&place.stderr)?;
         mounts.set_read_timeout(Some(MOUNTING))?;
         command.env(REUSE_VARIABLE, "1").env(DISK_VARIABLE, there.as_raw_fd().to_string()).stderr(stderr.try_clone()?);
         pass_on(command, there.into());
-        // Without a reader, the machine could not open its end for responses.
-        let (Channel { input, output }, family) = (Channel::open(command)?, Family::found(command));
+        let Channel { input, output } = Channel::open(command)?;
+        let family = Family::found(command);
+        // We read no responses. But without a reader, the machine could not open its end of that pipe.
         pass_on(command, input);
+
         let cluster = (Membership { names: &plan.nodes, node: 0, is_new: false }, view);
         let logs = launch.real.as_ref().context("it is not a real system")?.logs_of(cluster, &place.data, place.stderr);
-        let (life, files, deadline) =
-            (NextLife { boot_id: String::new(), fork_server: None }, files.clone(), Instant::now());
         Ok(Self {
             child: command.spawn()?,
             family,
@@ -85,67 +102,83 @@ impl ReusedMachine {
             network,
             stderr,
             logs,
-            life,
-            files,
-            deadline,
+            life: NextLife { boot_id: String::new(), fork_server: None },
+            files: files.clone(),
+            deadline: Instant::now(),
         })
     }
 
     /// Begins a life with these files, which has this time for all its replies.
     pub fn reopen(&mut self, files: &DiskState, boot_id: String, time_us: u64) -> Option<()> {
-        (self.files, self.life.boot_id, self.deadline) =
-            (files.clone(), boot_id, Instant::now() + Duration::from_micros(time_us));
+        self.files = files.clone();
+        self.life.boot_id = boot_id;
+        self.deadline = Instant::now() + Duration::from_micros(time_us);
         self.next_life()
     }
 
-    /// Sends `init`. Returns the reports that the adapter offers.
+    /// Sends `init`. Returns the kinds of events that the adapter offers to report.
     pub fn introduce(&mut self, setup: &Setup<'_>, life: Life) -> Option<Vec<String>> {
-        let mut line = self.exchange(&introduction(setup, &self.network, 0, life))?;
+        let mut line = self.exchange(&init_line(setup, &self.network, 0, life))?;
         if let Some(pid) = line.strip_prefix(FORK_OFFER) {
-            // What it has opened already would be the same in every fork.
+            // Decline the offer if the adapter has used the disk already: every fork would inherit what it opened.
             self.life.fork_server =
                 String::from_utf8_lossy(pid).trim().parse().ok().filter(|pid| *pid > 1 && !self.disk().is_used());
             self.next_life()?;
             line = self.exchange(&[])?;
         }
+
         let (envelope, body) = envelope::read(&line).ok()?;
-        (envelope.dest == CONTROLLER && body.kind == "init_ok" && envelope::topology(setup.plan).is_none())
-            .then(|| body.observe.unwrap_or_default())
+        let is_ready = envelope.dest == CONTROLLER && body.kind == "init_ok";
+        // Only an ordinary run sends the `topology` message that some workloads need.
+        if !is_ready || envelope::topology(setup.plan).is_some() {
+            return None;
+        }
+        Some(body.observe.unwrap_or_default())
     }
 
-    /// Returns the reply, and its size.
+    /// Sends a client's request. Returns the reply and its size in bytes.
     pub fn ask(&mut self, plan: &Plan, request: OutgoingRequest) -> Option<(Reply, usize)> {
-        let (client, msg_id) = (request.client, request.msg_id);
+        let OutgoingRequest { client, msg_id, .. } = request;
         let line = self.exchange(&request_line(plan, 0, request))?;
         let (envelope, body) = envelope::read(&line).ok()?;
-        (envelope.dest == format!("c{client}") && body.in_reply_to == Some(msg_id))
-            .then(|| (node_output::answer(client, envelope.body, &body).reply, line.len()))
+        if envelope.dest != format!("c{client}") || body.in_reply_to != Some(msg_id) {
+            return None;
+        }
+        Some((node_output::answer(client, envelope.body, &body).reply, line.len()))
     }
 
-    /// The pages that this life has read; `None` if its log shows trouble.
+    /// The pages that this life has read; `None` if the log is too large, or has a forbidden line or a crash (a *hit*).
     pub fn finish(&mut self) -> Option<Footprint> {
-        self.stderr.metadata().ok().filter(|facts| facts.len() < LOG_MAX)?;
-        let has_hit = self
+        if self.stderr.metadata().ok()?.len() >= LOG_MAX {
+            return None;
+        }
+        if self
             .logs
             .iter_mut()
             .flat_map(|(_, log)| log.signs(Extent::Lines, None))
-            .any(|sign| matches!(sign, Sign::Hit(_)));
-        (!has_hit).then(|| self.disk().footprint())
+            .any(|sign| matches!(sign, Sign::Hit(_)))
+        {
+            return None;
+        }
+        Some(self.disk().footprint())
     }
 
     fn disk(&self) -> &ServedDisk {
         self.disks.of(0).expect("it has one")
     }
 
+    /// Asks the machine for a new life, and serves `files` on its new mount.
     fn next_life(&mut self) -> Option<()> {
         self.requests.write_all(&control::line(&self.life)).ok()?;
         self.disk().remount(&self.mounts, &self.files).ok()?.then_some(())
     }
 
-    /// Sends a short line, and reads up to the end of one. Several lines at once are no envelope, which ends the shortcut.
+    /// Sends a short line, and reads until the output ends in a newline. Several lines at once fail to parse later.
     fn exchange(&mut self, request: &[u8]) -> Option<Vec<u8>> {
         self.child.stdin.as_mut()?.write_all(request).ok()?;
-        let (output, mut line, mut piece) = (self.child.stdout.as_mut()?, Vec::new(), vec![0; 64 << 10]);
+        let output = self.child.stdout.as_mut()?;
+        let mut line = Vec::new();
+        let mut piece = vec![0; 64 << 10];
         while !line.ends_with(b"\n") && line.len() < LINE_MAX {
             let left = PollTimeout::try_from(self.deadline.checked_duration_since(Instant::now())?).ok()?;
             poll(&mut [PollFd::new(output.as_fd(), PollFlags::POLLIN)], left).ok().filter(|ready| *ready > 0)?;

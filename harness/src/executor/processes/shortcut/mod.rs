@@ -1,12 +1,15 @@
-//! The quick way to reopen a crash state of a library: on a machine that is reused, or not at all if the replies are known.
+//! The quick way to test a storage library on a *crash state*, the files that a crash has left.
 //!
-//! The conductor runs in virtual time, with one request at a time, and its history stays in memory. At anything but an ordinary reply
-//! the shortcut gives up, so that an ordinary run decides.
+//! An ordinary run creates a *machine* (namespaces and a supervisor) for each state. The shortcut reuses one, or runs
+//! nothing at all if the replies are cached. The conductor, which interprets the plan, first replays the run up to the
+//! crash (the *past*). It then continues in virtual time, one request at a time, and keeps its history in memory.
+//!
+//! At anything but an ordinary reply the shortcut gives up and returns `None`, so that an ordinary run decides.
 
 mod cache;
 mod machine;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::sandbox::boot_id_after;
 use super::{Continuation, Setup, conductor};
@@ -29,70 +32,90 @@ pub(crate) struct Shortcut {
     machine: Option<ReusedMachine>,
 }
 
-/// What answers the conductor.
+/// The source of replies: the library itself, or a cached transcript.
 trait Store {
-    /// Returns the reports that it offers.
+    /// Opens the store. Returns the kinds of events that it offers to report.
     fn open(&mut self, life: Life) -> Option<Vec<String>>;
+    /// Answers a request. `text` is its body with a fixed `msg_id`, which identifies it in a transcript.
     fn ask(&mut self, request: OutgoingRequest, text: String) -> Option<Reply>;
 }
 
+/// The running library, whose replies are recorded for the cache.
 struct Live<'a> {
     setup: &'a Setup<'a>,
     machine: &'a mut ReusedMachine,
     transcript: Transcript,
 }
 
+/// Replays a transcript, as long as the requests are the recorded ones.
 struct Cached {
     transcript: Arc<Transcript>,
     next: usize,
 }
 
 impl Shortcut {
-    /// The history of a hasty run that continues a past, and whether its replies were known; `None` if it needs an ordinary run.
+    /// Continues a run after its crash. Returns the history, and whether the replies came from the cache.
     pub fn history(
         &mut self,
         setup: &Setup<'_>,
         continuation: &Continuation<'_>,
         cache: &Mutex<ReplyCache>,
     ) -> Option<(Vec<u8>, bool)> {
-        // An empty disk gets its files and preparations again.
+        // An empty disk has to be initialized again, which only an ordinary run does.
         let disk = continuation.past.as_ref().map(|past| past.disk).filter(|disk| !disk.is_empty())?;
-        let begin = || {
-            let mut conductor = conductor(setup, &[], None).ok()?;
-            let (_, recording) = continuation.prepare(&mut conductor, (setup.bound_ms, setup.init_timeout_us));
-            conductor.number_probes_alike();
-            Some((conductor, boot_id_after(setup.plan.seed, 0, recording.boots?)))
-        };
-        let ((mut conductor, boot_id), cache) = (begin()?, || cache.lock().expect("a panic ends the process"));
+        let (mut conductor, boot_id) = replay_past(setup, continuation)?;
+
         let key = (disk.digest_of_metadata(), boot_id.clone());
-        let known = cache().find(&key, disk);
+        let known = lock(cache).find(&key, disk);
         if let Some(transcript) = known {
             if let Some(history) = conduct(setup, conductor, &mut Cached { transcript, next: 0 }) {
                 return Some((history, true));
             }
-            conductor = begin()?.0;
+            // The transcript did not fit, and the attempt has used up the conductor.
+            (conductor, _) = replay_past(setup, continuation)?;
         }
+        // The machine is only put back after a success, so any failure drops it.
         let mut machine = self.machine.take().or_else(|| ReusedMachine::start(setup, conductor.view(), disk).ok())?;
         machine.reopen(disk, boot_id, continuation.hasty_ready_us?)?;
         let mut live = Live { setup, machine: &mut machine, transcript: Transcript::default() };
-        let (history, transcript) = (conduct(setup, conductor, &mut live)?, live.transcript);
+        let history = conduct(setup, conductor, &mut live)?;
+        let transcript = live.transcript;
+
         let footprint = machine.finish()?;
-        cache().add(key, disk, footprint, transcript);
+        lock(cache).add(key, disk, footprint, transcript);
         self.machine = Some(machine);
         Some((history, false))
     }
 }
 
-/// Takes a run to its end. Returns its history.
+/// Creates a conductor that has replayed the run up to the crash. Also returns the node's boot id after the crash.
+fn replay_past<'a>(setup: &Setup<'a>, continuation: &Continuation<'_>) -> Option<(Conductor<'a>, String)> {
+    let mut conductor = conductor(setup, &[], None).ok()?;
+    let (_, recording) = continuation.prepare(&mut conductor, setup);
+    // The final writes get the same values in plans of any length, so that transcripts can be shared.
+    conductor.number_probes_alike();
+    Some((conductor, boot_id_after(setup.plan.seed, 0, recording.boots?)))
+}
+
+fn lock(cache: &Mutex<ReplyCache>) -> MutexGuard<'_, ReplyCache> {
+    cache.lock().expect("a panic ends the process")
+}
+
+/// Drives the conductor to the end of the run, with replies from `store`. Returns the history.
 fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Store) -> Option<Vec<u8>> {
     let mut now_ns = conductor.now_ns();
     while !conductor.is_over() && setup.interrupts.count() == 0 {
         while conductor.wake(now_ns) {}
         let commands = conductor.commands();
+        // With no command and no change of phase, jump to the next timer or the end of the phase.
         if commands.is_empty() && !conductor.look(now_ns) {
             let next_ns = conductor.next_ns().unwrap_or(u64::MAX).min(conductor.look_ns());
-            now_ns = (next_ns < u64::MAX).then_some(next_ns.max(now_ns + 1))?;
+            if next_ns == u64::MAX {
+                return None;
+            }
+            now_ns = next_ns.max(now_ns + 1);
         }
+
         for order in commands.into_iter().map(Command::into_order) {
             let event = match order? {
                 Order::Start { node, life } => {
@@ -103,13 +126,12 @@ fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Stor
                     Event::Ready { node, reports_syncs }
                 }
                 Order::Ask { node, request } => {
-                    let (client, in_reply_to, text) =
-                        (request.client, request.msg_id, wire_body(request.asked, setup.plan, 0));
-                    Event::Said {
-                        node,
-                        said: NodeOutput::Answer(Answer { client, in_reply_to, reply: store.ask(request, text)? }),
-                    }
+                    let OutgoingRequest { client, msg_id: in_reply_to, .. } = request;
+                    let text = wire_body(request.asked, setup.plan, 0);
+                    let reply = store.ask(request, text)?;
+                    Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to, reply }) }
                 }
+                // `Watch` and `Weigh` measure the host's lag, and virtual time has none.
                 Order::Weigh => Event::Weighed(Lateness::default()),
                 Order::Watch | Order::WriteBack => continue,
                 _ => return None,
@@ -118,7 +140,11 @@ fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Stor
             conductor.react(now_ns, event);
         }
     }
-    conductor.is_over().then(|| conductor.into_parts().0.finish().ok())?
+    if !conductor.is_over() {
+        return None;
+    }
+    let (recorder, _) = conductor.into_parts();
+    recorder.finish().ok()
 }
 
 impl Store for Live<'_> {
@@ -140,7 +166,8 @@ impl Store for Cached {
     }
 
     fn ask(&mut self, _: OutgoingRequest, text: String) -> Option<Reply> {
+        let exchange = self.transcript.exchanges.get(self.next)?;
         self.next += 1;
-        self.transcript.exchanges.get(self.next - 1).filter(|of| of.request == text).map(|of| of.reply.clone())
+        (exchange.request == text).then(|| exchange.reply.clone())
     }
 }

@@ -1,0 +1,134 @@
+//! Ends a run on real processes: stops the nodes, saves their files, and completes the history.
+//!
+//! The conductor, which interpreted the plan, hands over its *recorder* (the writer of the history) and its report. The
+//! result has *notes* for the user, and *facts* for `run.json`: details such as pids, which no verdict depends on. A
+//! *continued* run is one of an exploration, which resumes runs from many crash states. The *trace* is the log of
+//! network messages, and the *drain* is the final wait for the system to settle.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, anyhow};
+
+use super::event_logs::Collected;
+use super::events::ControllerEvent;
+use super::{Continuation, END_TIMEOUT_NS, Ending, ProcessExecutor, Setup};
+use crate::run::recorder::Recorder;
+use crate::store::late_replies;
+use crate::store::record::facts::{NodeFacts, RunFacts};
+
+impl ProcessExecutor<'_> {
+    /// Ends all processes, saves their files and completes the history.
+    pub(super) async fn tear_down(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
+        let mut facts = self.facts();
+        let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
+        // SIGTERM comes before SIGKILL, so that daemons flush the logs that are part of the history.
+        self.stop_programs().await;
+        self.end_processes().await;
+        let disk_full = self.free_space.error();
+        if disk_full.is_some() {
+            // The nodes' files are incomplete anyway, and the history and the verdict need room.
+            let _ = self.setup.folder.forget_data(&self.setup.plan.nodes);
+        }
+        let trace_failure = self.network.trace_failure();
+        let log_notes = self.notes_on_logs();
+
+        // Continued runs come in thousands and most pass, so their caller saves the files of those that fail.
+        let mut file_notes = if continuation.is_some() || disk_full.is_some() { Vec::new() } else { self.save_files() };
+        file_notes.extend(self.remove_layers());
+        if let Some(continuation) = continuation {
+            continuation.recorded = self.take_recorded();
+        }
+
+        let mut notes = self.describe_troubles();
+        notes.extend(self.network.overrun_note());
+        notes.extend(file_notes);
+        if self.collects_assertions() {
+            notes.extend(self.conductor.notes_on_sdk());
+        }
+        notes.append(&mut self.refusals);
+
+        self.check_replay(&mut facts)?;
+        let error_note = self.conductor.error_note();
+        let (recorder, report) = self.conductor.into_parts();
+        if let Some(failure) = report.failure {
+            return Err(anyhow!(failure));
+        }
+        // Patterns that matched no log line are only worth a note if the plan began at all.
+        if report.main_phase_ns > 0 {
+            notes.extend(log_notes);
+        }
+
+        facts.ops = Some(recorder.ops());
+        let began = SystemTime::now().checked_sub(Duration::from_nanos(self.clock.now_ns()));
+        let began = began.and_then(|began| began.duration_since(UNIX_EPOCH).ok());
+        facts.began_unix_ms = began.map(|began| began.as_millis() as i64);
+        facts.main_phase_ns = Some(report.main_phase_ns);
+        facts.blame.clone_from(&recorder.blame);
+        facts.drain_worst_lateness_us = Some(report.lateness.worst_us());
+        let merged = complete_history(recorder, self.collected, self.setup);
+        if let Ok(Some(ops)) = merged {
+            facts.ops = Some(ops as u64);
+        }
+
+        // A full disk is reported first, since it would explain the other two failures.
+        let failure = match (disk_full, merged) {
+            (Some(error), _) => Some(anyhow::Error::new(error)),
+            (None, Err(error)) => Some(write_failure(self.setup, "history.jsonl", &error.to_string())),
+            (None, Ok(_)) => trace_failure.map(|error| write_failure(self.setup, "messages.jsonl", &error)),
+        };
+        let notes = [report.notes, notes].concat();
+        Ok(Ending { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
+    }
+
+    /// Kills all nodes, waits for their exits, and closes the network.
+    async fn end_processes(&mut self) {
+        for node in 0..self.node_handles.len() {
+            self.kill(node);
+        }
+
+        let deadline = self.clock.at_ns(self.clock.now_ns() + END_TIMEOUT_NS);
+        while self.node_handles.iter().any(|node_handle| node_handle.life.is_some()) {
+            match tokio::time::timeout_at(deadline, self.events.recv()).await {
+                Ok(Some(ControllerEvent::Exited { node, .. })) => self.node_handles[node].life = None,
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => break,
+            }
+        }
+        self.network.shutdown();
+    }
+
+    /// Collects the details that differ from run to run, for `run.json`.
+    fn facts(&self) -> RunFacts {
+        let Setup { plan, launch, .. } = *self.setup;
+        let mut nodes = BTreeMap::new();
+        for ((name, handle), nonsense) in plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nonsense()) {
+            let listen = handle.listen.map(|listen| listen.to_string());
+            nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
+        }
+        let features = launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
+        RunFacts {
+            nodes: Some(nodes),
+            network: Some(self.network.facts()),
+            served: self.services.served(),
+            disks: self.disks.facts(plan),
+            wrong_clocks: self.clocks.disturbed_nodes(plan),
+            scripted: self.socket.is_some().then(|| self.conductor.scripted_facts()),
+            ..self.conductor.facts(&features)
+        }
+    }
+}
+/// Closes the history, and adds late replies and the events from logs. Returns its number of ops if logs were merged.
+fn complete_history(recorder: Recorder, collected: Collected, setup: &Setup<'_>) -> io::Result<Option<usize>> {
+    let has_late_replies = recorder.has_late_replies;
+    recorder.finish()?;
+    if has_late_replies {
+        late_replies::complete(&setup.folder.file("history.jsonl"))?;
+    }
+    collected.merge(setup)
+}
+
+fn write_failure(setup: &Setup<'_>, file: &str, error: &str) -> anyhow::Error {
+    anyhow!("failed to write {}: {error}", setup.folder.file(file).display())
+}
