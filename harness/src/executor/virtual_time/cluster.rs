@@ -1,7 +1,8 @@
-//! The cluster: nodes that only answer one input at a time.
+//! The interface between a simulation in virtual time and its nodes.
 //!
-//! A run is repeatable because each node is a function of its inputs. For everything around it, a stack in this process and a
-//! process with a virtual clock (PROTOCOL.md) are the same.
+//! A node gets one [`Input`] at a time and returns a [`Reaction`]. It is a function of its inputs, which makes a run
+//! repeatable. The simulation does not care whether a node is an algorithm inside this process, or a program that has
+//! accepted a virtual clock (PROTOCOL.md). A *frame* is a message between nodes, and a *life* is one incarnation.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub trait Cluster {
     /// The content of a frame.
     type Body: Clone;
 
-    /// The content as text, for the trace. Only frames without a key need it.
+    /// The content as text, for the trace (the log of all frames). Only frames without a key need it.
     fn text(_body: &Self::Body) -> &[u8] {
         &[]
     }
@@ -35,13 +36,13 @@ pub trait Cluster {
     /// The files of a node that is down or idle.
     ///
     /// # Errors
-    /// They can't be read, or are too long for it.
+    /// The files can't be read, or are too large.
     fn files(&self, node: usize) -> io::Result<Files>;
 
     /// Whether a node reports its syncs; if so, all other data is not durable.
     fn reports_syncs(&self, node: usize) -> bool;
 
-    /// The reports that a node has offered in its reply to `init`, if it is a program.
+    /// The kinds of events that a node has offered to report in its reply to `init`, if it is a program.
     fn offers(&self, _node: usize) -> &[String] {
         &[]
     }
@@ -52,7 +53,7 @@ pub trait Cluster {
     /// Writes a file of a node that is about to crash.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The file can't be written.
     fn replace(&mut self, node: usize, file: &str, bytes: &[u8]) -> io::Result<()>;
 
     /// Details that help to find out why a node exited, in sentences.
@@ -66,13 +67,13 @@ pub trait Cluster {
 pub enum Input<B> {
     /// A client asks for something.
     Request(OutgoingRequest),
-    /// The same for a request whose fields are in the plan, with its body.
+    /// A client's request whose fields are in the plan, with its body as JSON.
     RequestWithBody(OutgoingRequest, String),
     /// A frame has arrived.
     Frame(PeerFrame<B>),
     /// The requested wake-up.
     Wake,
-    /// A reply from the service with this name.
+    /// A reply from the built-in service with this name, such as `lin-kv`.
     Served(&'static str, Value),
 }
 
@@ -81,13 +82,13 @@ pub enum Input<B> {
 pub struct PeerFrame<B> {
     /// The sender.
     pub from: usize,
-    /// Its receiver.
+    /// The receiver.
     pub to: usize,
     /// The name of the protocol step.
     pub key: Arc<str>,
-    /// Its content.
+    /// The content.
     pub body: B,
-    /// Its length on the wire, in bytes.
+    /// The length on the wire, in bytes.
     pub bytes: usize,
 }
 
@@ -103,7 +104,7 @@ pub struct Reaction<B> {
 }
 
 impl<B> Reaction<B> {
-    /// An empty answer.
+    /// A reaction without outputs or a wake-up.
     pub fn silence(end: Option<NodeExit>) -> Self {
         Self { said: Vec::new(), wake: None, end }
     }
@@ -123,24 +124,24 @@ pub enum Emitted<B> {
 /// How a node exited without a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeExit {
-    /// It exited.
+    /// The node exited by itself.
     Exited {
-        /// Its status in the words of a history, such as `code 101`.
+        /// The exit status as a history writes it, such as `code 101`.
         status: String,
-        /// The end of its log.
+        /// The end of the node's log.
         why: String,
     },
-    /// It failed to start, for this reason.
+    /// The node failed to start, for this reason.
     NotStarted(String),
-    /// It did not answer and was ended, for this reason.
+    /// The node did not answer and was killed. The text has the details.
     Silent(String),
-    /// It wrote more than this many bytes for one input and was ended.
+    /// The node wrote too much for one input and was killed.
     Flood {
-        /// Bytes.
+        /// The limit that the node exceeded.
         bytes: u64,
     },
-    /// It uses its machine's clock and was ended.
+    /// The node was killed because it uses the real clock instead of the virtual one.
     Clockless,
-    /// It broke the rules of the virtual clock and was ended; the text follows its name.
+    /// The node broke the rules of the virtual clock and was killed. The text continues a sentence after its name.
     Breach(String),
 }

@@ -1,4 +1,10 @@
 //! Nodes in virtual time: how they start and end, how they handle an input, and how their output takes effect.
+//!
+//! In one *step*, a node takes an input and returns its outputs, such as *frames* (messages to peers). Faults can
+//! strike within a step: a *trap* kills the node if the step has written to its files, and a *cut* runs an entry of the
+//! plan after some of the outputs.
+//!
+//! The conductor interprets the plan. `notify` reports an event to it, and `execute_orders` carries out its reaction.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +24,7 @@ const LOOKAHEAD_NS: u64 = 1_000_000;
 const SPIN_MAX: u64 = 10_000;
 /// How long a service takes to reply, in ns.
 const SERVICE_NS: u64 = 500_000;
-/// The status of a life that the harness ended.
+/// The exit status of a node that temblor has killed.
 const KILLED: &str = "signal 9";
 
 /// A fault that waits for a write.
@@ -33,18 +39,19 @@ impl<C: Cluster> World<'_, C> {
     /// Starts a node.
     pub(super) fn start(&mut self, node: usize, life: Life) {
         let node_handle = &mut self.node_handles[node];
-        (node_handle.is_up, node_handle.is_stopped, node_handle.is_interrupted, node_handle.incarnation) =
-            (true, false, false, life.incarnation);
-        self.sequences.iter_mut().for_each(|of| of.met(self.now_ns, node, "start"));
+        node_handle.is_up = true;
+        node_handle.is_stopped = false;
+        node_handle.is_interrupted = false;
+        node_handle.incarnation = life.incarnation;
+        self.record_coverage(node, "start");
         self.notify(order::Event::Started(node));
-        let answer = self.cluster.start(node, life, self.now_ns);
-        let is_ready = answer.end.is_none();
-        self.react(node, answer);
+
+        let reaction = self.cluster.start(node, life, self.now_ns);
+        let is_ready = reaction.end.is_none();
+        self.react(node, reaction);
         if is_ready {
-            self.conductor.apply(
-                self.now_ns,
-                crate::run::inputs::Input::Offered { node, reports: self.cluster.offers(node).to_vec() },
-            );
+            let reports = self.cluster.offers(node).to_vec();
+            self.conductor.apply(self.now_ns, crate::run::inputs::Input::Offered { node, reports });
             let reports_syncs = self.cluster.reports_syncs(node);
             self.notify(order::Event::Ready { node, reports_syncs });
         }
@@ -58,22 +65,32 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
+    /// Notes what has happened to a node, if a search is looking for new sequences of events.
+    fn record_coverage(&mut self, node: usize, kind: &str) {
+        if let Some(sequences) = &mut self.sequences {
+            sequences.met(self.now_ns, node, kind);
+        }
+    }
+
+    /// Marks a node as down, drops all that was pending for it, and reports its exit.
     fn exit(&mut self, node: usize, status: String, why: Option<String>) {
         let node_handle = &mut self.node_handles[node];
-        (node_handle.is_up, node_handle.wake, node_handle.unsaid) = (false, None, None);
+        node_handle.is_up = false;
+        node_handle.wake = None;
+        node_handle.pending_output = None;
         node_handle.inbox.clear();
-        self.sequences.iter_mut().for_each(|of| of.met(self.now_ns, node, "crash"));
+        self.record_coverage(node, "crash");
         self.traps.retain(|trap| trap.node != node);
         self.notify(order::Event::Exited { node, status, why });
     }
 
     /// Handles a node that exited or must be ended.
-    fn ended(&mut self, node: usize, end: NodeExit) {
+    fn handle_exit(&mut self, node: usize, end: NodeExit) {
         let misdeed = match end {
             NodeExit::Exited { status, why } => {
                 self.exit(node, status, Some(why));
-                // The details for the user are kept until then.
-                self.obey();
+                // The conductor may ask for details of the exit, so the cluster only forgets the node afterwards.
+                self.execute_orders();
                 if !self.node_handles[node].is_up {
                     self.cluster.kill(node);
                 }
@@ -91,175 +108,204 @@ impl<C: Cluster> World<'_, C> {
             }
             NodeExit::Breach(reason) => Misdeed::Breach(reason),
         };
+
+        // The conductor reacts by killing the node.
         self.notify(order::Event::Misbehaved { node, misdeed });
-        self.obey();
+        self.execute_orders();
     }
 
     /// Continues a node, with its remaining output and the inputs that arrived in the meantime.
     pub(super) fn resume(&mut self, node: usize) {
-        if let Some(answer) = self.node_handles[node].unsaid.take() {
-            self.react(node, answer);
+        if let Some(reaction) = self.node_handles[node].pending_output.take() {
+            self.react(node, reaction);
         }
         while !(self.node_handles[node].is_stopped || self.node_handles[node].is_interrupted)
             && self.node_handles[node].is_up
             && let Some(input) = self.node_handles[node].inbox.pop_front()
         {
-            self.take(node, input);
+            self.step_node(node, input);
         }
     }
 
     /// Handles an event from the event queue.
-    pub(super) fn happen(&mut self, event: Event<C::Body>) {
+    pub(super) fn handle_event(&mut self, event: Event<C::Body>) {
         match event {
-            Event::Arrival(frame, fate) => {
-                if self.network.arrived(self.now_ns, &frame, fate, self.node_handles[frame.to].is_up) {
-                    self.hand(frame.to, Input::Frame(frame));
+            Event::Arrival(frame, transit) => {
+                if self.network.arrived(self.now_ns, &frame, transit, self.node_handles[frame.to].is_up) {
+                    self.deliver(frame.to, Input::Frame(frame));
                 }
             }
+            // A frame from a node to itself continues the chain of the input that sent it.
             Event::Return(returned, chain) => {
                 self.chains.next = Some(chain);
-                let (frame, fate) = *returned;
-                self.happen(Event::Arrival(frame, fate));
+                let (frame, transit) = *returned;
+                self.handle_event(Event::Arrival(frame, transit));
                 self.chains.next = None;
             }
             Event::Served(node, incarnation, service, reply) => {
                 if u64::from(self.node_handles[node].incarnation) == incarnation {
-                    self.hand(node, Input::Served(service, reply));
+                    self.deliver(node, Input::Served(service, reply));
                 }
             }
+            // A wake-up is obsolete if the node has restarted, or has asked for another time since.
             Event::Wake(node, incarnation) => {
                 let node_handle = &mut self.node_handles[node];
                 if node_handle.incarnation == incarnation && node_handle.wake.is_some_and(|wake| wake <= self.now_ns) {
                     node_handle.wake = None;
-                    self.hand(node, Input::Wake);
+                    self.deliver(node, Input::Wake);
                 }
             }
         }
     }
 
-    /// Passes an input to a node, or keeps it while the node is stopped or in the middle of a step. Inputs for a crashed node are
-    /// lost.
-    pub(super) fn hand(&mut self, node: usize, input: Input<C::Body>) {
+    /// Passes an input to a node, or keeps it while the node is stopped or in the middle of a step. Inputs for a
+    /// crashed node are lost.
+    pub(super) fn deliver(&mut self, node: usize, input: Input<C::Body>) {
         match &mut self.node_handles[node] {
             node_handle if !node_handle.is_up => {}
             node_handle if node_handle.is_stopped || node_handle.is_interrupted => node_handle.inbox.push_back(input),
-            _ => self.take(node, input),
+            _ => self.step_node(node, input),
         }
     }
 
-    fn take(&mut self, node: usize, input: Input<C::Body>) {
+    /// Runs one step of a node.
+    fn step_node(&mut self, node: usize, input: Input<C::Body>) {
         self.inputs += 1;
         if let (Some(sequences), Input::Frame(frame)) = (&mut self.sequences, &input) {
             sequences.received(self.now_ns, node, &frame.key, C::text(&frame.body));
         }
-        let (spins, is_trapped) = (self.spins(node), self.traps.iter().any(|trap| trap.node == node));
+        let spins = self.spins(node);
+
+        // A trap detects a write by comparing the files before and after the step.
+        let is_trapped = self.traps.iter().any(|trap| trap.node == node);
         let before = if is_trapped { self.cluster.files(node).unwrap_or_default() } else { Files::new() };
-        let answer = self.cluster.input(node, self.now_ns, input);
+        let reaction = self.cluster.input(node, self.now_ns, input);
         self.node_handles[node].taken += 1;
+
         let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].taken);
-        let sprung = if is_trapped && answer.end.is_none() { self.sprung(node, &before) } else { Vec::new() };
-        if !sprung.is_empty() {
-            // None of its output has left, so reports about syncs don't count either.
-            self.spring(sprung);
-            cuts.into_iter().for_each(|(_, delay_ns, due)| self.conductor.follow(self.now_ns, delay_ns, due));
+        let triggered =
+            if is_trapped && reaction.end.is_none() { self.triggered_traps(node, &before) } else { Vec::new() };
+        if !triggered.is_empty() {
+            // The node dies before any output of this step leaves, so its reports of syncs don't count either.
+            self.fire_traps(triggered);
+            for (_, delay_ns, entry) in cuts {
+                self.conductor.follow(self.now_ns, delay_ns, entry);
+            }
         } else if cuts.is_empty() {
-            self.react(node, answer);
+            self.react(node, reaction);
         } else {
-            self.react_with_cuts(node, answer, cuts);
+            self.react_with_cuts(node, reaction, cuts);
         }
+
         if spins && self.node_handles[node].is_up {
             let spins = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
-            self.ended(node, NodeExit::Breach(spins));
+            self.handle_exit(node, NodeExit::Breach(spins));
         }
     }
 
-    /// Finds the chain of a node's next input. Returns whether the node has continued it too often in this millisecond.
+    /// Counts a node's next input towards its *chain*, a series of inputs in which each caused the next through a frame
+    /// to the node itself. Returns whether the chain has got too long within this millisecond.
     fn spins(&mut self, node: usize) -> bool {
+        // An input from outside begins a new chain.
         let Some(chain) = self.chains.next.take() else {
             self.chains.count += 1;
             self.chains.current = self.chains.count;
             return false;
         };
         self.chains.current = chain;
-        let (now_ms, own) = (self.now_ns / 1_000_000, &mut self.node_handles[node].own);
-        if own.0 != now_ms {
-            *own = (now_ms, BTreeMap::new());
+
+        let now_ms = self.now_ns / 1_000_000;
+        let (counted_ms, inputs_by_chain) = &mut self.node_handles[node].own;
+        if *counted_ms != now_ms {
+            *counted_ms = now_ms;
+            *inputs_by_chain = BTreeMap::new();
         }
-        let inputs = own.1.entry(chain).or_default();
+        let inputs = inputs_by_chain.entry(chain).or_default();
         *inputs += 1;
         *inputs > SPIN_MAX
     }
 
     /// Kills a node for the faults that waited for its write.
-    fn spring(&mut self, sprung: Vec<u32>) {
-        self.traps.retain(|trap| !sprung.contains(&trap.fault));
-        sprung.into_iter().for_each(|fault| self.notify(order::Event::Wrote(fault)));
-        self.obey();
-    }
-
-    /// The faults that waited for the writes of an input. Files that it replaced or deleted after its last sync are restored,
-    /// because a crash in the middle of the input comes before that.
-    fn sprung(&mut self, node: usize, before: &Files) -> Vec<u32> {
-        let Ok(after) = self.cluster.files(node) else { return Vec::new() };
-        let comes = |write: Write| match write {
-            Write::Any => after != *before,
-            Write::NewFile => after.keys().any(|file| !before.contains_key(file)),
-        };
-        let sprung = self.traps.iter().filter(|trap| trap.node == node && comes(trap.write));
-        let sprung: Vec<u32> = sprung.map(|trap| trap.fault).collect();
-        let is_kept = |(file, bytes): &(&String, &Vec<u8>)| after.get(*file).is_some_and(|now| now.starts_with(bytes));
-        for (file, bytes) in before.iter().filter(|file| !sprung.is_empty() && !is_kept(file)) {
-            // If that fails, the file stays as the input left it.
-            let _ = self.cluster.replace(node, file, bytes);
+    fn fire_traps(&mut self, triggered: Vec<u32>) {
+        self.traps.retain(|trap| !triggered.contains(&trap.fault));
+        for fault in triggered {
+            self.notify(order::Event::Wrote(fault));
         }
-        sprung
+        self.execute_orders();
     }
 
-    /// Applies a node's outputs, in order.
-    fn react(&mut self, node: usize, answer: Reaction<C::Body>) {
-        for output in answer.said {
+    /// The faults that waited for the writes of an input. Files that it replaced or deleted after its last sync are
+    /// restored, because a crash in the middle of the input comes before that.
+    fn triggered_traps(&mut self, node: usize, before: &Files) -> Vec<u32> {
+        let Ok(after) = self.cluster.files(node) else { return Vec::new() };
+        let traps = self.traps.iter().filter(|trap| trap.node == node && has_written(trap.write, before, &after));
+        let triggered: Vec<u32> = traps.map(|trap| trap.fault).collect();
+        if triggered.is_empty() {
+            return triggered;
+        }
+
+        for (file, bytes) in before {
+            let is_kept = after.get(file).is_some_and(|now| now.starts_with(bytes));
+            if !is_kept {
+                // If that fails, the file stays as the input left it.
+                let _ = self.cluster.replace(node, file, bytes);
+            }
+        }
+        triggered
+    }
+
+    /// Applies a node's reaction: its outputs in order, then its wake-up and its exit.
+    fn react(&mut self, node: usize, reaction: Reaction<C::Body>) {
+        for output in reaction.said {
             self.emit(node, output);
         }
-        let wake = answer.wake.map(|wake| wake.max(self.now_ns + LOOKAHEAD_NS));
+
+        let wake = reaction.wake.map(|wake| wake.max(self.now_ns + LOOKAHEAD_NS));
         let node_handle = &mut self.node_handles[node];
         if wake != node_handle.wake
             && let Some(at_ns) = wake
         {
+            // The seed decides the order of simultaneous events.
             let tie = mix(self.plan.seed, &[node as u64, at_ns]);
             self.queue.enter(at_ns, tie, Event::Wake(node, node_handle.incarnation));
         }
         node_handle.wake = wake;
-        if let Some(end) = answer.end {
-            self.ended(node, end);
+
+        if let Some(end) = reaction.end {
+            self.handle_exit(node, end);
         }
     }
 
-    /// Applies a node's outputs up to each cut, where something happens. After that, the rest may be lost (the node was killed)
-    /// or come later (it was stopped).
+    /// Applies a node's outputs up to each cut: a number of outputs, after which an entry of the plan is due with a
+    /// delay in ns. The remaining outputs are lost if that kills the node, and come later if it pauses the node.
     fn react_with_cuts(
         &mut self,
         node: usize,
-        mut answer: Reaction<C::Body>,
+        mut reaction: Reaction<C::Body>,
         mut cuts: Vec<(u32, u64, ScheduleEntry)>,
     ) {
         cuts.sort_by_key(|(cut, ..)| *cut);
         let life = self.node_handles[node].incarnation;
-        let mut heard = 0;
-        // Other orders may be carried out before the one that kills it, and some of them are requests to it.
+        let mut emitted = 0;
+
+        // Inputs must wait until the step is over: orders that precede the kill may be requests to this node.
         self.node_handles[node].is_interrupted = true;
         for (cut, delay_ns, due) in cuts {
-            let more = (cut as usize).saturating_sub(heard).min(answer.said.len());
-            heard += more;
-            answer.said.drain(..more).collect::<Vec<_>>().into_iter().for_each(|output| self.emit(node, output));
+            let more = (cut as usize).saturating_sub(emitted).min(reaction.said.len());
+            emitted += more;
+            for output in reaction.said.drain(..more) {
+                self.emit(node, output);
+            }
             self.conductor.follow(self.now_ns, delay_ns, due);
-            self.obey();
+            self.execute_orders();
             // If the node restarted immediately, it is running, but the rest belongs to an earlier life.
             if !self.node_handles[node].is_up || self.node_handles[node].incarnation != life {
                 return;
             }
         }
+
         self.node_handles[node].is_interrupted = false;
-        self.node_handles[node].unsaid = Some(answer);
+        self.node_handles[node].pending_output = Some(reaction);
         if !self.node_handles[node].is_stopped {
             self.resume(node);
         }
@@ -277,7 +323,7 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    /// Puts the replies of services that are due on the event queue.
+    /// Schedules the due replies of built-in services, such as `lin-kv`.
     pub(super) fn serve(&mut self) {
         while let Some(Call { service, node, life, body }) = self.services.reply(self.now_ns) {
             let at_ns = self.now_ns + SERVICE_NS;
@@ -286,25 +332,32 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
+    /// Sends a frame, and schedules its arrivals.
     fn send(&mut self, node: usize, frame: PeerFrame<C::Body>) {
-        self.sniff(&frame);
+        self.count_awaited_frame(&frame);
         let returns = frame.to == node;
         let departures = self.network.send(self.now_ns, frame).into_iter().flatten();
         if returns { self.depart_and_return(departures) } else { self.depart(departures) }
     }
 
-    /// Counts a frame that the plan waits for.
-    fn sniff(&mut self, frame: &PeerFrame<C::Body>) {
-        let (conductor, now_ns) = (&mut self.conductor, self.now_ns);
+    /// Counts down the entries of the plan that wait for the n-th such frame, and reports those that reach zero.
+    fn count_awaited_frame(&mut self, frame: &PeerFrame<C::Body>) {
         self.watches.retain_mut(|(at, anchor)| {
             if (anchor.from, anchor.to) != (frame.from, frame.to) || *anchor.key != *frame.key {
                 return true;
             }
             anchor.nth -= 1;
             if anchor.nth == 0 {
-                conductor.react(now_ns, order::Event::Seen(*at));
+                self.conductor.react(self.now_ns, order::Event::Seen(*at));
             }
             anchor.nth > 0
         });
+    }
+}
+/// Whether the difference between two states of a node's files shows this kind of write.
+fn has_written(write: Write, before: &Files, after: &Files) -> bool {
+    match write {
+        Write::Any => after != before,
+        Write::NewFile => after.keys().any(|file| !before.contains_key(file)),
     }
 }

@@ -16,15 +16,15 @@ type Link = (usize, usize);
 impl<C: Cluster> World<'_, C> {
     /// Adds the arrivals of a frame to the event queue.
     pub(super) fn depart(&mut self, departures: impl IntoIterator<Item = ScheduledArrival<C::Body>>) {
-        for ScheduledArrival { at_ns, tie, frame, fate } in departures {
-            self.queue.enter(at_ns, tie, Event::Arrival(frame, fate));
+        for ScheduledArrival { at_ns, tie, frame, transit } in departures {
+            self.queue.enter(at_ns, tie, Event::Arrival(frame, transit));
         }
     }
 
     /// Adds a node's frame to itself to the event queue.
     pub(super) fn depart_and_return(&mut self, departures: impl IntoIterator<Item = ScheduledArrival<C::Body>>) {
-        for ScheduledArrival { at_ns, tie, frame, fate } in departures {
-            self.queue.enter(at_ns, tie, Event::Return(Box::new((frame, fate)), self.chains.current));
+        for ScheduledArrival { at_ns, tie, frame, transit } in departures {
+            self.queue.enter(at_ns, tie, Event::Return(Box::new((frame, transit)), self.chains.current));
         }
     }
 

@@ -1,8 +1,13 @@
 //! The network in virtual time: links with a latency, which keep their order and obey the current faults.
 //!
+//! A *frame* is a message between nodes, and its *key* names its protocol step. This file computes when frames arrive,
+//! and the caller schedules that. A link's `Policy` holds its active faults and counts their hits. The *trace* logs
+//! what became of every frame.
+//!
 //! The latency of a frame is a pure function of (seed, link, frame key, occurrence), and so are all effects of faults
-//! ([`temblor_workloads::link`]). A frame that has left arrives, whatever begins afterwards; a frame held by a partition waits
-//! at the sender's end. A link is a single connection forever, except that a reset drops the frames on their way.
+//! ([`temblor_workloads::link`]). A frame that has left arrives, whatever begins afterwards; a frame held by a
+//! partition waits at the sender's end. A link is a single connection forever, except that a reset drops the frames on
+//! their way.
 
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::link::{ActiveFault, Frame as Key};
@@ -15,9 +20,9 @@ use crate::testbed::proxy::policy::{Marks, Policy};
 use crate::testbed::proxy::queue::{After, Gate};
 use crate::testbed::proxy::trace::{FrameFate, Trace, TraceEntry, ends};
 
-/// The shortest latency of a frame, in ns ...
+/// The shortest latency of a frame, in ns.
 const LATENCY_MIN_NS: u64 = 50_000;
-/// ... and the number of powers of two up to the longest, which is 64 times as long.
+/// The number of doublings from the shortest latency to the longest.
 const LATENCY_OCTAVES: u64 = 6;
 /// The longest latency without a fault, in ns.
 pub const LATENCY_MAX_NS: u64 = LATENCY_MIN_NS << LATENCY_OCTAVES;
@@ -31,21 +36,23 @@ const LATENCY: u64 = 0x4C41_5445_4E43_5921;
 /// A future arrival.
 #[derive(Debug)]
 pub struct ScheduledArrival<B> {
-    /// When it arrives, in ns.
+    /// When the frame arrives, in ns.
     pub at_ns: u64,
     /// The order among arrivals at the same time.
     pub tie: u64,
     /// The frame.
     pub frame: PeerFrame<B>,
-    /// What the trace will say of it.
-    pub fate: Transit,
+    /// What the trace will record about the frame.
+    pub transit: Transit,
 }
 
-/// The fate of a frame so far.
+/// What has happened to a frame so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transit {
+    /// When the frame was sent.
     in_ns: u64,
     what: FrameFate,
+    /// The fault that has affected the frame.
     fault: Option<u32>,
     /// The number of resets of its link before it left.
     resets: u32,
@@ -73,7 +80,7 @@ struct Link<B> {
     /// When the last frame arrives, in ns; the next one does not overtake it.
     last_ns: u64,
     held: Vec<Held<B>>,
-    /// Frames on their way that were set aside and not overtaken yet: their times of arrival and their faults.
+    /// The frames that a reordering fault has set aside, and that none has overtaken yet: arrival time and fault.
     aside: Vec<(u64, u32)>,
     /// How often the connection was reset.
     resets: u32,
@@ -100,14 +107,15 @@ impl<B: Clone> VirtualNetwork<B> {
     /// Sends a frame. Returns the future arrivals: none, one, or two.
     pub fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> [Option<ScheduledArrival<B>>; 2] {
         self.sent = (self.sent.0 + 1, self.sent.1 + frame.bytes as u64);
-        let (seed, place) = (self.seed, self.place((frame.from, frame.to)));
-        let link = &mut self.links[place];
-        let fate = Transit { in_ns: now_ns, what: FrameFate::Passed, fault: None, resets: link.resets };
+        let seed = self.seed;
+        let index = self.link_index((frame.from, frame.to));
+        let link = &mut self.links[index];
+        let transit = Transit { in_ns: now_ns, what: FrameFate::Passed, fault: None, resets: link.resets };
         if link.policy.is_clear() {
-            return [Some(link.depart(seed, now_ns, frame, fate)), None];
+            return [Some(link.depart(seed, now_ns, frame, transit)), None];
         }
-        let (from, to, bytes) = (frame.from, frame.to, frame.bytes as u64);
-        let key = Key { from, to, key: frame.key.as_bytes(), bytes, at_ns: now_ns };
+        let key =
+            Key { from: frame.from, to: frame.to, key: frame.key.as_bytes(), bytes: frame.bytes as u64, at_ns: now_ns };
         let decision = link.policy.decide(seed, key);
         match decision.blocked {
             Some((fault, PartitionMode::Hold)) => {
@@ -116,7 +124,7 @@ impl<B: Clone> VirtualNetwork<B> {
             }
             Some((fault, mode)) => {
                 let what = if mode == PartitionMode::Reset { FrameFate::Reset } else { FrameFate::Dropped };
-                self.write_down(&frame, Transit { what, fault: Some(fault), ..fate }, None);
+                self.trace_frame(&frame, Transit { what, fault: Some(fault), ..transit }, None);
                 [None, None]
             }
             None => {
@@ -124,92 +132,100 @@ impl<B: Clone> VirtualNetwork<B> {
                 let what = if decision.delayed_by.is_some() { FrameFate::Delayed } else { FrameFate::Passed };
                 let copy = decision
                     .doubled_by
-                    .map(|fault| (frame.clone(), Transit { what: FrameFate::Doubled, fault: Some(fault), ..fate }));
-                let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..fate })), copy];
+                    .map(|fault| (frame.clone(), Transit { what: FrameFate::Doubled, fault: Some(fault), ..transit }));
+                let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..transit })), copy];
+                // A fault may fix the time of arrival or the duration. That replaces the latency and the link's order.
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
-                let mut leave = |(frame, fate)| {
+                frames.map(|frame| {
+                    let (frame, transit) = frame?;
                     let departure = match (arrives_ns, decision.set_aside_by) {
                         (Some(arrives_ns), _) => {
-                            ScheduledArrival { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, fate }
+                            ScheduledArrival { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, transit }
                         }
-                        (None, Some(fault)) => link.set_aside(fault, seed, leaves_ns, frame, fate),
-                        (None, None) => link.depart(seed, leaves_ns, frame, fate),
+                        (None, Some(fault)) => link.set_aside(fault, seed, leaves_ns, frame, transit),
+                        (None, None) => link.depart(seed, leaves_ns, frame, transit),
                     };
-                    link.note_stay(&departure);
-                    departure
-                };
-                frames.map(|frame| frame.map(&mut leave))
+                    link.record_delay(&departure);
+                    Some(departure)
+                })
             }
         }
     }
 
     /// A frame reaches its receiver, which may be down. Returns whether it is delivered, which is not the case if its
     /// connection was reset.
-    pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, fate: Transit, is_up: bool) -> bool {
-        let link = &self.links[self.place((frame.from, frame.to))];
-        if fate.resets != link.resets {
-            self.write_down(frame, Transit { what: FrameFate::Reset, fault: link.reset_by, ..fate }, None);
+    pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, transit: Transit, is_up: bool) -> bool {
+        let link = &self.links[self.link_index((frame.from, frame.to))];
+        if transit.resets != link.resets {
+            self.trace_frame(frame, Transit { what: FrameFate::Reset, fault: link.reset_by, ..transit }, None);
         } else if is_up {
-            self.write_down(frame, fate, Some(now_ns));
+            self.trace_frame(frame, transit, Some(now_ns));
         } else {
-            self.write_down(frame, Transit { what: FrameFate::Down, fault: None, ..fate }, None);
+            self.trace_frame(frame, Transit { what: FrameFate::Down, fault: None, ..transit }, None);
         }
-        is_up && fate.resets == link.resets
+        is_up && transit.resets == link.resets
     }
 
     /// A fault resets the connection of this link, and frames on their way or held there are lost.
     pub fn reset(&mut self, link: (usize, usize), id: u32) {
-        let place = self.place(link);
-        let link = &mut self.links[place];
-        (link.resets, link.reset_by) = (link.resets + 1, Some(id));
+        let index = self.link_index(link);
+        let link = &mut self.links[index];
+        link.resets += 1;
+        link.reset_by = Some(id);
+
         let resets = link.resets;
         for held in std::mem::take(&mut link.held) {
-            let fate = Transit { in_ns: held.in_ns, what: FrameFate::Reset, fault: Some(id), resets };
-            self.write_down(&held.frame, fate, None);
+            let transit = Transit { in_ns: held.in_ns, what: FrameFate::Reset, fault: Some(id), resets };
+            self.trace_frame(&held.frame, transit, None);
         }
     }
 
     /// Begins a fault on this link.
     pub fn apply(&mut self, link: (usize, usize), fault: ActiveFault) {
-        let place = self.place(link);
-        self.links[place].policy.add(fault);
+        let index = self.link_index(link);
+        self.links[index].policy.add(fault);
     }
 
     /// Records that a fault has closed the connection of this link.
     pub fn close(&mut self, link: (usize, usize), id: u32) {
-        let place = self.place(link);
-        self.links[place].policy.close(id, 1);
+        let index = self.link_index(link);
+        self.links[index].policy.close(id, 1);
     }
 
     /// Ends a fault on this link. Returns its effects, and the held frames that leave now.
     pub fn lift(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (Marks, Vec<ScheduledArrival<B>>) {
-        let (seed, place) = (self.seed, self.place(link));
-        let link = &mut self.links[place];
+        let seed = self.seed;
+        let index = self.link_index(link);
+        let link = &mut self.links[index];
         let marks = link.policy.remove(id).expect("a fault is lifted where it was applied");
-        let (mut left, mut lost) = (Vec::new(), Vec::new());
+        // The remaining faults decide on each held frame: it stays, passes to another partition, leaves, or is lost.
+        let mut left = Vec::new();
+        let mut lost = Vec::new();
         for held in std::mem::take(&mut link.held) {
-            let (what, fault) = (FrameFate::Held, Some(held.fault));
-            let fate = Transit { in_ns: held.in_ns, what, fault, resets: link.resets };
+            let transit =
+                Transit { in_ns: held.in_ns, what: FrameFate::Held, fault: Some(held.fault), resets: link.resets };
             match link.policy.after(Gate::Lift(held.fault)) {
                 After::Stay => link.held.push(held),
                 After::Held(fault) => link.held.push(Held { fault, ..held }),
-                After::Go => left.push(link.depart(seed, now_ns, held.frame, fate)),
-                After::Lost => lost.push((held.frame, Transit { what: FrameFate::Dropped, ..fate })),
+                After::Go => left.push(link.depart(seed, now_ns, held.frame, transit)),
+                After::Lost => lost.push((held.frame, Transit { what: FrameFate::Dropped, ..transit })),
             }
         }
-        lost.iter().for_each(|(frame, fate)| self.write_down(frame, *fate, None));
+        for (frame, transit) in &lost {
+            self.trace_frame(frame, *transit, None);
+        }
         (marks, left)
     }
 
     /// Whether this link has no faults; then no frame may arrive later than the longest latency.
     pub fn is_clear(&self, link: (usize, usize)) -> bool {
-        self.links[self.place(link)].policy.is_clear()
+        self.links[self.link_index(link)].policy.is_clear()
     }
 
-    /// Releases the delayed frames on this link, in order. Returns their times of arrival.
+    /// Releases the delayed frames on this link. The returned function gives the new arrival time of each, in order.
     pub fn hurry<'a>(&'a mut self, link: (usize, usize), now_ns: u64) -> impl FnMut() -> u64 + 'a {
-        let place = self.place(link);
-        let link = &mut self.links[place];
+        let index = self.link_index(link);
+        let link = &mut self.links[index];
         link.last_ns = link.last_ns.min(now_ns.saturating_add(LATENCY_MAX_NS));
         move || {
             link.last_ns = link.last_ns.saturating_add(HURRY_NS);
@@ -224,14 +240,15 @@ impl<B: Clone> VirtualNetwork<B> {
         trace.failure()
     }
 
-    fn place(&self, (from, to): (usize, usize)) -> usize {
+    fn link_index(&self, (from, to): (usize, usize)) -> usize {
         from * self.nodes + to
     }
 
-    fn write_down(&self, frame: &PeerFrame<B>, fate: Transit, out_ns: Option<u64>) {
+    /// Adds a frame to the trace. `out_ns` is when it was delivered, if it was.
+    fn trace_frame(&self, frame: &PeerFrame<B>, transit: Transit, out_ns: Option<u64>) {
         let Some(trace) = &self.trace else { return };
-        let Transit { in_ns, what, fault, resets: _ } = fate;
-        let ends = &self.links[self.place((frame.from, frame.to))].ends;
+        let Transit { in_ns, what, fault, resets: _ } = transit;
+        let ends = &self.links[self.link_index((frame.from, frame.to))].ends;
         trace.add_frame(
             &TraceEntry { ends, in_ns, out_ns, what, fault, framing: FrameFormat::Lines },
             &frame.key,
@@ -243,57 +260,70 @@ impl<B: Clone> VirtualNetwork<B> {
 
 impl<B> Link<B> {
     fn new(ends: Box<[u8]>) -> Self {
-        let (policy, occurrences) = (Policy::default(), Occurrences::default());
-        Self { ends, policy, occurrences, last_ns: 0, held: Vec::new(), aside: Vec::new(), resets: 0, reset_by: None }
+        Self {
+            ends,
+            policy: Policy::default(),
+            occurrences: Occurrences::default(),
+            last_ns: 0,
+            held: Vec::new(),
+            aside: Vec::new(),
+            resets: 0,
+            reset_by: None,
+        }
     }
 
-    /// A frame in its order.
-    fn depart(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, fate: Transit) -> ScheduledArrival<B> {
+    /// Schedules a frame behind the earlier frames of this link.
+    fn depart(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, transit: Transit) -> ScheduledArrival<B> {
         let last_ns = self.last_ns;
-        let departure = self.leave(seed, leaves_ns, frame, fate);
+        let departure = self.leave(seed, leaves_ns, frame, transit);
         let at_ns = departure.at_ns.max(last_ns);
         self.last_ns = at_ns;
+        // A reordering fault only scores a hit when a frame that it has set aside is overtaken.
         for (_, fault) in self.aside.extract_if(.., |(aside_ns, _)| at_ns < *aside_ns) {
             self.policy.bite(fault, 1);
         }
         ScheduledArrival { at_ns, ..departure }
     }
 
-    /// A frame outside the order, for which others need not wait.
+    /// Schedules a frame outside the link's order, so that later frames can overtake it.
     fn set_aside(
         &mut self,
         fault: u32,
         seed: u64,
         leaves_ns: u64,
         frame: PeerFrame<B>,
-        fate: Transit,
+        transit: Transit,
     ) -> ScheduledArrival<B> {
-        let departure = self.leave(seed, leaves_ns, frame, fate);
-        self.aside.retain(|(aside_ns, _)| *aside_ns > fate.in_ns);
+        let departure = self.leave(seed, leaves_ns, frame, transit);
+        // Frames that have arrived by now can't be overtaken any more.
+        self.aside.retain(|(aside_ns, _)| *aside_ns > transit.in_ns);
         self.aside.push((departure.at_ns, fault));
         departure
     }
 
     /// Records how long a fault delays a frame, including its latency.
-    fn note_stay(&mut self, departure: &ScheduledArrival<B>) {
-        if let Some(fault) = departure.fate.fault {
-            self.policy.kept(fault, departure.at_ns - departure.fate.in_ns, 1);
+    fn record_delay(&mut self, departure: &ScheduledArrival<B>) {
+        if let Some(fault) = departure.transit.fault {
+            self.policy.kept(fault, departure.at_ns - departure.transit.in_ns, 1);
         }
     }
 
-    fn leave(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, fate: Transit) -> ScheduledArrival<B> {
+    /// Schedules a frame after its own latency, regardless of other frames.
+    fn leave(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, transit: Transit) -> ScheduledArrival<B> {
         let key = of_bytes(frame.key.as_bytes());
         let nth = self.occurrences.next(key);
         let ends = (frame.from as u64) << 32 | frame.to as u64;
         let draw = mix(seed, &[LATENCY, ends, key, u64::from(nth)]);
         let at_ns = leaves_ns.saturating_add(latency_ns(draw));
-        ScheduledArrival { at_ns, tie: draw, frame, fate }
+        ScheduledArrival { at_ns, tie: draw, frame, transit }
     }
 }
 
-/// Log-uniform: most frames are fast, but a few are late enough for others to be answered first.
+/// The latency for a random number. It is log-uniform: most frames are fast, but a few are late enough for others to be
+/// answered first.
 fn latency_ns(draw: u64) -> u64 {
-    let (octave, fraction) = (draw % LATENCY_OCTAVES, (draw >> 32) as u32);
+    let octave = draw % LATENCY_OCTAVES;
+    let fraction = (draw >> 32) as u32;
     let least = LATENCY_MIN_NS << octave;
     least + ((least * u64::from(fraction)) >> 32)
 }

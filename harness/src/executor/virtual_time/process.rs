@@ -1,5 +1,11 @@
-//! One process with a virtual clock: a line in, its answer out, and all violations of the rules (node/PROTOCOL.md). These are
-//! checked at every input: output before an input, after `idle`, or with the number of another input ends its life.
+//! Runs a node program in *lockstep* with a virtual clock (node/PROTOCOL.md).
+//!
+//! temblor writes one numbered input line. The program writes its *answer*: any number of lines, of which the last is
+//! `idle` with that number. Only then does virtual time advance. Output at any other moment would make the run
+//! unrepeatable, so it gets the process killed.
+//!
+//! A [`NodeExit`] says why a process was killed. `Clockless` means that it uses real time, `Silent` that it did not
+//! answer, and `Breach` that it broke another rule.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -22,10 +28,10 @@ use crate::run::node_output::excerpt;
 
 /// The longest real time until `idle`; after that, the node hangs.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for the first input, which includes the program's start.
+/// The default time limit for `init`, which includes the program's start.
 pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the limit is extended for a node without a processor.
-const PUT_OFF: u32 = 5;
+const EXTENSIONS_MAX: u32 = 5;
 /// How long a node may take to exit after its output has ended.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest answer, in bytes.
@@ -37,27 +43,28 @@ const CHUNK: usize = 16 << 10;
 #[derive(Debug)]
 pub struct LockstepProcess {
     child: Child,
+    /// The child and all its descendants.
     family: Family,
     stdin: ChildStdin,
     stdout: ChildStdout,
     /// Inputs so far.
     inputs: u64,
-    /// How long it may take to answer `init`.
+    /// How long the process may take to answer `init`.
     init_timeout: Duration,
     /// Whether `init` has been answered.
-    introduced: bool,
-    /// What it will report.
+    is_initialized: bool,
+    /// The kinds of events that the process has offered to report.
     observe: Vec<String>,
-    /// Whether it had to wait for a processor for much of the time.
+    /// Whether the process spent much of the latest wait without a processor.
     was_starved: bool,
-    /// Whether it was killed and reaped; its pid may then belong to anybody.
+    /// Whether the process was killed and reaped; its pid may then belong to anybody.
     ended: bool,
     /// The last input.
     line: Vec<u8>,
     answer: Vec<u8>,
 }
 
-/// Whether to read on.
+/// Whether a line ends the answer.
 #[derive(PartialEq, Eq)]
 enum LineMeaning {
     Idle,
@@ -72,11 +79,11 @@ impl LockstepProcess {
     pub fn spawn(mut command: Command, init_timeout: Duration) -> io::Result<Self> {
         let family = Family::found(&mut command);
         let mut child = one_core::spawn(&mut command)?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
-        let (stdin, stdout) = (stdin.expect("stdin is a pipe"), stdout.expect("stdout is a pipe"));
+        let stdin = child.stdin.take().expect("stdin is a pipe");
+        let stdout = child.stdout.take().expect("stdout is a pipe");
         // A node that does not read must not block the controller.
         fcntl(&stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
-        let (line, answer) = (Vec::new(), Vec::with_capacity(64 << 10));
+
         Ok(Self {
             child,
             family,
@@ -84,16 +91,17 @@ impl LockstepProcess {
             stdout,
             inputs: 0,
             init_timeout,
-            introduced: false,
+            is_initialized: false,
             observe: Vec::new(),
             was_starved: false,
             ended: false,
-            line,
-            answer,
+            line: Vec::new(),
+            answer: Vec::with_capacity(64 << 10),
         })
     }
 
-    /// Writes the next input and waits for the answer. `write` gets the input's number and writes the line without its LF.
+    /// Writes the next input and waits for the answer. `write` gets the input's number and writes the line without its
+    /// LF.
     ///
     /// # Errors
     /// The contract is broken. The process has ended then; its earlier output is in [`LockstepProcess::answer`].
@@ -102,6 +110,7 @@ impl LockstepProcess {
         self.line.clear();
         write(&mut self.line, self.inputs);
         self.line.push(b'\n');
+
         self.answer.clear();
         let asked = self.check_silence().and_then(|()| self.exchange());
         asked.inspect_err(|_| self.end())
@@ -112,7 +121,7 @@ impl LockstepProcess {
         &self.answer
     }
 
-    /// What it will report, according to its reply to `init`.
+    /// The kinds of events that the process will report, according to its reply to `init`.
     pub fn observe(&self) -> &[String] {
         &self.observe
     }
@@ -122,41 +131,46 @@ impl LockstepProcess {
         &self.line
     }
 
-    /// The pipe must be empty before an input.
+    /// Checks that the process has written nothing since its last `idle`.
     fn check_silence(&mut self) -> Result<(), NodeExit> {
-        match ready(self.stdout.as_fd(), PollFlags::POLLIN, Duration::ZERO) {
-            true if self.read() == 0 => Err(self.gone()),
-            true => {
-                // This output has no virtual time, so it can't be part of a history.
-                let spoken = std::mem::take(&mut self.answer);
-                Err(spoke(&spoken, self.inputs - 1))
-            }
-            false => Ok(()),
+        if !ready(self.stdout.as_fd(), PollFlags::POLLIN, Duration::ZERO) {
+            return Ok(());
         }
+        if self.read() == 0 {
+            return Err(self.explain_closed_pipe());
+        }
+
+        // This output has no virtual time, so it can't be part of a history.
+        let output = std::mem::take(&mut self.answer);
+        Err(unsolicited_output(&output, self.inputs - 1))
     }
 
+    /// Writes the input, and reads the answer up to its `idle`.
     fn exchange(&mut self) -> Result<(), NodeExit> {
         let mut deadline = Instant::now() + self.timeout();
-        let last = deadline + self.timeout() * PUT_OFF;
+        let last = deadline + self.timeout() * EXTENSIONS_MAX;
         self.write(deadline)?;
-        let (mut heard, mut searched) = (0, 0);
+        let mut line_start = 0;
+        let mut searched = 0;
         loop {
-            while !self.speaks(deadline) {
+            // A process that had no processor is not to blame, and gets more time.
+            while !self.await_output(deadline) {
                 if !self.was_starved || deadline >= last {
-                    return Err(self.hung());
+                    return Err(self.explain_timeout());
                 }
                 deadline += self.timeout();
             }
             if self.read() == 0 {
-                return Err(self.gone());
+                return Err(self.explain_closed_pipe());
             }
+
             // A long line arrives in many pieces, and must not be searched again each time.
             while let Some(length) = memchr::memchr(b'\n', &self.answer[searched..]) {
-                let begin = heard;
-                (heard, searched) = (searched + length + 1, searched + length + 1);
-                if self.check_line(begin, heard)? == LineMeaning::Idle {
-                    return self.check_end(heard);
+                searched += length + 1;
+                if self.check_line(line_start, searched)? == LineMeaning::Idle {
+                    return self.check_end(searched);
                 }
+                line_start = searched;
             }
             searched = self.answer.len();
             if searched > ANSWER_MAX {
@@ -168,16 +182,17 @@ impl LockstepProcess {
     }
 
     /// Waits for output until the deadline. The second half of the time shows whether the process had a processor.
-    fn speaks(&mut self, deadline: Instant) -> bool {
+    fn await_output(&mut self, deadline: Instant) -> bool {
         let half = self.timeout() / 2;
         let left = || deadline.saturating_duration_since(Instant::now());
         if ready(self.stdout.as_fd(), PollFlags::POLLIN, left().saturating_sub(half)) {
             return true;
         }
+
         let waits = Waits::of([Pid::from_raw(self.child.id().cast_signed())]);
-        let speaks = ready(self.stdout.as_fd(), PollFlags::POLLIN, left());
+        let has_output = ready(self.stdout.as_fd(), PollFlags::POLLIN, left());
         self.was_starved = u128::from(waits.longest_since_ns()) * 3 >= half.as_nanos();
-        speaks
+        has_output
     }
 
     /// Writes the input. If a node does not read it in time, it hangs.
@@ -189,11 +204,11 @@ impl LockstepProcess {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     let left = deadline.saturating_duration_since(Instant::now());
                     if !ready(self.stdin.as_fd(), PollFlags::POLLOUT, left) {
-                        return Err(self.hung());
+                        return Err(self.explain_timeout());
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Err(self.gone()),
+                Err(_) => return Err(self.explain_closed_pipe()),
             }
         }
         Ok(())
@@ -203,24 +218,26 @@ impl LockstepProcess {
     fn check_line(&mut self, begin: usize, end: usize) -> Result<LineMeaning, NodeExit> {
         let line = &self.answer[begin..end];
         // A cheap test first, because hardly any other line has this word.
-        if self.introduced && memchr::memmem::find(line, b"\"idle\"").is_none() {
+        if self.is_initialized && memchr::memmem::find(line, b"\"idle\"").is_none() {
             return Ok(LineMeaning::Other);
         }
+
         match answer::read(line, &[]) {
-            // Later it may refuse `topology`.
-            AnswerLine::Init(_) if self.introduced => {}
+            // After `init`, a reply to the controller is about `topology`, which the node may refuse.
+            AnswerLine::Init(_) if self.is_initialized => {}
             AnswerLine::Init(Introduction::Virtual { observe }) => {
-                (self.introduced, self.observe) = (true, observe);
+                self.is_initialized = true;
+                self.observe = observe;
             }
             AnswerLine::Init(Introduction::Real) => return Err(NodeExit::Clockless),
-            // It waited for a service, in real time.
+            // Output before the refusal means that the node called a service, and waited for it in real time.
             AnswerLine::Init(Introduction::Refused(_)) if begin > 0 => return Err(NodeExit::Clockless),
             AnswerLine::Init(Introduction::Refused(why)) => return Err(NodeExit::Silent(why)),
             AnswerLine::Idle { input, .. } if input != self.inputs => {
                 let asked = self.inputs;
                 return Err(NodeExit::Breach(format!("answered input {asked} with the idle of input {input}")));
             }
-            AnswerLine::Idle { .. } if !self.introduced => {
+            AnswerLine::Idle { .. } if !self.is_initialized => {
                 return Err(NodeExit::Silent("idle came before init_ok".to_owned()));
             }
             AnswerLine::Idle { .. } => return Ok(LineMeaning::Idle),
@@ -236,16 +253,16 @@ impl LockstepProcess {
     /// Nothing may follow `idle`.
     fn check_end(&mut self, end: usize) -> Result<(), NodeExit> {
         let behind = self.answer.split_off(end);
-        if behind.is_empty() { Ok(()) } else { Err(spoke(&behind, self.inputs)) }
+        if behind.is_empty() { Ok(()) } else { Err(unsolicited_output(&behind, self.inputs)) }
     }
 
-    /// Its time is over. Its children may hold its output open although it has exited.
-    fn hung(&mut self) -> NodeExit {
+    /// Explains why no answer came in time. The process may have exited while its children hold its output open.
+    fn explain_timeout(&mut self) -> NodeExit {
         match self.child.try_wait() {
             Ok(Some(status)) => self.exited(status),
             _ if self.answer.last().is_some_and(|byte| *byte != b'\n') => NodeExit::Silent(UNENDED.to_owned()),
             // It calls a service before it replies to `init`, and waits for the answer in real time.
-            _ if !self.introduced && !self.answer.is_empty() => NodeExit::Clockless,
+            _ if !self.is_initialized && !self.answer.is_empty() => NodeExit::Clockless,
             _ => {
                 NodeExit::Silent(format!("no idle within {} s of input {}", self.timeout().as_secs_f32(), self.inputs))
             }
@@ -253,11 +270,11 @@ impl LockstepProcess {
     }
 
     fn timeout(&self) -> Duration {
-        if self.introduced { IDLE_TIMEOUT } else { self.init_timeout }
+        if self.is_initialized { IDLE_TIMEOUT } else { self.init_timeout }
     }
 
-    /// Its output has ended, usually because it exits.
-    fn gone(&mut self) -> NodeExit {
+    /// Explains why a pipe of the process has closed. Usually the process is about to exit.
+    fn explain_closed_pipe(&mut self) -> NodeExit {
         let begin = Instant::now();
         while begin.elapsed() < EXIT_TIMEOUT {
             if let Ok(Some(status)) = self.child.try_wait() {
@@ -283,12 +300,15 @@ impl LockstepProcess {
 
     /// Ends the process and its children.
     fn end(&mut self) {
-        if std::mem::replace(&mut self.ended, true) {
+        if self.ended {
             return;
         }
+
+        self.ended = true;
         let group = Pid::from_raw(self.child.id().cast_signed());
         // It may have exited already.
         let _ = killpg(group, Signal::SIGKILL);
+        // Descendants may have left the group. Kill them until none is found.
         let begin = Instant::now();
         while self.family.end() && begin.elapsed() < EXIT_TIMEOUT {
             std::thread::yield_now();
@@ -317,8 +337,8 @@ fn ready(fd: BorrowedFd<'_>, flags: PollFlags, timeout: Duration) -> bool {
     }
 }
 
-/// It wrote something without an input.
-fn spoke(text: &[u8], after: u64) -> NodeExit {
+/// The breach of a process that wrote `text` after its `idle` for the input `after`.
+fn unsolicited_output(text: &[u8], after: u64) -> NodeExit {
     NodeExit::Breach(format!("wrote without an input, after idle {after}: {}", first_line(text)))
 }
 

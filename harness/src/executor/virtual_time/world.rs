@@ -67,7 +67,7 @@ pub(super) struct NodeHandle<B> {
     /// The inputs that arrived while it was stopped or interrupted.
     pub(super) inbox: VecDeque<Input<B>>,
     /// Its remaining outputs from the step in which it was stopped.
-    pub(super) unsaid: Option<Reaction<B>>,
+    pub(super) pending_output: Option<Reaction<B>>,
     /// The number of its inputs, in all lives.
     pub(super) taken: u64,
     /// The time of its next wake-up; others on the event queue are obsolete.
@@ -108,7 +108,7 @@ impl<B> Default for NodeHandle<B> {
             is_stopped: false,
             is_interrupted: false,
             inbox: VecDeque::new(),
-            unsaid: None,
+            pending_output: None,
             taken: 0,
             wake: None,
             own: (0, BTreeMap::new()),
@@ -141,11 +141,11 @@ impl<'a, C: Cluster> World<'a, C> {
     /// Starts all nodes.
     pub fn begin(&mut self) {
         self.conductor.begin(self.now_ns);
-        self.obey();
+        self.execute_orders();
     }
 
-    /// Continues with the next event. At the same time, the plan's entries come first, then the network, then the end of a
-    /// phase.
+    /// Continues with the next event. At the same time, the plan's entries come first, then the network, then the end
+    /// of a phase.
     pub fn step(&mut self) {
         let due_ns = self.conductor.next_ns().unwrap_or(u64::MAX);
         let brought_ns = self.queue.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
@@ -158,19 +158,19 @@ impl<'a, C: Cluster> World<'a, C> {
         } else if self.services.next_ns() == brought_ns {
             self.serve();
         } else if let Some(event) = self.queue.pop() {
-            self.happen(event);
+            self.handle_event(event);
         }
-        self.obey();
+        self.execute_orders();
     }
 
     /// A person wants to stop.
     pub fn interrupt(&mut self, reason: &str) {
         self.conductor.interrupt(self.now_ns, reason);
-        self.obey();
+        self.execute_orders();
     }
 
     /// Carries out the conductor's orders, and those that follow from them.
-    pub(super) fn obey(&mut self) {
+    pub(super) fn execute_orders(&mut self) {
         loop {
             let orders = self.conductor.commands();
             if orders.is_empty() {
@@ -184,9 +184,9 @@ impl<'a, C: Cluster> World<'a, C> {
         match order {
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request: request @ OutgoingRequest { asked: Asked::Body(_), msg_id, .. } } => {
-                self.hand(node, Input::RequestWithBody(request, wire_body(request.asked, self.plan, msg_id)));
+                self.deliver(node, Input::RequestWithBody(request, wire_body(request.asked, self.plan, msg_id)));
             }
-            Order::Ask { node, request } => self.hand(node, Input::Request(request)),
+            Order::Ask { node, request } => self.deliver(node, Input::Request(request)),
             // Here a process has no output without an input.
             Order::CutPower(_) | Order::WriteBack => {}
             Order::Kill(node) => self.kill(node),
