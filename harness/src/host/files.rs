@@ -1,5 +1,5 @@
-//! Reads files from other people, without following links to other places. Writes files so that the old one stays until the new
-//! one is complete.
+//! Reads files from other people, without following links to other places. Writes files so that the old one stays until
+//! the new one is complete.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -20,23 +20,24 @@ pub const PLAN_MAX: u64 = 1 << 30;
 /// Opens a regular file. A pipe or a device could block the reader forever.
 ///
 /// # Errors
-/// It is none, or can't be read.
+/// The path is not a regular file, or can't be read.
 pub fn open_regular(path: &Path) -> io::Result<File> {
     regular(File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?)
 }
 
-/// A file, if it is a regular one.
+/// Returns an open file if it is a regular one.
 ///
 /// # Errors
-/// It is none.
+/// The file is a pipe, a device or a directory.
 pub fn regular(file: File) -> io::Result<File> {
     if file.metadata()?.is_file() { Ok(file) } else { Err(irregular("it is not a regular file")) }
 }
 
-/// Opens a regular file in a folder from somebody else. A link may lead to another file in that folder, but not out of it.
+/// Opens a regular file in a folder from somebody else. A link may lead to another file in that folder, but not out of
+/// it.
 ///
 /// # Errors
-/// It is none, leads out of the folder, or can't be read.
+/// The path is not a regular file, leads out of the folder, or can't be read.
 pub fn open_within(folder: &Path, name: &str) -> io::Result<File> {
     let path = folder.join(name).canonicalize()?;
     if !path.starts_with(folder.canonicalize()?) {
@@ -48,7 +49,7 @@ pub fn open_within(folder: &Path, name: &str) -> io::Result<File> {
 /// Whether there is a file or folder at a path.
 ///
 /// # Errors
-/// Nobody may know: a folder above it can't be read.
+/// A folder above the path can't be read.
 pub fn is_there(path: &Path) -> anyhow::Result<bool> {
     path.try_exists().map_err(|error| usage(format!("failed to open {}: {error}", path.display())))
 }
@@ -56,7 +57,7 @@ pub fn is_there(path: &Path) -> anyhow::Result<bool> {
 /// The text of a regular file that has at most `most` bytes.
 ///
 /// # Errors
-/// It has more, is no UTF-8, or can't be read.
+/// The file is larger, is not UTF-8, or can't be read.
 pub fn read_text(path: &Path, most: u64) -> io::Result<String> {
     text(open_regular(path)?, most)
 }
@@ -81,15 +82,17 @@ fn text(file: File, most: u64) -> io::Result<String> {
     String::from_utf8(bytes(file, most)?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
 }
 
-/// The bytes of a file that has at most `most`.
+/// Reads a file of at most `most` bytes.
 ///
 /// # Errors
-/// It has more, or can't be read.
+/// The file is larger, or can't be read.
 pub fn bytes(file: File, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(most + 1).read_to_end(&mut bytes)?;
-    let large = || irregular(&format!("it is larger than {} MiB", most >> 20));
-    if bytes.len() as u64 > most { Err(large()) } else { Ok(bytes) }
+    if bytes.len() as u64 > most {
+        return Err(irregular(&format!("it is larger than {} MiB", most >> 20)));
+    }
+    Ok(bytes)
 }
 
 /// A new file beside the one that it will replace. If it is dropped, the old one stays as it was.
@@ -100,10 +103,11 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Begins a new version of the file at `path`, which the user named. If that is a link, the file behind it is replaced.
+    /// Begins a new version of the file at `path`, which the user named. If that is a link, the file behind it is
+    /// replaced.
     ///
     /// # Errors
-    /// There is something else than a file, or the folder can't be written.
+    /// The path is not a regular file, or its folder can't be written.
     pub fn of(path: &Path) -> io::Result<Self> {
         match path.canonicalize() {
             Ok(target) => Self::beside(target),
@@ -112,13 +116,14 @@ impl Draft {
         }
     }
 
-    /// Begins a file with exactly this name.
+    /// Begins a file that will replace `target` itself, even if that is a link.
     fn beside(target: PathBuf) -> io::Result<Self> {
-        let there = match fs::symlink_metadata(&target) {
-            Ok(there) if there.is_file() => Some(there.permissions()),
-            Ok(there) if !there.is_symlink() => return Err(irregular("it exists but is not a regular file")),
+        let old_permissions = match fs::symlink_metadata(&target) {
+            Ok(old) if old.is_file() => Some(old.permissions()),
+            Ok(old) if !old.is_symlink() => return Err(irregular("it exists but is not a regular file")),
             _ => None,
         };
+        // The draft lies in the target's folder, because a rename can't cross file systems.
         let name =
             target.file_name().ok_or_else(|| irregular("the path has no file name"))?.to_string_lossy().into_owned();
         let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -126,7 +131,7 @@ impl Draft {
         // The umask applies, as for any other file.
         let fresh =
             builder.prefix(&format!(".{name}.")).permissions(Permissions::from_mode(0o666)).tempfile_in(folder)?;
-        if let Some(permissions) = there {
+        if let Some(permissions) = old_permissions {
             fresh.as_file().set_permissions(permissions)?;
         }
         Ok(Self { fresh, target })
@@ -140,7 +145,7 @@ impl Draft {
     /// Replaces the old file by the complete new one, in one step.
     ///
     /// # Errors
-    /// It can't.
+    /// The rename fails.
     pub fn keep(self) -> io::Result<()> {
         self.fresh.persist(&self.target).map(drop).map_err(|error| error.error)
     }
@@ -150,7 +155,7 @@ impl Draft {
 /// followed.
 ///
 /// # Errors
-/// The folder is not there or full, or something else than a file has this name.
+/// The folder is missing or full, or something other than a file has this name.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut draft = Draft::beside(path.to_owned())?;
     draft.file().write_all(bytes)?;
@@ -161,11 +166,14 @@ fn irregular(what: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidInput, what)
 }
 
-/// Calls `open` with a path to a socket that is short enough for one, however deep its folder is.
+/// Calls `open` with a path to `socket` that fits the 108 bytes of a Unix socket address, however deep its folder is.
 pub(crate) fn by_short_path<T>(socket: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     use std::os::fd::AsRawFd as _;
-    let parts = socket.parent().zip(socket.file_name()).filter(|_| socket.as_os_str().len() > 100);
-    let Some((folder, name)) = parts else { return open(socket) };
+    if socket.as_os_str().len() <= 100 {
+        return open(socket);
+    }
+
+    let Some((folder, name)) = socket.parent().zip(socket.file_name()) else { return open(socket) };
     let folder = std::fs::File::open(folder)?;
     open(&Path::new(&format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name))
 }
@@ -188,7 +196,8 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     }
     fs::create_dir_all(to).with_context(failed)?;
 
-    // Subfolders come last. If the disk fills up, a run then has its history and its plan, and only lacks its nodes' data.
+    // Subfolders come last. If the disk fills up, a run then has its history and its plan, and only lacks its nodes'
+    // data.
     let mut subfolders = Vec::new();
     for entry in fs::read_dir(from).with_context(failed)? {
         let entry = entry.with_context(failed)?;

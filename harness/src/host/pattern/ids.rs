@@ -1,4 +1,8 @@
-//! The parts of a text that differ from run to run: numbers, dates, ids and random names.
+//! Recognizes the parts of a text that differ from run to run: numbers, dates, ids and random names.
+//!
+//! temblor masks them to decide whether two log lines or errors are the same. All rules here are heuristics that tell
+//! random characters from English words and identifiers. `runs` yields the maximal substrings of some characters, each
+//! with its offset.
 
 use super::runs;
 
@@ -6,12 +10,12 @@ const DATES: [&str; 19] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Mon", "Tue", "Wed", "Thu",
     "Fri", "Sat", "Sun",
 ];
-/// The signs of base64 and of its form for URLs.
+/// The punctuation of base64 and of its form for URLs.
 const BASE64: [char; 4] = ['+', '/', '-', '_'];
 /// What comes before the random part of a temporary name.
 pub(super) const SEPARATORS: [char; 3] = ['.', '-', '_'];
 
-/// Whether a word is one, after this text.
+/// Whether a word probably differs from run to run. `before` is the text that precedes it.
 pub(super) fn is_variable(before: &str, word: &str) -> bool {
     word.contains(|c: char| c.is_ascii_digit())
         || word.len() == 3 && DATES.contains(&word)
@@ -19,28 +23,50 @@ pub(super) fn is_variable(before: &str, word: &str) -> bool {
         || word.len() >= 6 && word.is_ascii() && has_random_letters(before, word)
 }
 
+/// Whether a word without digits looks random.
 fn has_random_letters(before: &str, word: &str) -> bool {
-    let (length, capitals) = (word.len(), word.bytes().filter(u8::is_ascii_uppercase).count());
-    // As Rust's tempfile names a file.
+    let length = word.len();
+    // Rust's tempfile names a file `tmp` and six random characters.
     if vowels(word) == 0 || length == 9 && word.starts_with("tmp") {
         return true;
     }
     if has_plain_case(word) {
-        // Base32 may have no digit.
+        // Base32 may have no digit. Real words are shorter, or have at least 30% vowels.
         return length >= 24 || length >= 16 && 10 * vowels(word) < 3 * length;
     }
-    let has_turn = pairs(word).any(|(one, next)| one.is_ascii_lowercase() && next.is_ascii_uppercase());
+    // mkstemp and mktemp append 6, 8 or 10 characters of mixed case. The parts of CamelCase are longer than theirs.
     let has_short_part = word.split(|c: char| c.is_ascii_uppercase()).skip(1).any(|part| part.len() < 2);
-    // As mkstemp and mktemp do.
     let is_temporary = before.ends_with(SEPARATORS) && (length == 6 || matches!(length, 8 | 10) && has_short_part);
-    is_temporary || has_turn && 5 * capitals >= 2 * length || length == 10 && before.ends_with("tmp.")
+    if is_temporary || length == 10 && before.ends_with("tmp.") {
+        return true;
+    }
+
+    // Anywhere else, it takes a capital after a small letter, and at least 40% capitals.
+    let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
+    let has_inner_capital = pairs(word).any(|(one, next)| one.is_ascii_lowercase() && next.is_ascii_uppercase());
+    has_inner_capital && 5 * capitals >= 2 * length
 }
 
-/// For each byte, whether it belongs to an id with signs in it. The parts of such an id may look like words.
+/// For each byte, whether it belongs to an id that contains punctuation. The parts of such an id may look like words.
 pub(super) fn with_signs(text: &str) -> Vec<bool> {
     let mut is_id = vec![false; text.len()];
+    mark_hex_groups(text, &mut is_id);
+    for (at, run) in runs(text, |c| c.is_ascii_alphanumeric() || c == '_') {
+        if is_python_temporary(run) {
+            is_id[at..at + run.len()].fill(true);
+        }
+    }
+    for (at, run) in runs(text, |c| c.is_ascii_alphanumeric() || BASE64.contains(&c)) {
+        if run.len() >= 16 {
+            mark_base64(run, &mut is_id[at..]);
+        }
+    }
+    is_id
+}
+
+/// Marks UUIDs, and Ethernet and IPv6 addresses, which all have five hexadecimal groups in a row.
+fn mark_hex_groups(text: &str, is_id: &mut [bool]) {
     let words = Vec::from_iter(runs(text, char::is_alphanumeric));
-    // UUIDs, and addresses of Ethernet and IPv6.
     for groups in words.windows(5).filter(|groups| groups.iter().all(|(_, word)| is_hexadecimal(word))) {
         let span = groups[0].0..groups[4].0 + groups[4].1.len();
         let lengths = |sign| text[span.clone()].split(sign).map(str::len);
@@ -48,51 +74,64 @@ pub(super) fn with_signs(text: &str) -> Vec<bool> {
             is_id[span].fill(true);
         }
     }
-    for (at, run) in runs(text, |c| c.is_ascii_alphanumeric() || c == '_').filter(|(_, run)| is_of_python(run)) {
-        is_id[at..at + run.len()].fill(true);
-    }
-    for (at, run) in runs(text, |c| c.is_ascii_alphanumeric() || BASE64.contains(&c)).filter(|(_, run)| run.len() >= 16)
-    {
-        // Folders and prefixes stay, each with its sign.
-        let names = runs(run, |c| !BASE64.contains(&c)).filter(|(_, word)| is_name(word));
-        let mut begin = 0;
-        for (end, name) in names.map(|(at, name)| (at.saturating_sub(1), at + name.len())).chain([(run.len(), 0)]) {
-            if run.get(begin..end).is_some_and(is_base64) {
-                is_id[at + begin..at + end].fill(true);
-            }
-            begin = name + 1;
+}
+
+/// Marks the base64 in a run of its characters. Names of folders and prefixes stay unmarked, with their punctuation: in
+/// `data/ID/index`, only `ID` is examined.
+fn mark_base64(run: &str, is_id: &mut [bool]) {
+    let mut begin = 0;
+    for (at, name) in runs(run, |c| !BASE64.contains(&c)).filter(|(_, word)| is_name(word)) {
+        let end = at.saturating_sub(1);
+        if run.get(begin..end).is_some_and(is_base64) {
+            is_id[begin..end].fill(true);
         }
+        begin = at + name.len() + 1;
     }
-    is_id
+    if run.get(begin..).is_some_and(is_base64) {
+        is_id[begin..run.len()].fill(true);
+    }
 }
 
-/// Whether Python's tempfile may have made it: eight small letters, digits and underscores.
-fn is_of_python(run: &str) -> bool {
-    let is_mixed = || pairs(run).any(|(one, next)| one.is_ascii_digit() && next.is_ascii_lowercase());
-    (run.len() == 11 && run.starts_with("tmp") || run.len() == 8 && is_mixed()) && !run.contains(char::is_uppercase)
-}
-
-fn is_base64(text: &str) -> bool {
-    let is_frequent = |is: fn(&u8) -> bool| 8 * text.bytes().filter(is).count() >= text.len();
-    let is_turn = |(one, next): &(u8, u8)| {
-        one.is_ascii_lowercase() && next.is_ascii_uppercase() || one.is_ascii_digit() && next.is_ascii_alphabetic()
+/// Whether Python's tempfile may have made a name: eight small letters, digits and underscores, perhaps after `tmp`.
+fn is_python_temporary(run: &str) -> bool {
+    let has_form = match run.len() {
+        11 => run.starts_with("tmp"),
+        8 => pairs(run).any(|(one, next)| one.is_ascii_digit() && next.is_ascii_lowercase()),
+        _ => false,
     };
-    // CamelCase has fewer capitals, and they stand alone.
-    let others = text.bytes().filter(|byte| !byte.is_ascii_lowercase()).count();
-    text.len() >= 16
-        && is_frequent(u8::is_ascii_uppercase)
-        && is_frequent(u8::is_ascii_lowercase)
-        && 3 * others > text.len()
-        && 8 * pairs(text).filter(is_turn).count() >= text.len()
-        && text.split(BASE64).all(|word| word.len() < 8 || is_variable("", word))
+    has_form && !run.contains(char::is_uppercase)
 }
 
+/// Whether a text mixes capitals, small letters and digits as random base64 does.
+fn is_base64(text: &str) -> bool {
+    let length = text.len();
+    if length < 16 {
+        return false;
+    }
+
+    // Each case makes up at least an eighth, and small letters less than two thirds. CamelCase has more of them.
+    let capitals = text.bytes().filter(u8::is_ascii_uppercase).count();
+    let small = text.bytes().filter(u8::is_ascii_lowercase).count();
+    if 8 * capitals < length || 8 * small < length || 3 * (length - small) <= length {
+        return false;
+    }
+
+    // The kinds of characters alternate often, and no long part is a real word.
+    let changes = pairs(text).filter(|(one, next)| {
+        one.is_ascii_lowercase() && next.is_ascii_uppercase() || one.is_ascii_digit() && next.is_ascii_alphabetic()
+    });
+    8 * changes.count() >= length && text.split(BASE64).all(|word| word.len() < 8 || is_variable("", word))
+}
+
+/// Whether a word looks as if a person had chosen it.
 fn is_name(word: &str) -> bool {
-    let is_plain = || word.bytes().all(|byte| byte.is_ascii_alphabetic()) && has_plain_case(word);
-    word.len() >= 3 && word.bytes().all(|byte| byte.is_ascii_lowercase()) || word.len() >= 6 && is_plain()
+    if word.len() < 6 {
+        return word.len() >= 3 && word.bytes().all(|byte| byte.is_ascii_lowercase());
+    }
+    word.bytes().all(|byte| byte.is_ascii_alphabetic()) && has_plain_case(word)
 }
 
-/// Whether it is written like `word`, `Word` or `WORD`.
+/// Whether a word is written like `word`, `Word` or `WORD`.
 fn has_plain_case(word: &str) -> bool {
     !word.chars().skip(1).any(char::is_uppercase) || !word.contains(char::is_lowercase)
 }
