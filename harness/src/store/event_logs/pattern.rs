@@ -1,7 +1,11 @@
-//! Matches one pattern against a line of text.
+//! Matches one of the user's patterns, such as `became leader at term <term>`, against a log line.
 //!
-//! This is no regular expression, because where a word or a number ends depends on what precedes and follows it. Each part remembers
-//! where it has failed, so a line takes linear time.
+//! The values of the placeholders go into a `Fact`. A pattern's `Key` is the kind of event that it stands for, and
+//! decides which placeholders it may have. A match is *open-ended* if a value reaches the end of the line, so that it
+//! would be wrong if the line was cut off.
+//!
+//! This is no regular expression, because where a word or a number ends depends on what precedes and follows it. Each
+//! part remembers where it has failed, so a line takes linear time.
 
 use std::cell::OnceCell;
 use std::ops::Range;
@@ -18,12 +22,12 @@ const WORD_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct Pattern {
     parts: Vec<Part>,
-    /// Its longest plain word, which rules out most lines quickly.
+    /// The pattern's longest plain word, which rules out most lines quickly.
     pub keyword: String,
     finder: Finder<'static>,
-    /// `d 2 7` is not in `send 2 7`.
+    /// Whether a match must begin at a word boundary: `d 2 7` is not in `send 2 7`.
     begins_word: bool,
-    /// `n1` is not in `n10`.
+    /// Whether no digit may follow a match: `n1` is not in `n10`.
     ends_number: bool,
     /// A group's name between two texts may have spaces. The match then begins as late as it can, after any timestamp.
     begins_late: bool,
@@ -34,7 +38,9 @@ enum Part {
     Literal(String),
     /// One or more spaces or tabs, since programs pad their columns.
     Space,
+    /// `<*>`, which matches any text.
     Any,
+    /// A placeholder for one word.
     Word(&'static str),
     /// A placeholder that may contain spaces.
     Phrase(&'static str),
@@ -48,7 +54,7 @@ enum Part {
 struct Search<'a> {
     pattern: &'a Pattern,
     line: &'a str,
-    /// Whether the pattern has to cover all of it.
+    /// Whether the pattern has to cover the whole line.
     is_whole: bool,
     fact: &'a mut Fact,
     /// For each part, starts that are known to fail.
@@ -58,7 +64,7 @@ struct Search<'a> {
 }
 
 impl Pattern {
-    /// `text` is the `written` pattern with its words in braces replaced.
+    /// Compiles a pattern. `written` is the user's version, and `text` has variables such as `{name}` filled in.
     pub fn new(key: Key, written: &str, text: &str) -> Self {
         let mut parts = parse(text, key);
         let group = parts.iter().position(|part| *part == Part::Word("<group>"));
@@ -66,6 +72,7 @@ impl Pattern {
         if let Some(at) = enclosed {
             parts[at] = Part::Phrase("<group>");
         }
+
         let literals = parts.iter().filter_map(|part| if let Part::Literal(text) = part { Some(text) } else { None });
         let keyword = literals.max_by_key(|text| text.len()).cloned().unwrap_or_default();
         Self {
@@ -87,11 +94,11 @@ impl Pattern {
     pub fn find(&self, line: &str, fact: &mut Fact) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
         let mut search = Search::new(self, line, false, fact);
-        let is_in_word = |at: usize| line[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        // The keyword's first occurrence is the earliest start, if the pattern begins with it.
         let begins_with_keyword = matches!(self.parts.first(), Some(Part::Literal(text)) if *text == self.keyword);
         let earliest = if begins_with_keyword { keyword } else { 0 };
         let mut starts = (earliest..line.len()).filter(|at| self.may_match(0, line, *at));
-        let matches = |at: usize| !(self.begins_word && is_in_word(at)) && search.matches(0, at);
+        let matches = |at: usize| !(self.begins_word && is_within_word(line, at)) && search.matches(0, at);
         if self.begins_late { starts.rev().any(matches) } else { starts.any(matches) }
     }
 
@@ -106,7 +113,8 @@ impl Pattern {
         }
     }
 
-    /// Whether the line has it in the middle of a word. A short pattern is there too often by chance.
+    /// Whether the pattern occurs in a line, even in the middle of a word. Short patterns would by chance, and don't
+    /// count.
     pub fn is_appended_in(&self, line: &str) -> bool {
         let Some(Part::Literal(first)) = self.parts.first() else { return false };
         let is_distinct = self.parts.len() > 1 || first.len() > 6;
@@ -121,6 +129,7 @@ impl Pattern {
             fact.set_word(placeholder, value);
             return true;
         }
+        // An object or array in place of a number matches, and is reported as unusable.
         if let [Part::Number { placeholder, .. }] = self.parts[..]
             && value.starts_with(['{', '['])
         {
@@ -129,6 +138,10 @@ impl Pattern {
         }
         Search::new(self, value, true, fact).matches(0, 0)
     }
+}
+
+fn is_within_word(line: &str, at: usize) -> bool {
+    line[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// The parts of a pattern. A placeholder that is repeated, or that its key lacks, is plain text.
@@ -140,6 +153,7 @@ fn parse(mut text: &str, key: Key) -> Vec<Part> {
         let is_hex = ["<term:hex>", "<pos:hex>"].contains(&tag);
         let name = if is_hex { &tag.replace(":hex", "") } else { tag };
         let mut length = tag.len();
+
         if let Some(at) = unused.iter().position(|placeholder| *placeholder == name) {
             parts.push(match unused.remove(at) {
                 placeholder @ ("<term>" | "<number>" | "<pos>") => Part::Number { placeholder, is_hex },
@@ -171,14 +185,17 @@ impl<'a> Search<'a> {
     fn matches(&mut self, part: usize, at: usize) -> bool {
         let rest = &self.line[at..];
         let Some(wanted) = self.pattern.parts.get(part) else {
+            // All parts have matched.
             self.fact.is_open_ended |= self.pattern.ends_number && rest.is_empty();
             self.fact.end = Some(at);
             let is_longer_number = self.pattern.ends_number && rest.starts_with(|c: char| c.is_ascii_digit());
             return rest.is_empty() || !self.is_whole && !is_longer_number;
         };
+
         if self.failed[part].contains(&at) {
             return false;
         }
+
         match *wanted {
             Part::Literal(ref text) => rest.starts_with(text) && self.matches(part + 1, at + text.len()),
             Part::Space => {
@@ -187,23 +204,17 @@ impl<'a> Search<'a> {
                 (at + 1..=end).rev().any(|end| self.matches(part + 1, end))
             }
             Part::Any => self.first_end(part, at, at..self.line.len()).is_some(),
-            Part::Word(placeholder) => self.take(placeholder, part, at..self.end_of_word(part, at)),
+            Part::Word(placeholder) => self.capture(placeholder, part, at..self.end_of_word(part, at)),
             Part::Phrase(placeholder) if self.is_last(part) => {
-                // A program may not have escaped the quotes within its message.
-                let closes = |quote: &usize| !self.line[quote + 1..].starts_with(|c| !" ,}]".contains(c));
-                let end = self
-                    .end_of_string(at)
-                    .and_then(|quote| if closes(&quote) { Some(quote) } else { self.line.rfind('"') });
-                let end = end.unwrap_or(self.line.trim_end().len());
-                self.take(placeholder, part, at..end.max(at))
+                self.capture(placeholder, part, at..self.end_of_last_phrase(at).max(at))
             }
-            Part::Phrase(placeholder) => self.take(placeholder, part, at..self.line.len()),
+            Part::Phrase(placeholder) => self.capture(placeholder, part, at..self.line.len()),
             Part::Number { placeholder, is_hex } => self.number(placeholder, is_hex, part, at),
         }
     }
 
     /// Matches a placeholder with as little of `room` as it can, or with all of it at the end of the pattern.
-    fn take(&mut self, placeholder: &str, part: usize, room: Range<usize>) -> bool {
+    fn capture(&mut self, placeholder: &str, part: usize, room: Range<usize>) -> bool {
         if room.is_empty() && !(placeholder == "<entry>" && self.is_last(part)) {
             return false;
         }
@@ -216,6 +227,7 @@ impl<'a> Search<'a> {
 
     /// The first end, up to and including `ends.end`, after which the other parts match.
     fn first_end(&mut self, part: usize, at: usize, ends: Range<usize>) -> Option<usize> {
+        // If a later start has failed with the same limit, the ends beyond that start need not be tried again.
         let tried = &self.failed[part];
         let last = if tried.end == ends.end && at < tried.start { tried.start } else { ends.end };
         let found = (ends.start..last + 1)
@@ -224,19 +236,25 @@ impl<'a> Search<'a> {
         found
     }
 
+    /// Matches a placeholder for a number at the byte `at`, and the parts after it.
     fn number(&mut self, placeholder: &str, is_hex: bool, part: usize, at: usize) -> bool {
         let parts = &self.pattern.parts;
+        // Unless the pattern fixes where the number starts, it must not start inside another number.
         let has_fixed_start = part > 0 && matches!(parts[part - 1], Part::Literal(_) | Part::Space);
         let is_in_word = is_hex && self.line[..at].ends_with(|c: char| c.is_ascii_alphanumeric());
         if !has_fixed_start && (is_in_word || numbers::is_tail(self.line, at)) {
             return false;
         }
+
         let next = if let Some(Part::Literal(text)) = parts.get(part + 1) { text.as_str() } else { "" };
         // In `1,001, done`, the comma of the pattern `<term>, done` is the second one.
         for next in [next, ""] {
-            let unmarked =
-                || numbers::unmarked_hex(self.line, at).filter(|_| has_fixed_start && placeholder != "<number>");
-            let Some(number) = numbers::read(self.line, at, is_hex, next).or_else(unmarked) else { return false };
+            let mut number = numbers::read(self.line, at, is_hex, next);
+            if number.is_none() && has_fixed_start && placeholder != "<number>" {
+                // A word like `f3` matches without a value, so that the user is advised to write `:hex`.
+                number = numbers::unmarked_hex(self.line, at);
+            }
+            let Some(number) = number else { return false };
             if self.matches(part + 1, number.end) {
                 self.fact.set_number(placeholder, number.value, &self.line[at..number.end]);
                 self.fact.is_open_ended |= ["", ","].contains(&&self.line[number.end..]);
@@ -246,11 +264,21 @@ impl<'a> Search<'a> {
         false
     }
 
+    /// Where a phrase at the end of the pattern ends: with the quoted string that it is in, or else with the line.
+    fn end_of_last_phrase(&self, at: usize) -> usize {
+        let Some(quote) = self.end_of_string(at) else { return self.line.trim_end().len() };
+
+        // A program may not have escaped the quotes within its message. The line's last quote then closes it.
+        let is_inner_quote = self.line[quote + 1..].starts_with(|c| !" ,}]".contains(c));
+        if is_inner_quote { self.line.rfind('"').unwrap_or(quote) } else { quote }
+    }
+
     /// The latest end of a word that begins here.
     fn end_of_word(&self, part: usize, at: usize) -> usize {
         let rest = &self.line[at..];
         let before = &self.line[..at];
         let closing_quote = self.end_of_string(at);
+        // The last placeholder takes a whole quoted string, even with spaces.
         if self.is_last(part)
             && rest.starts_with('"')
             && closing_quote.is_none()
@@ -258,15 +286,12 @@ impl<'a> Search<'a> {
         {
             return end + 1;
         }
+        // Within a string, a word ends at the closing quote at the latest.
         if let Some(end) = closing_quote.filter(|end| *end > at) {
             return self.line[at..end].find(char::is_whitespace).map_or(end, |length| at + length);
         }
-        let is_json_value = before.trim_end_matches(' ').ends_with("\":");
+        // A quoted name such as `"n1"` keeps its quotes, where no text of the pattern precedes it.
         let has_free_start = part == 0 || self.pattern.parts[part - 1] == Part::Any;
-        let ends_word = |c: char| {
-            c.is_whitespace() || is_json_value && self.is_last(part) && ",}".contains(c) || has_free_start && c == '"'
-        };
-        // A quoted name such as `"n1"` keeps its quotes.
         if has_free_start
             && rest.starts_with('"')
             && let Some(end) = self.end_of_string(at + 1)
@@ -275,7 +300,11 @@ impl<'a> Search<'a> {
         {
             return end + 1;
         }
-        at + rest.find(ends_word).unwrap_or(rest.len())
+        // Otherwise whitespace ends the word, or the punctuation of the JSON around it.
+        let is_last_json_value = self.is_last(part) && before.trim_end_matches(' ').ends_with("\":");
+        let length = rest
+            .find(|c: char| c.is_whitespace() || is_last_json_value && ",}".contains(c) || has_free_start && c == '"');
+        at + length.unwrap_or(rest.len())
     }
 
     /// The closing quote of the string that this byte is in.
@@ -294,6 +323,7 @@ impl<'a> Search<'a> {
 }
 
 impl Fact {
+    /// Stores the text that a placeholder has matched.
     fn set_word(&mut self, placeholder: &str, word: &str) {
         // Hashes come from different patterns, so the punctuation around them differs.
         let word = if placeholder == "<hash>" { word.trim_matches(|c| ",;.()[]{}\"".contains(c)) } else { word };
@@ -305,14 +335,16 @@ impl Fact {
             SELF => &mut self.owner,
             _ => &mut self.node,
         };
+
         let excess = if word.len() > WORD_MAX { word.char_indices().nth(WORD_MAX) } else { None };
         *field = Some(match excess {
-            // Long words may differ only at their ends.
+            // Long words may differ only at their ends, so a hash replaces the rest.
             Some((end, _)) => format!("{}...{}", &word[..end], info::hash(word.as_bytes())),
             None => word.to_owned(),
         });
     }
 
+    /// Stores a number. If `text` has no value, the fact gets a *flaw*: the reason why its line can't be used.
     fn set_number(&mut self, placeholder: &str, value: Option<u64>, text: &str) {
         match (placeholder, value) {
             ("<pos>", Some(_)) => self.index = value,

@@ -1,4 +1,8 @@
-//! Finds the events in the lines of one stream. `temblor check` and `temblor run` both read logs through this.
+//! Finds the events in the lines of one log. `temblor check` and `temblor run` both read logs through this.
+//!
+//! Each of the user's patterns has a `Key`, the kind of event that it stands for. A match gives a `Fact` with the
+//! values of the placeholders; its `owner` is the node that wrote the line. A doubtful match gets a `flaw` instead of
+//! being dropped, so that the checker knows that it lacks an event.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -13,7 +17,7 @@ const NO_BREAK_SPACE: char = '\u{a0}';
 
 #[derive(Debug, Default)]
 pub(crate) struct LineReader {
-    /// In the order of their keys.
+    /// The patterns, in the order of their keys.
     rules: Vec<Rule>,
     /// The latest term that a `term` pattern has shown, by owner and group.
     terms: BTreeMap<(Option<String>, Option<String>), u64>,
@@ -22,26 +26,32 @@ pub(crate) struct LineReader {
 #[derive(Debug)]
 struct Rule {
     key: Key,
-    /// Its position among the user's patterns.
+    /// The rule's position among the user's patterns.
     position: usize,
     text: Pattern,
+    /// If the pattern is a JSON object: the form that matches its fields in any order.
     object: Option<ObjectPattern>,
 }
 
-/// A line, or a line that was wrapped in one, with its JSON fields once a rule needs them.
+/// A line, or a line embedded in one as a JSON string. Its own JSON fields are parsed once a rule needs them.
 struct Line<'a> {
     text: &'a str,
     fields: OnceCell<Option<Fields<'a>>>,
 }
 
 impl LineReader {
-    /// `fill` replaces the words in braces.
+    /// Compiles patterns. `fill` replaces their variables, such as `{name}`.
     pub fn new(texts: &[(Key, &str)], fill: impl Fn(&str) -> String) -> Self {
-        let rule = |(position, &(key, written)): (usize, &(Key, &str))| {
+        let mut rules = Vec::with_capacity(texts.len());
+        for (position, &(key, written)) in texts.iter().enumerate() {
             let text = without_colours(&fill(written)).replace(NO_BREAK_SPACE, " ");
-            Rule { key, position, text: Pattern::new(key, written, &text), object: ObjectPattern::new(key, &text) }
-        };
-        let mut rules: Vec<Rule> = texts.iter().enumerate().map(rule).collect();
+            rules.push(Rule {
+                key,
+                position,
+                text: Pattern::new(key, written, &text),
+                object: ObjectPattern::new(key, &text),
+            });
+        }
         rules.sort_by_key(|rule| rule.key);
         Self { rules, terms: BTreeMap::new() }
     }
@@ -62,12 +72,12 @@ impl LineReader {
         self.rules.is_empty()
     }
 
-    /// Forgets what earlier lines have said, because the next ones are of another life or test run.
+    /// Forgets the terms of earlier lines, because the next lines are from after a restart or from another test run.
     pub fn reset(&mut self) {
         self.terms.clear();
     }
 
-    /// What the next line says, once for each key. It must be [`without_colours`].
+    /// The facts in the next line, at most one usable for each key. The line must be [`without_colours`].
     pub fn read(&mut self, line: &str) -> Vec<Fact> {
         if self.rules.is_empty() {
             return Vec::new();
@@ -75,43 +85,41 @@ impl LineReader {
         let line =
             if !line.is_ascii() && line.contains(NO_BREAK_SPACE) { &line.replace(NO_BREAK_SPACE, " ") } else { line };
         let mut facts = self.facts_in(line);
-        // A kill may have cut off a line, to which the next life has appended its first.
-        let is_appended = |rule: &Rule| rule.key == Key::Start && rule.text.is_appended_in(line);
-        if facts.iter().any(|fact| fact.key == Key::Start) || !facts.is_empty() && self.rules.iter().any(is_appended) {
+        // A kill may have cut off a line, to which the restarted program has appended its first. The keys after
+        // `Installed` are those of messages, states and elections.
+        if !facts.is_empty() && self.contains_start(line, &facts) {
             for fact in facts.iter_mut().filter(|fact| fact.key > Key::Installed) {
                 fact.flaw = Some("it matches `start` too, so a kill may have cut it short".to_owned());
             }
         }
+
         for fact in &mut facts {
             self.follow_terms(fact);
         }
         facts
     }
 
-    /// The same without regard to other lines.
+    /// Whether a line with these facts matches a `start` pattern, even in the middle of a word.
+    fn contains_start(&self, line: &str, facts: &[Fact]) -> bool {
+        facts.iter().any(|fact| fact.key == Key::Start)
+            || self.rules.iter().any(|rule| rule.key == Key::Start && rule.text.is_appended_in(line))
+    }
+
+    /// The facts in a line, without regard to earlier lines.
     pub fn facts_in(&self, text: &str) -> Vec<Fact> {
         let line = Line::new(text);
-        let mut strings = Vec::new();
-        if memchr::memchr(b'\\', text.as_bytes()).is_some()
-            && let Some(fields) = line.fields()
-        {
-            strings = json::escaped_strings(fields)
-                .iter()
-                .map(|string| without_colours(string.trim_end()).into_owned())
-                .collect();
-        }
+        let strings = line.escaped_strings();
         let wrapped: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
-        // "applied snapshot at 7" is no delivery, and the line of a delivery is no broadcast.
-        let is_exclusive = |key: Key| key.is_of_messages() || key == Key::Installed;
+
         let mut facts: Vec<Fact> = Vec::new();
         for rule in &self.rules {
-            if facts.last().is_some_and(|last| last.key == rule.key || is_exclusive(last.key) && is_exclusive(rule.key))
-            {
+            if facts.last().is_some_and(|last| excludes(last.key, rule.key)) {
                 continue;
             }
             if rule.object.is_none() && wrapped.is_empty() && !rule.text.has_keyword(text) {
                 continue;
             }
+            // A match in an embedded line wins. That line is known to be whole, and its offsets don't apply to `text`.
             let within = wrapped.iter().find_map(|line| rule.fact_in(line));
             let found =
                 within.map(|fact| Fact { is_open_ended: false, end: None, ..fact }).or_else(|| rule.fact_in(&line));
@@ -123,16 +131,16 @@ impl LineReader {
 
     /// Remembers the term of a `term` line, and gives it to a claim or a vote that names none.
     fn follow_terms(&mut self, fact: &mut Fact) {
-        let of_fact = || (fact.owner.clone(), fact.group.clone());
+        let scope = || (fact.owner.clone(), fact.group.clone());
         match (fact.key, fact.number) {
             (Key::Start, _) => self.terms.retain(|(owner, _), _| *owner != fact.owner),
-            (Key::Term, Some(term)) => drop(self.terms.insert(of_fact(), term)),
-            (Key::Term, None) => drop(self.terms.remove(&of_fact())),
+            (Key::Term, Some(term)) => drop(self.terms.insert(scope(), term)),
+            (Key::Term, None) => drop(self.terms.remove(&scope())),
             (Key::Leader | Key::Vote, None)
                 if fact.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
             {
                 // Groups may share their terms.
-                fact.number = self.terms.get(&of_fact()).or(self.terms.get(&(fact.owner.clone(), None))).copied();
+                fact.number = self.terms.get(&scope()).or(self.terms.get(&(fact.owner.clone(), None))).copied();
                 fact.has_earlier_term = true;
                 if fact.number.is_none() {
                     fact.flaw = Some("no `term` line of its node precedes it".to_owned());
@@ -143,40 +151,77 @@ impl LineReader {
     }
 }
 
+/// Whether a line that has matched one key can't match the other too. "applied snapshot at 7" (`Installed`) is no
+/// delivery, and the line of a delivery is no broadcast.
+fn excludes(matched: Key, other: Key) -> bool {
+    matched == other || [matched, other].iter().all(|key| key.is_of_messages() || *key == Key::Installed)
+}
+
 impl Rule {
-    /// Another event in the same line, as when two threads print at once. It may just be mentioned there, so it is not used.
-    fn second_in(&self, line: &str, first: &Fact) -> Option<Fact> {
-        let rest = &line[first.end.filter(|_| self.key.is_of_messages() || self.key == Key::Leader)?..];
-        let mut second = Fact { key: self.key, pattern: self.position, ..Fact::default() };
-        let values = |fact: &Fact| (fact.owner.clone(), fact.id.clone(), fact.number, fact.index);
-        let is_other =
-            self.text.keyword.len() > 2 && self.text.find(rest, &mut second) && values(&second) != values(first);
-        is_other.then(|| Fact { flaw: Some("it does so twice, and only the first match is read".to_owned()), ..second })
+    /// A fact of this rule without any values yet.
+    fn empty_fact(&self) -> Fact {
+        Fact { key: self.key, pattern: self.position, ..Fact::default() }
     }
 
+    /// Another event in the same line, as when two threads print at once. It may just be mentioned there, so it is not
+    /// used.
+    fn second_in(&self, line: &str, first: &Fact) -> Option<Fact> {
+        if !self.key.is_of_messages() && self.key != Key::Leader {
+            return None;
+        }
+        let rest = &line[first.end?..];
+        let mut second = self.empty_fact();
+        if self.text.keyword.len() <= 2 || !self.text.find(rest, &mut second) {
+            return None;
+        }
+
+        let is_same = second.owner == first.owner
+            && second.id == first.id
+            && second.number == first.number
+            && second.index == first.index;
+        if is_same {
+            return None;
+        }
+        Some(Fact { flaw: Some("it does so twice, and only the first match is read".to_owned()), ..second })
+    }
+
+    /// Matches a line as JSON, or else as text.
     fn fact_in(&self, line: &Line<'_>) -> Option<Fact> {
-        let new = || Fact { key: self.key, pattern: self.position, ..Fact::default() };
         if let Some(object) = &self.object
             && let Some(fields) = line.fields()
         {
-            let mut fact = new();
+            let mut fact = self.empty_fact();
             if object.matches(fields, &mut fact) {
                 return Some(Fact { is_open_ended: false, end: None, ..fact });
             }
         }
-        let mut fact = new();
+        let mut fact = self.empty_fact();
         if self.text.find(line.text, &mut fact) {
             return Some(fact);
         }
+
         let is_broken =
             self.object.as_ref().is_some_and(|object| line.fields().is_none() && object.resembles(line.text));
-        is_broken.then(|| Fact { is_open_ended: true, flaw: Some("it is not valid JSON".to_owned()), ..new() })
+        is_broken.then(|| Fact {
+            is_open_ended: true,
+            flaw: Some("it is not valid JSON".to_owned()),
+            ..self.empty_fact()
+        })
     }
 }
 
 impl<'a> Line<'a> {
     fn new(text: &'a str) -> Self {
         Self { text, fields: OnceCell::new() }
+    }
+
+    /// The line's JSON strings that contain escapes, decoded. A collector may have wrapped the program's line in one.
+    fn escaped_strings(&self) -> Vec<String> {
+        if memchr::memchr(b'\\', self.text.as_bytes()).is_none() {
+            return Vec::new();
+        }
+        let Some(fields) = self.fields() else { return Vec::new() };
+        json::escaped_strings(fields).iter().map(|string| without_colours(string.trim_end()).into_owned()).collect()
     }
 
     fn fields(&self) -> Option<&Fields<'a>> {
@@ -187,22 +232,29 @@ impl<'a> Line<'a> {
 /// A text without the escape sequences that set colours or move the cursor (ECMA-48).
 pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
     let Some(escape) = memchr::memchr(0x1b, text.as_bytes()) else { return text.into() };
-    let (mut plain, rest) = (text[..escape].to_owned(), &text[escape + 1..]);
-    for sequence in rest.split('\x1b') {
-        let parameters =
-            sequence.strip_prefix(['[', '(']).map(|rest| rest.trim_start_matches(|c| (' '..='?').contains(&c)));
-        plain += parameters.map_or(sequence, |rest| rest.strip_prefix(|c| ('@'..='~').contains(&c)).unwrap_or(rest));
+    let mut plain = text[..escape].to_owned();
+    for sequence in text[escape + 1..].split('\x1b') {
+        let Some(rest) = sequence.strip_prefix(['[', '(']) else {
+            plain += sequence;
+            continue;
+        };
+        // Skip the parameters, and then the final byte.
+        let rest = rest.trim_start_matches(|c| (' '..='?').contains(&c));
+        plain += rest.strip_prefix(|c| ('@'..='~').contains(&c)).unwrap_or(rest);
     }
     plain.into()
 }
 
 /// Bytes as text. Invalid ones are escaped, so that different entries stay different.
 pub(crate) fn decoded(bytes: &[u8]) -> Cow<'_, str> {
-    let escaped = |_| {
-        bytes
-            .utf8_chunks()
-            .flat_map(|chunk| [chunk.valid().to_owned(), chunk.invalid().escape_ascii().to_string()])
-            .collect()
-    };
-    str::from_utf8(bytes).map_or_else(escaped, Cow::Borrowed)
+    if let Ok(text) = str::from_utf8(bytes) {
+        return text.into();
+    }
+
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        text += chunk.valid();
+        text += &chunk.invalid().escape_ascii().to_string();
+    }
+    text.into()
 }

@@ -1,4 +1,9 @@
 //! What a node's log shows about the numbers of its broadcasts: whether they count up, and whether they begin anew.
+//!
+//! This decides which message a delivery of "number 7 from n2" means, and whether missing lines can explain a broadcast
+//! that n2 never logged. A *segment* is what the node logged from one start to the next. Lines can be missing at its
+//! end, after a kill, or in a *gap* in its middle. An *epoch* is a range of segments that share one series of numbers.
+//! A message's `key` is its number or id, and an `Arrival` says when a line was read.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -12,15 +17,17 @@ const LOGGING_NS: u64 = 500_000_000;
 
 /// The broadcasts of one node.
 pub(super) struct Sender {
-    /// By segment.
+    /// A summary of each segment.
     spans: Vec<Span>,
     /// The segments that share one series of numbers.
     pub epochs: Vec<Range<usize>>,
-    /// Whether each number in its log is higher than the one before, and whether by one.
+    /// Whether each number in a segment is higher than the one before.
     is_rising: bool,
+    /// Whether each number in a segment is higher by exactly one.
     pub is_consecutive: bool,
 }
 
+/// The broadcasts in one segment.
 struct Span {
     /// The first and the last number that was logged.
     numbers: Option<(u64, u64)>,
@@ -28,55 +35,71 @@ struct Span {
     gaps: Vec<(Option<u64>, Option<u64>)>,
     began: Arrival,
     ended: Arrival,
+    /// Whether broadcasts may be missing at the end.
     ending: Ending,
 }
 
 impl Sender {
-    /// Without a text for broadcasts, all their lines are missing.
+    /// Summarizes a node's log. The flags say whether the user's patterns have numbers, and cover broadcasts at all.
     pub fn new(segments: &[Segment], has_numbers: bool, has_broadcasts: bool) -> Self {
         let mut sender =
             Self { spans: Vec::new(), epochs: Vec::new(), is_rising: has_numbers, is_consecutive: has_numbers };
-        for &Segment { ref events, began, ended, ending, intact } in segments {
-            let ending = if intact.broadcasts { Ending::Complete } else { ending };
-            let mut numbers: Option<(u64, u64)> = None;
-            let mut gaps = Vec::new();
-            for event in events {
-                let is_open = matches!(gaps.last(), Some((_, None)));
-                if event.what == What::Gap && !is_open {
-                    gaps.push((numbers.map(|(_, last)| last), None));
-                }
-                let What::Broadcast { key } = event.what else { continue };
-                if let Some((_, after @ None)) = gaps.last_mut() {
-                    *after = Some(key);
-                }
-                sender.is_rising &= numbers.is_none_or(|(_, last)| last < key);
-                sender.is_consecutive &= numbers.is_none_or(|(_, last)| last.checked_add(1) == Some(key));
-                numbers = Some((numbers.map_or(key, |(first, _)| first), key));
-            }
-            sender.spans.push(Span {
-                numbers,
-                gaps,
-                began,
-                ended,
-                ending: if has_broadcasts { ending } else { Ending::Killed },
-            });
+        for segment in segments {
+            sender.add_span(segment, has_broadcasts);
         }
-        let base = sender.spans.first().and_then(|span| span.numbers).map_or(1, |(first, _)| first.max(1));
-        let mut later = sender.spans.iter().skip(1).filter_map(|span| span.numbers).peekable();
-        let may_broadcast = |at: &usize| {
-            let span = &sender.spans[*at];
-            span.numbers.is_some() || span.ending > Ending::Flushed || !span.gaps.is_empty()
-        };
-        // A gap may hide the first numbers of a life.
-        let logged = Vec::from_iter(sender.spans.iter().filter_map(|span| span.numbers));
-        let goes_back = sender.has_gaps() && logged.windows(2).any(|pair| pair[1].0 <= pair[0].1);
-        if has_numbers && (goes_back || later.peek().is_none() || later.any(|(first, _)| first <= base)) {
-            sender.epochs = (0..segments.len()).filter(may_broadcast).map(|at| at..at + 1).collect();
+
+        if has_numbers && sender.may_restart_numbers() {
+            let broadcasting = (0..segments.len()).filter(|at| sender.spans[*at].may_have_broadcast());
+            sender.epochs = broadcasting.map(|at| at..at + 1).collect();
         }
         if sender.epochs.is_empty() {
             sender.epochs.push(0..segments.len());
         }
         sender
+    }
+
+    fn add_span(&mut self, segment: &Segment, has_broadcasts: bool) {
+        let mut numbers: Option<(u64, u64)> = None;
+        let mut gaps = Vec::new();
+        for event in &segment.events {
+            let is_open = matches!(gaps.last(), Some((_, None)));
+            if event.what == What::Gap && !is_open {
+                gaps.push((numbers.map(|(_, last)| last), None));
+            }
+
+            let What::Broadcast { key } = event.what else { continue };
+            if let Some((_, after @ None)) = gaps.last_mut() {
+                *after = Some(key);
+            }
+            if let Some((_, last)) = numbers {
+                self.is_rising &= last < key;
+                self.is_consecutive &= last.checked_add(1) == Some(key);
+            }
+            numbers = Some((numbers.map_or(key, |(first, _)| first), key));
+        }
+        let ending = if !has_broadcasts {
+            // Without a pattern for broadcasts, all their lines are missing.
+            Ending::Killed
+        } else if segment.intact.broadcasts {
+            // Only another daemon of the node has ended.
+            Ending::Complete
+        } else {
+            segment.ending
+        };
+        self.spans.push(Span { numbers, gaps, began: segment.began, ended: segment.ended, ending });
+    }
+
+    /// Whether the numbers may begin anew at a restart. That is assumed unless the log shows them going on.
+    fn may_restart_numbers(&self) -> bool {
+        // A gap may hide the first numbers of a segment, so with gaps any step back counts.
+        let logged = Vec::from_iter(self.spans.iter().filter_map(|span| span.numbers));
+        if self.has_gaps() && logged.windows(2).any(|pair| pair[1].0 <= pair[0].1) {
+            return true;
+        }
+
+        let base = self.spans.first().and_then(|span| span.numbers).map_or(1, |(first, _)| first.max(1));
+        let mut later = self.spans.iter().skip(1).filter_map(|span| span.numbers).peekable();
+        later.peek().is_none() || later.any(|(first, _)| first <= base)
     }
 
     pub fn has_gaps(&self) -> bool {
@@ -89,6 +112,7 @@ impl Sender {
         if !self.is_rising {
             return segments.find(|at| !self.spans[*at].gaps.is_empty());
         }
+        // The number must lie between those before and after the gap. First narrow down the segments in the same way.
         let numbers = |at: usize| self.spans[at].numbers;
         let from = segments.clone().rfind(|at| numbers(*at).is_some_and(|(first, _)| first < key));
         let until = segments.clone().find(|at| numbers(*at).is_some_and(|(_, last)| last > key));
@@ -108,73 +132,106 @@ impl Sender {
         1 + self.epochs[1..].partition_point(|epoch| self.spans[epoch.start].began.ops <= at.ops)
     }
 
-    /// The first number in its log, if it has several.
+    /// The first number of the first segment, if that has several.
     pub fn base(&self) -> Option<u64> {
         self.spans.first()?.numbers.filter(|(first, last)| first != last).map(|(first, _)| first)
     }
 
-    /// Whether the numbers give the order of messages that it did not log.
+    /// Whether the numbers rise, and so give the order of messages that the node did not log.
     pub fn is_rising(&self) -> bool {
         self.is_rising
     }
 
-    /// The first segment whose missing lines can have the broadcast of a message that was delivered by then.
+    /// The first of [`Self::lost_ends`].
     pub fn lost_in(&self, epoch: usize, key: u64, delivered: Arrival) -> Option<usize> {
         self.lost_ends(epoch, key, delivered).next()
     }
 
-    /// All such segments.
+    /// The segments whose lost last lines can contain the broadcast of a message that was delivered at this time.
     pub fn lost_ends(&self, epoch: usize, key: u64, delivered: Arrival) -> impl Iterator<Item = usize> {
         let segments = self.epochs[epoch].clone();
-        let numbers = move |at: usize| self.spans[at].numbers.filter(|_| self.is_rising);
+        // With rising numbers, start at the last segment that has a lower one, and stop before one that has a higher
+        // one.
+        let numbers = move |at: usize| if self.is_rising { self.spans[at].numbers } else { None };
         let from =
             segments.clone().rfind(|at| numbers(*at).is_some_and(|(first, _)| first < key)).unwrap_or(segments.start);
         let possible = (from..segments.end).take_while(move |at| numbers(*at).is_none_or(|(_, last)| last < key));
+
         possible.filter(move |at| match self.spans[*at].ending {
             Ending::Complete => false,
+            // Such a program can only have lost the line of a message that it sent just before its end.
             Ending::Flushed => delivered.ns + LOGGING_NS > self.spans[*at].ended.ns,
             Ending::Unflushed | Ending::Killed => true,
         })
     }
 
-    /// Takes the numbers that one start of a program delivered from this sender. If no choice of their epochs keeps the promised
-    /// order, returns the most favourable one, for the judge to refute. `is_first` says that it can't have delivered any before.
+    /// Tries to assign epochs to the numbers that one segment of a receiver delivered from this sender, so that each
+    /// epoch is in FIFO order. If that is impossible, returns the most favourable assignment, in which the checker will
+    /// find the violation. `is_first` says that the receiver can't have delivered any number before.
     pub fn refutation(&self, delivered: &[(u64, Arrival)], promised: Promised, is_first: bool) -> Option<Vec<usize>> {
-        let is_strict = promised.fifo.filter(|_| self.is_rising)? == FifoGaps::Forbidden
+        if !self.is_rising {
+            return None;
+        }
+        // Whether each epoch must be delivered from its first number on, without skipping any.
+        let is_strict = promised.fifo? == FifoGaps::Forbidden
             && is_first
             && !self.has_gaps()
             && self.is_consecutive
             && self.base().is_some();
-        let (mut lasts, mut taken) = (vec![None; self.epochs.len()], HashSet::new());
-        let (mut epochs, mut is_refuted) = (Vec::new(), false);
-        // Only a number that comes more often than it was sent shows that the program delivers duplicates.
         let mut counts: HashMap<u64, usize> = HashMap::new();
-        delivered.iter().for_each(|(number, _)| *counts.entry(*number).or_default() += 1);
-        let logged = |number| {
-            self.spans
-                .iter()
-                .filter_map(|span| span.numbers)
-                .filter(|(first, last)| (*first..=*last).contains(&number))
-                .count()
-        };
-        let may_repeat = |number| !promised.at_most_once && counts[&number] > logged(number).max(1);
+        for (number, _) in delivered {
+            *counts.entry(*number).or_default() += 1;
+        }
+
+        let mut highest = vec![None; self.epochs.len()];
+        let mut taken = HashSet::new();
+        let mut epochs = Vec::new();
+        let mut is_refuted = false;
         for &(number, at) in delivered {
-            let begun = 0..self.epochs_by(at);
-            let fits = |epoch: &usize| match (lasts[*epoch], is_strict) {
-                (last, false) => last < Some(number),
-                (Some(last), true) => number.checked_sub(1) == Some(last),
-                (None, true) => self.spans[self.epochs[*epoch].start].numbers.is_none_or(|(first, _)| first == number),
-            };
             // The closest fit leaves the most room for later numbers, as in patience sorting.
-            let closest = begun.clone().rev().filter(fits).max_by_key(|epoch| lasts[*epoch]);
-            let is_taken = |epoch: &usize| taken.contains(&(*epoch, number));
-            let explained = closest.or_else(|| begun.clone().find(is_taken).filter(|_| may_repeat(number)));
-            is_refuted |= explained.is_none();
-            let epoch = explained.or_else(|| begun.clone().rfind(|epoch| !is_taken(epoch))).unwrap_or(begun.end - 1);
-            lasts[epoch] = lasts[epoch].max(Some(number));
+            let begun = 0..self.epochs_by(at);
+            let fitting = begun.clone().rev().filter(|&epoch| {
+                if is_strict { self.is_next(epoch, highest[epoch], number) } else { highest[epoch] < Some(number) }
+            });
+            let mut explained = fitting.max_by_key(|epoch| highest[*epoch]);
+
+            // Otherwise it may be a duplicate, if those are allowed and the number came more often than it was sent.
+            if explained.is_none() && !promised.at_most_once && counts[&number] > self.times_sent(number).max(1) {
+                explained = begun.clone().find(|epoch| taken.contains(&(*epoch, number)));
+            }
+
+            let epoch = match explained {
+                Some(epoch) => epoch,
+                None => {
+                    // The order is broken. Prefer an epoch in which the number is not a duplicate as well.
+                    is_refuted = true;
+                    begun.clone().rfind(|epoch| !taken.contains(&(*epoch, number))).unwrap_or(begun.end - 1)
+                }
+            };
+            highest[epoch] = highest[epoch].max(Some(number));
             taken.insert((epoch, number));
             epochs.push(epoch);
         }
         is_refuted.then_some(epochs)
+    }
+    /// Whether `number` directly follows `previous` in an epoch, or else can be the epoch's first.
+    fn is_next(&self, epoch: usize, previous: Option<u64>, number: u64) -> bool {
+        match previous {
+            Some(previous) => number.checked_sub(1) == Some(previous),
+            None => self.spans[self.epochs[epoch].start].numbers.is_none_or(|(first, _)| first == number),
+        }
+    }
+
+    /// The number of segments whose range of logged numbers includes this one.
+    fn times_sent(&self, number: u64) -> usize {
+        let ranges = self.spans.iter().filter_map(|span| span.numbers);
+        ranges.filter(|(first, last)| (*first..=*last).contains(&number)).count()
+    }
+}
+
+impl Span {
+    /// Whether the segment has logged a broadcast, or may have lost the line of one.
+    fn may_have_broadcast(&self) -> bool {
+        self.numbers.is_some() || matches!(self.ending, Ending::Unflushed | Ending::Killed) || !self.gaps.is_empty()
     }
 }

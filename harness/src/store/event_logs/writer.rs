@@ -1,4 +1,10 @@
-//! Writes the ops from logs, each where its line arrived among the other ops of a run.
+//! Writes the events from programs' logs into a history, as lines of JSON.
+//!
+//! After a run, they are merged with the ops that it recorded. Each event goes where its line was read: its `Arrival`
+//! has the time, and the length of the history by then. All ops are renumbered. A *quote* is the number under which an
+//! op's log line is kept for reports, and a *word* is an index into the interned strings of the logs.
+//!
+//! There can be millions of events, so their JSON is put together from pieces that are serialized once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write};
@@ -24,7 +30,9 @@ const NUMBERED: u64 = 1 << 52;
 /// A history that is being written.
 pub(super) struct Writer<'a> {
     out: BufWriter<&'a mut dyn Write>,
+    /// The line being built.
     line: Vec<u8>,
+    /// The time of the latest op. Times never go back.
     time_ns: u64,
     /// By op: the number of its quote, or 0.
     quotes: Vec<u32>,
@@ -32,8 +40,9 @@ pub(super) struct Writer<'a> {
     /// The names of nodes and the ids of messages, as JSON.
     nodes: Vec<String>,
     ids: Vec<String>,
+    /// By node: the ops that are still to be written.
     ops: Vec<VecDeque<(Arrival, Op)>>,
-    /// By message: when its broadcast is due, until that is written.
+    /// By message: the length of the history at which its broadcast arrived; `None` once that is written.
     due: Vec<Option<u32>>,
     /// By message: the word of its group, until its first op has named that.
     groups: HashMap<u32, u32>,
@@ -50,9 +59,24 @@ struct Recorded<'a> {
     value: &'a RawValue,
 }
 
+impl Recorded<'_> {
+    fn is_nemesis(&self, f: &str) -> bool {
+        self.f == f && self.process.get() == r#""nemesis""#
+    }
+}
+
+/// What the recorded ops show about messages.
+#[derive(Default)]
+struct RecordedMessages {
+    /// Whether there are `broadcast` ops already.
+    has_requests: bool,
+    /// Whether the ids of messages are JSON numbers.
+    has_numbers: bool,
+}
+
 impl EventLogs {
-    /// Adds the events to the history of their run, in one step. `recorded` has the quotes of the ops that it already has.
-    /// Returns the quote of each op.
+    /// Adds the events to the history of their run, in one step. `recorded` has the quotes of the ops that it already
+    /// has. Returns the quote of each op.
     pub fn merge_into(
         mut self,
         path: &Path,
@@ -60,24 +84,13 @@ impl EventLogs {
         recorded: &BTreeMap<u64, u32>,
         quotes: &Quotes,
     ) -> io::Result<Vec<u32>> {
-        let lines = || open_regular(path).map(|file| BufReader::new(file).lines());
-        let (mut has_requests, mut has_numbers) = (false, false);
-        for (index, line) in (0..).zip(lines()?) {
-            let line = line?;
-            let op: Recorded<'_> = serde_json::from_str(&line)?;
-            if op.f == "heal" && op.process.get() == r#""nemesis""# {
-                self.heal = Some(index);
-            }
-            if header.checker.is_none() && ["broadcast", "deliver"].contains(&&*op.f) {
-                let value: Value = serde_json::from_str(op.value.get())?;
-                has_numbers |= value.get("message").unwrap_or(&value).is_number();
-                has_requests |= op.f == "broadcast";
-                let is_logged =
-                    if op.f == "broadcast" { self.naming.has_broadcasts } else { self.naming.has_deliveries };
-                self.summary.unordered.extend((is_logged && op.process.get().starts_with('"')).then_some(op.f));
-            }
-        }
-        let (resolved, mut draft) = (self.resolve(Promised::of(header), has_requests, true), Draft::of(path)?);
+        let RecordedMessages { has_requests, has_numbers } = self.scan_history(path, header)?;
+        // Decide which message each log line means.
+        let resolved = self.resolve(Promised::of(header), has_requests, true);
+        let mut draft = Draft::of(path)?;
+
+        // The summary tells the checker what the logs leave open. Where a node has spread one kind of event over
+        // several files, it quotes a line as an example.
         for (key, (node, quote)) in &self.stray_lines {
             if let Some(Quote { file, line, text }) = quotes.get(*quote).pop() {
                 let line = format!("{file}:{line}: {text:?}");
@@ -87,20 +100,25 @@ impl EventLogs {
 
         let mut writer = Writer::new(draft.file(), &self, resolved, has_numbers);
         let mut summary = Some(json!(self.summary));
-        for (index, line) in (0..).zip(lines()?) {
+        for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
             let op: Recorded<'_> = serde_json::from_str(&line)?;
             writer.events_until(index, op.time)?;
-            if let Some(summary) = summary.take_if(|_| op.f == "drained" && op.process.get() == r#""nemesis""#) {
+            // `drained` ends the run. The lines that programs flushed after the final SIGTERM go just before it.
+            if op.is_nemesis("drained")
+                && let Some(summary) = summary.take()
+            {
                 writer.time_ns = op.time;
                 writer.op("nemesis", "info", STOP, &json!({}))?;
                 writer.events_until(Arrival::AFTER_STOP, op.time)?;
                 writer.op("nemesis", "info", SUMMARY, &summary)?;
             }
+            // Copy the recorded op, with a new index.
             let (_, rest) = line.split_once(r#""process":"#).expect("it was parsed");
             writer.begin(op.time, recorded.get(&index.into()).copied().unwrap_or(0));
             writer.end(rest)?;
         }
+        // A run that ended early has no `drained`.
         if let Some(summary) = summary {
             writer.events_until(Arrival::AFTER_STOP, u64::MAX)?;
             writer.op("nemesis", "info", SUMMARY, &summary)?;
@@ -108,9 +126,37 @@ impl EventLogs {
         let quotes = writer.finish()?;
         draft.keep().map(|()| quotes)
     }
+    /// Reads the recorded history once, for its heal and for the messages that it has already.
+    fn scan_history(&mut self, path: &Path, header: &Header) -> io::Result<RecordedMessages> {
+        let mut messages = RecordedMessages::default();
+        for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
+            let line = line?;
+            let op: Recorded<'_> = serde_json::from_str(&line)?;
+            if op.is_nemesis("heal") {
+                self.heal = Some(index);
+            }
+            // With a custom checker, these ops can mean anything.
+            if header.checker.is_some() || !["broadcast", "deliver"].contains(&&*op.f) {
+                continue;
+            }
+
+            let value: Value = serde_json::from_str(op.value.get())?;
+            messages.has_numbers |= value.get("message").unwrap_or(&value).is_number();
+            messages.has_requests |= op.f == "broadcast";
+
+            // If nodes both report and log a kind of event, the two sources have no common order.
+            let is_logged = if op.f == "broadcast" { self.naming.has_broadcasts } else { self.naming.has_deliveries };
+            let is_from_node = op.process.get().starts_with('"');
+            if is_logged && is_from_node {
+                self.summary.unordered.insert(op.f);
+            }
+        }
+        Ok(messages)
+    }
 }
 
 impl<'a> Writer<'a> {
+    /// Prepares to write these ops. With `has_numbers`, the ids of messages are written as numbers.
     pub fn new(
         out: &'a mut dyn Write,
         logs: &'a EventLogs,
@@ -123,12 +169,15 @@ impl<'a> Writer<'a> {
                 due[*message as usize] = Some(at.ops);
             }
         }
-        let id = |(substitute, name): (u64, _)| match logs.id_of(name) {
-            id if has_numbers => id.parse().ok().filter(|number| *number < NUMBERED).unwrap_or(substitute).to_string(),
-            id => Value::from(id).to_string(),
-        };
-        let (nodes, ids) =
-            (logs.nodes.iter().map(|node| json!(node.name).to_string()), (NUMBERED..).zip(messages).map(id));
+        let nodes = logs.nodes.iter().map(|node| json!(node.name).to_string());
+        let ids = (NUMBERED..).zip(messages).map(|(substitute, name)| {
+            let id = logs.id_of(name);
+            if has_numbers {
+                id.parse().ok().filter(|number| *number < NUMBERED).unwrap_or(substitute).to_string()
+            } else {
+                Value::from(id).to_string()
+            }
+        });
         let out = BufWriter::with_capacity(1 << 16, out);
         Self {
             out,
@@ -144,37 +193,43 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Writes an op that has no log line, at the time of the previous op.
     pub fn op(&mut self, process: &str, kind: &str, f: &str, value: &Value) -> io::Result<()> {
         self.begin(0, 0);
         self.end(&format!(r#"{},"type":"{kind}","f":"{f}","value":{value}}}"#, json!(process)))
     }
 
-    /// Writes the events that had arrived when the history had so many ops. Nodes take turns, and a delivery waits for its
-    /// broadcast, so that logs which arrive at once still read like one run.
+    /// Writes the events that had arrived when the history had so many ops. Nodes take turns, and a delivery waits for
+    /// its broadcast, so that logs which arrive at once still read like one run.
     pub fn events_until(&mut self, ops: u32, latest_ns: u64) -> io::Result<()> {
         let mut previous = None;
-        loop {
-            let heads = self
-                .ops
-                .iter()
-                .enumerate()
-                .filter_map(|(node, of)| Some((node, of.front()?)))
-                .filter(|(_, (at, _))| at.ops <= ops);
-            let waits =
-                |op: &Op| op.delivered().and_then(|message| self.due[message as usize]).is_some_and(|due| due <= ops);
-            // If all wait, their logs contradict each other, and the judge will say so.
-            let turn = |(node, (at, op)): &(usize, &(Arrival, Op))| {
-                (waits(op), at.ns.min(latest_ns), Some(*node) <= previous, *node)
-            };
-            let Some((node, _)) = heads.min_by_key(turn) else { return Ok(()) };
+        while let Some(node) = self.next_node(ops, latest_ns, previous) {
             previous = Some(node);
             self.write_next(node, latest_ns)?;
         }
+        Ok(())
     }
 
+    /// The node whose op comes next: one that awaits no broadcast, then the earliest, then the next after `previous`.
+    fn next_node(&self, ops: u32, latest_ns: u64, previous: Option<usize>) -> Option<usize> {
+        let heads = self.ops.iter().enumerate().filter_map(|(node, queue)| Some((node, queue.front()?)));
+        let arrived = heads.filter(|(_, (at, _))| at.ops <= ops);
+
+        // If all await a broadcast, their logs contradict each other, and the checker will say so.
+        let (node, _) = arrived.min_by_key(|(node, (at, op))| {
+            let broadcast_due = op.delivered().and_then(|message| self.due[message as usize]);
+            let awaits_broadcast = broadcast_due.is_some_and(|due| due <= ops);
+            let has_had_turn = Some(*node) <= previous;
+            (awaits_broadcast, at.ns.min(latest_ns), has_had_turn, *node)
+        })?;
+        Some(node)
+    }
+
+    /// Writes the next op of a node, with a time of at most `latest_ns`.
     fn write_next(&mut self, node: usize, latest_ns: u64) -> io::Result<()> {
         let (at, op) = self.ops[node].pop_front().expect("it is this node's turn");
         self.begin(at.ns.min(latest_ns), at.quote);
+
         let with_group = match op {
             Op::Broadcast(message) | Op::Deliver(message) if !self.groups.is_empty() => self.with_group(message),
             _ => None,
@@ -190,6 +245,7 @@ impl<'a> Writer<'a> {
             Op::Applied(message, applied) => return self.write_applied(node, message, &applied),
             Op::Other(other) => (other.0, &other.1.to_string()),
         };
+
         let value = with_group.as_ref().unwrap_or(value);
         for part in [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":"#, value] {
             self.line.extend_from_slice(part.as_bytes());
@@ -203,6 +259,7 @@ impl<'a> Writer<'a> {
         Some(format!(r#"{{"message":{},"group":{group}}}"#, self.ids[message as usize]))
     }
 
+    /// Completes the line of an entry, a snapshot or a state at an index of a replicated log.
     fn write_applied(&mut self, node: usize, message: Option<u32>, applied: &Applied) -> io::Result<()> {
         let f = if applied.key == Key::State { STATE } else { applied.key.name() };
         let message = message.map_or([""; 3], |message| [r#""message":"#, &self.ids[message as usize], ","]);
@@ -211,6 +268,7 @@ impl<'a> Writer<'a> {
             self.line.extend_from_slice(part.as_bytes());
         }
         write_number(&mut self.line, applied.index);
+
         for (key, word) in
             [(r#","entry":"#, applied.entry), (r#","state":"#, applied.hash), (r#","group":"#, applied.group)]
         {
@@ -222,6 +280,7 @@ impl<'a> Writer<'a> {
         self.end("}}")
     }
 
+    /// Begins the line of the next op, up to `"process":`.
     fn begin(&mut self, time_ns: u64, quote: u32) {
         self.time_ns = self.time_ns.max(time_ns);
         self.line.clear();
@@ -233,13 +292,14 @@ impl<'a> Writer<'a> {
         self.quotes.push(quote);
     }
 
+    /// Appends the rest of the line, and writes it.
     fn end(&mut self, rest: &str) -> io::Result<()> {
         self.line.extend_from_slice(rest.as_bytes());
         self.line.push(b'\n');
         self.out.write_all(&self.line)
     }
 
-    /// Returns the number of each op's quote.
+    /// Flushes the history. Returns the number of each op's quote.
     pub fn finish(mut self) -> io::Result<Vec<u32>> {
         self.out.flush().map(|()| self.quotes)
     }

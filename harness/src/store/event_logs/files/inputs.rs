@@ -1,4 +1,7 @@
-//! From the arguments of `check` to logs: which files are read, under which names, and which are left out.
+//! Turns the arguments of `temblor check` into logs: which files are read, under which names, and which are left out.
+//!
+//! A log usually belongs to one node, and gives it its name. So a stray file or a rotated part must not become a log of
+//! its own: the checker would see a node that has missed most messages.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,27 +19,28 @@ const COMPRESSED: [&str; 2] = [".gz", ".zst"];
 #[derive(Default)]
 pub(super) struct Inputs {
     pub logs: Vec<Log>,
-    /// What a directory has beside them.
+    /// The other entries of the directories that the user named.
     pub left_out: Vec<PathBuf>,
 }
 
 /// Files that are read as one, in this order.
 #[derive(Default)]
 pub(super) struct Log {
-    /// Empty until it is named.
+    /// The log's name; empty until one is chosen.
     pub name: String,
     /// Whether the user gave it its name.
     pub is_named: bool,
     pub paths: Vec<PathBuf>,
-    /// Whether it was found in a directory, and nothing in its name says that it is a log.
+    /// Whether the file was found in a directory, and nothing in its name says that it is a log.
     pub is_guessed: bool,
 }
 
 impl Inputs {
-    /// Each argument is `FILE`, `NAME=FILE`, `-` or a directory.
-    pub fn of(arguments: &[PathBuf]) -> Result<Self> {
+    /// Finds and names the logs. Each argument is `FILE`, `NAME=FILE`, `-` or a directory.
+    pub fn from_arguments(arguments: &[PathBuf]) -> Result<Self> {
         let mut inputs = Self::default();
         for argument in arguments {
+            // This file marks the `nodes` folder of a run that temblor made.
             if argument.join(crate::store::logs::TIMES).exists() {
                 let advice = "check the run's directory instead, or list one log per node";
                 return Err(usage(format!("{} has several logs for each node; {advice}", argument.display())));
@@ -46,31 +50,40 @@ impl Inputs {
         if !(1..=NODES_MAX).contains(&inputs.logs.len()) {
             return Err(usage(format!("found {} log files, but temblor needs 1 to {NODES_MAX}", inputs.logs.len())));
         }
-        let all = || inputs.logs.iter().flat_map(|log| &log.paths);
-        inputs.left_out.retain(|path| !all().any(|read| read == path));
-        if distinct(all().filter(|path| is_pipe(path)).map(Some)).is_none() {
+        let paths = inputs.logs.iter().flat_map(|log| &log.paths);
+        inputs.left_out.retain(|path| !paths.clone().any(|read| read == path));
+        if distinct(paths.filter(|path| is_pipe(path)).map(Some)).is_none() {
             return Err(usage(
                 "a pipe can be read only once; if nodes share it, add --text 'node=PATTERN' with <node>".to_owned(),
             ));
         }
-        let unnamed: Vec<PathBuf> =
-            inputs.logs.iter().filter(|log| log.name.is_empty()).map(|log| log.paths[0].clone()).collect();
-        if let Some((old, new)) =
-            unnamed.iter().find_map(|old| Some((old.display(), rotated_from(old, &unnamed)?.display())))
-        {
+        inputs.refuse_rotated_parts()?;
+        inputs.name_logs()?;
+        Ok(inputs)
+    }
+
+    /// Fails if one unnamed file looks like an older part of another.
+    fn refuse_rotated_parts(&self) -> Result<()> {
+        let unnamed = self.logs.iter().filter(|log| log.name.is_empty());
+        let unnamed: Vec<PathBuf> = unnamed.map(|log| log.paths[0].clone()).collect();
+        for old in &unnamed {
+            let Some(new) = rotated_from(old, &unnamed) else { continue };
+            let old = old.display();
+            let new = new.display();
             return Err(usage(format!(
                 "{old} looks like a rotated part of {new}; to join them, write NAME={old} NAME={new}"
             )));
         }
-        inputs.name()?;
-        Ok(inputs)
+        Ok(())
     }
 
+    /// Adds one argument. Files with the same `NAME=` are joined into one log.
     pub fn add(&mut self, argument: &Path) -> io::Result<()> {
         let (name, path) = match argument.to_str().and_then(|text| text.split_once('=')) {
             Some((name, path)) if !argument.exists() => (name, Path::new(path)),
             _ => ("", argument),
         };
+
         if path != Path::new("-") && path.metadata()?.is_dir() {
             let first = self.logs.len();
             self.add_directory(path)?;
@@ -81,6 +94,7 @@ impl Inputs {
             }
             return Ok(());
         }
+
         match self.logs.iter_mut().find(|log| !name.is_empty() && log.name == name) {
             Some(log) => log.paths.push(path.to_owned()),
             None => self.logs.push(Log {
@@ -93,17 +107,20 @@ impl Inputs {
         Ok(())
     }
 
-    /// Courses keep other files beside their `.output`.
+    /// Adds a directory's `.output` files (as university courses name them), or else its `.log` files, or else all
+    /// files. Rotated parts are left out.
     fn add_directory(&mut self, directory: &Path) -> io::Result<()> {
         let entries =
             directory.read_dir()?.flatten().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
         let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         paths.sort();
+
         let has = |path: &Path, ending: &str| uncompressed(path).ends_with(ending) && path.is_file();
         let ending = [".output", ".log"].into_iter().find(|ending| paths.iter().any(|path| has(path, ending)));
         let (candidates, others): (Vec<_>, Vec<_>) =
             paths.into_iter().partition(|path| has(path, ending.unwrap_or_default()));
         self.left_out.extend(others);
+
         for path in &candidates {
             if candidates.len() <= NODES_MAX && rotated_from(path, &candidates).is_some() {
                 self.left_out.push(path.clone());
@@ -115,7 +132,7 @@ impl Inputs {
     }
 
     /// Names each log after its file or its directory.
-    fn name(&mut self) -> Result<()> {
+    fn name_logs(&mut self) -> Result<()> {
         for (position, log) in (1..).zip(&mut self.logs) {
             let path = &log.paths[0];
             if log.name.is_empty()
@@ -126,21 +143,26 @@ impl Inputs {
                 log.name = format!("pipe{position}");
             }
         }
+        // Use the first of these ways that gives all logs different names.
         let ways: [fn(&Path) -> Option<&str>; 4] = [
             |path| path.file_name()?.to_str()?.split('.').next(),
             |path| path.file_stem()?.to_str(),
             |path| path.file_name()?.to_str(),
             |path| path.parent()?.file_name()?.to_str(),
         ];
-        let by = |way: fn(&Path) -> Option<&str>| {
-            let names =
-                self.logs.iter().map(|log| if log.name.is_empty() { way(&log.paths[0]) } else { Some(&*log.name) });
-            distinct(names.map(|name| name.filter(|name| is_valid_name(name)).map(str::to_owned)))
-        };
-        let names = ways.into_iter().find_map(by);
+        let names = ways.into_iter().find_map(|way| self.names_by(way));
         let names = names.ok_or_else(|| usage("each log needs a unique name; write NAME=FILE".to_owned()))?;
-        self.logs.iter_mut().zip(names).for_each(|(log, name)| log.name = name);
+        for (log, name) in self.logs.iter_mut().zip(names) {
+            log.name = name;
+        }
         Ok(())
+    }
+
+    /// The names of all logs, with the missing ones derived from their paths; `None` unless all are valid and distinct.
+    fn names_by(&self, derive: fn(&Path) -> Option<&str>) -> Option<Vec<String>> {
+        let names =
+            self.logs.iter().map(|log| if log.name.is_empty() { derive(&log.paths[0]) } else { Some(&*log.name) });
+        distinct(names.map(|name| name.filter(|name| is_valid_name(name)).map(str::to_owned)))
     }
 }
 
@@ -158,24 +180,36 @@ pub(super) fn distinct<T: Ord>(values: impl Iterator<Item = Option<T>>) -> Optio
     values.collect::<Option<Vec<T>>>().filter(|all| BTreeSet::from_iter(all).len() == all.len())
 }
 
-/// The file of which this one is an older part: `n1.log` for `n1.log.1`, `n1.log.gz`, `n1.log-20261229` or `n1-2026-12-29.log`.
+/// The file of which this one is an older part: `n1.log` for `n1.log.1`, `n1.log.gz`, `n1.log-20261229` or
+/// `n1-2026-12-29.log`.
 fn rotated_from<'a>(path: &Path, others: &'a [PathBuf]) -> Option<&'a PathBuf> {
     let name = uncompressed(path);
-    let is_stamp = |text: &str| {
-        text.starts_with(['.', '-', '_']) && text.chars().all(|c| c.is_ascii_digit() || ".-_:TZ".contains(c))
-    };
-    // `node-2` is another node.
-    let is_no_number = |text: &str| text.starts_with('.') || text.len() > 8;
-    others.iter().filter(|other| *other != path).find(|other| {
-        let other = other.to_string_lossy();
-        let appended = name.strip_prefix(&*other);
-        let inserted = other.strip_suffix(".log").and_then(|stem| name.strip_prefix(stem)?.strip_suffix(".log"));
-        appended
-            .is_some_and(|text| text.is_empty() || is_stamp(text) && (is_no_number(text) || other.ends_with(".log")))
-            || inserted.is_some_and(|text| is_no_number(text) && is_stamp(text))
-    })
+    others.iter().find(|other| *other != path && is_rotated_name(&name, &other.to_string_lossy()))
 }
 
+/// Whether `old` is `current`, perhaps with a counter or a date at its end or before `.log`.
+fn is_rotated_name(old: &str, current: &str) -> bool {
+    if let Some(appended) = old.strip_prefix(current)
+        && (appended.is_empty() || is_stamp(appended) && (current.ends_with(".log") || !may_number_node(appended)))
+    {
+        return true;
+    }
+
+    let inserted = current.strip_suffix(".log").and_then(|stem| old.strip_prefix(stem)?.strip_suffix(".log"));
+    inserted.is_some_and(|text| is_stamp(text) && !may_number_node(text))
+}
+
+/// Whether a suffix is a counter or a date, such as `.1` or `-20261229`.
+fn is_stamp(suffix: &str) -> bool {
+    suffix.starts_with(['.', '-', '_']) && suffix.chars().all(|c| c.is_ascii_digit() || ".-_:TZ".contains(c))
+}
+
+/// Whether a suffix could be a node's number: `node-2` is another node, and no part of `node`.
+fn may_number_node(suffix: &str) -> bool {
+    !suffix.starts_with('.') && suffix.len() <= 8
+}
+
+/// A path without its `.gz` or `.zst`.
 fn uncompressed(path: &Path) -> String {
     let name = path.to_string_lossy();
     COMPRESSED.iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(&name).to_owned()

@@ -1,4 +1,9 @@
-//! Lines that are missing between others: dropped or folded by a collector, left out of an excerpt, or declared with `--cut`.
+//! Handles *holes* in log files: lines that journald or syslog dropped, that an excerpt leaves out, or that the user
+//! declares missing with `--cut`. A *notice* is the line that such a collector writes in place of others.
+//!
+//! A hole has two effects. Each affected node gets a *gap* event, so that the checker excuses what may have happened
+//! there. And the test run is marked as incomplete, so it can show violations but is never OK. Repeated lines that a
+//! collector has folded into one are restored instead.
 
 use std::path::Path;
 
@@ -16,24 +21,27 @@ const COPIES_MAX: u64 = 2;
 /// Whose lines are missing.
 #[derive(Clone, Copy)]
 enum Owners<'a> {
-    /// Those of every node in the current log.
+    /// The lines of every node in the current log.
     All,
-    /// Those of the nodes that this line names, or else of all.
+    /// The lines of the nodes that this notice names, or else of all.
     NamedIn(&'a str),
-    /// Those of the node that the user calls so.
+    /// The lines of the node that the user calls by this name.
     Called(&'a str),
 }
 
 impl Reading<'_> {
-    /// Reads a line, which may be a collector's notice. Returns whether it has an event or is one.
+    /// Reads a line. Returns whether it has an event or is a notice.
     pub(super) fn read_line_or_notice(&mut self, text: &str, end: LineEnd, cursor: &mut Cursor) -> Result<bool> {
         let notice = Notice::of(text);
+        // "message repeated 3 times: [LINE]"
         if let Some(Notice::Folded { times, line, is_shortened }) = &notice {
             let end = if *is_shortened { LineEnd::Shortened } else { LineEnd::Complete };
-            return self.read_copies((line, text), *times, end, cursor);
+            return self.read_copies(line, text, *times, end, cursor);
         }
+        // A line that matches the user's patterns is no notice, whatever it looks like.
         let has_event = self.read_line(text, end, cursor)?;
-        match notice.filter(|_| !has_event) {
+        let notice = if has_event { None } else { notice };
+        match notice {
             None | Some(Notice::Folded { .. }) => {
                 text.clone_into(&mut cursor.previous);
                 cursor.has_previous_event = has_event;
@@ -41,10 +49,11 @@ impl Reading<'_> {
             }
             Some(Notice::Rotated) => _ = self.rotated_logs.insert(cursor.log),
             Some(Notice::NoEntries) => {}
+            // "last message repeated 3 times" only means the previous line if that has the same program and host.
             Some(Notice::Repeated { program: Some(program), .. }) if !cursor.previous.contains(program) => {}
             Some(Notice::Repeated { times, host, .. }) if host.is_none_or(|host| has_word(&cursor.previous, host)) => {
                 if cursor.has_previous_event {
-                    self.read_copies((&cursor.previous.clone(), text), times, LineEnd::Complete, cursor)?;
+                    self.read_copies(&cursor.previous.clone(), text, times, LineEnd::Complete, cursor)?;
                 }
             }
             Some(Notice::Repeated { .. }) => {
@@ -57,7 +66,11 @@ impl Reading<'_> {
             }
             Some(dropped @ (Notice::DroppedHere | Notice::DroppedEarlier)) => {
                 let nodes = self.add_gaps(Owners::NamedIn(text), cursor);
-                self.run(cursor).sparse.extend(nodes.into_iter().filter(|_| dropped == Notice::DroppedEarlier));
+                let run = self.current_run(cursor);
+                if dropped == Notice::DroppedEarlier {
+                    // These nodes may lack lines anywhere.
+                    run.sparse.extend(nodes);
+                }
                 let why = "says that lines were dropped; remove it if they are another program's";
                 self.note_hole(format!("{} {why}", cursor.place()), cursor);
             }
@@ -65,7 +78,8 @@ impl Reading<'_> {
         Ok(true)
     }
 
-    /// Takes a line such as `...`. Excerpts about elections usually leave out what doesn't matter.
+    /// Handles a line such as `...`. That only marks the run as incomplete if deliveries are checked, because excerpts
+    /// about elections usually leave out what doesn't matter.
     pub(super) fn skip_elision(&mut self, cursor: &mut Cursor) {
         self.add_gaps(Owners::All, cursor);
         if self.naming.has_deliveries {
@@ -75,23 +89,25 @@ impl Reading<'_> {
         }
     }
 
-    /// Takes the cuts that the user has declared after the current line.
+    /// Applies each `--cut` that names the current line.
     pub(super) fn apply_declared_holes(&mut self, cursor: &mut Cursor) {
-        let line = cursor.line;
-        for (position, cut) in self.settings.cuts.iter().enumerate().filter(|(_, cut)| cut.place == Place::After(line))
-        {
+        for (position, cut) in self.settings.cuts.iter().enumerate() {
+            if cut.place != Place::After(cursor.line) {
+                continue;
+            }
+
+            // In a file that several nodes share, the named node may only appear later. It then gets its gap.
             cursor.cut_names.extend(cut.node().map(str::to_owned));
-            if !self.add_gaps(cut.node().map_or(Owners::All, Owners::Called), cursor).is_empty()
-                || self.has_shared_files
-            {
+            let nodes = self.add_gaps(cut.node().map_or(Owners::All, Owners::Called), cursor);
+            if !nodes.is_empty() || self.has_shared_files {
                 self.applied_cuts.insert(position);
                 let why = format!("lines are missing after {} (--cut)", cursor.place());
-                self.run(cursor).events.summary.hole.get_or_insert(why);
+                self.current_run(cursor).events.summary.hole.get_or_insert(why);
             }
         }
     }
 
-    /// Takes the cuts that the user has declared between two files of the current log.
+    /// Applies a `--cut` between two files of the current log.
     pub(super) fn apply_cuts_between(&mut self, older: &Path, newer: &Path, cursor: &mut Cursor) {
         if self.settings.cuts.iter().any(|cut| cut.is_between(older, newer)) {
             self.add_gaps(Owners::All, cursor);
@@ -102,7 +118,8 @@ impl Reading<'_> {
         }
     }
 
-    /// Refuses a term from an earlier line, if a later one may be missing anywhere.
+    /// Rejects an event that takes its election term from an earlier line, if its node may lack lines anywhere. A line
+    /// with a newer term could be among them.
     pub(super) fn check_earlier_term(&self, fact: &mut Fact, node: usize, cursor: &Cursor) {
         let is_meant = |name: &str| self.nodes[node].is_called(name, Path::new(&cursor.file));
         let mut sparse = self.settings.cuts.iter().filter(|cut| cut.place == Place::Anywhere);
@@ -111,13 +128,8 @@ impl Reading<'_> {
         }
     }
 
-    fn read_copies(
-        &mut self,
-        (line, notice): (&str, &str),
-        times: u64,
-        end: LineEnd,
-        cursor: &mut Cursor,
-    ) -> Result<bool> {
+    /// Reads a line `times` times, in place of the notice that stands for these copies.
+    fn read_copies(&mut self, line: &str, notice: &str, times: u64, end: LineEnd, cursor: &mut Cursor) -> Result<bool> {
         let mut has_event = false;
         cursor.notice = Some(notice.to_owned());
         for _ in 0..times.min(COPIES_MAX) {
@@ -130,34 +142,49 @@ impl Reading<'_> {
     /// Puts a gap into the logs of these nodes, and returns them.
     fn add_gaps(&mut self, owners: Owners<'_>, cursor: &mut Cursor) -> Vec<usize> {
         let mut nodes = Vec::from_iter((0..self.nodes.len()).filter(|node| self.nodes[*node].log == cursor.log));
-        let mut is_of_all = matches!(owners, Owners::All);
-        match owners {
-            Owners::All => {}
-            Owners::NamedIn(line) => {
-                // A number may be the day or the count.
-                let is_host = |name: &str| name.parse::<u64>().is_err() && has_word(line, name);
-                let is_named = |node: &usize| is_host(&self.nodes[*node].name);
-                is_of_all = !nodes.iter().any(is_named);
-                nodes.retain(|node| is_of_all || is_named(node));
+        let affects_all = match owners {
+            Owners::All => true,
+            Owners::NamedIn(notice) => {
+                let names_any = nodes.iter().any(|node| names_host(notice, &self.nodes[*node].name));
+                if names_any {
+                    nodes.retain(|node| names_host(notice, &self.nodes[*node].name));
+                }
+                !names_any
             }
-            Owners::Called(name) => nodes.retain(|node| self.nodes[*node].is_called(name, Path::new(&cursor.file))),
+            Owners::Called(name) => {
+                nodes.retain(|node| self.nodes[*node].is_called(name, Path::new(&cursor.file)));
+                false
+            }
+        };
+
+        if affects_all {
+            // Nodes that appear later in the file get this gap too.
+            cursor.has_common_gap = true;
         }
-        cursor.has_common_gap |= is_of_all;
-        cursor.has_previous_event &= nodes.is_empty();
-        // A node may have changed its term meanwhile.
+        if !nodes.is_empty() {
+            // A notice of a repetition could now refer to a missing line.
+            cursor.has_previous_event = false;
+        }
+
+        // The readers forget the latest terms, which may have changed in the missing lines.
         self.shared_reader.reset();
         for node in &nodes {
             self.nodes[*node].reader.reset();
-            self.run(cursor).events.add_gap(*node);
+            self.current_run(cursor).events.add_gap(*node);
         }
         nodes
     }
 
-    /// The current test run can show violations, but is never OK.
+    /// Marks the current test run as incomplete. The user is told of the first hole only.
     fn note_hole(&mut self, why: String, cursor: &Cursor) {
-        if !std::mem::replace(&mut self.has_holes, true) {
+        if !self.has_holes {
+            self.has_holes = true;
             self.notes.push(why.clone());
         }
-        self.run(cursor).events.summary.hole.get_or_insert(why);
+        self.current_run(cursor).events.summary.hole.get_or_insert(why);
     }
+}
+/// Whether a notice names this host. A mere number does not count, since it may be the day or the count.
+fn names_host(notice: &str, host: &str) -> bool {
+    host.parse::<u64>().is_err() && has_word(notice, host)
 }

@@ -1,0 +1,254 @@
+//! Writes the history of one test run in the user's log files, and lists what was read, assumed and skipped.
+//!
+//! Logs only show events. The rest of a history is made up here from the user's flags: the header with the *promises*
+//! (the properties to check), the kills of crashed nodes, and whether the run had *settled*, so that every message had
+//! time to arrive.
+//!
+//! `texts` are the user's patterns, each with the `Key` of its event. A file is *shared* if it has lines of several
+//! nodes. The *members* are those of the names in the logs that count as nodes of the system.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use serde_json::{Map, Value, json};
+use temblor_checkers::guarantees::Guarantees;
+use temblor_checkers::header::{FORMAT, Header};
+use temblor_checkers::logs::SUMMARY;
+use temblor_checkers::messaging::{Redelivery, Subscriptions};
+use temblor_checkers::table::{PropertyKind, find};
+
+use super::Conversion;
+use super::inputs::{Inputs, number_in};
+use super::reading::{LogNode, Reading, TestRun};
+use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::writer::Writer;
+use crate::store::event_logs::{Arrival, Ending, EventLogs, Promised};
+
+/// The properties that are checked by default, each if there is a pattern with its key.
+const USUAL: [(&str, Key); 6] = [
+    ("no-duplication", Key::Deliver),
+    ("no-creation", Key::Broadcast),
+    ("validity", Key::Broadcast),
+    ("agreement", Key::Deliver),
+    ("one-leader-per-term", Key::Leader),
+    ("one-vote-per-term", Key::Vote),
+];
+impl Conversion<'_> {
+    /// What was read, assumed and skipped.
+    pub(super) fn sentences(&self, inputs: &Inputs) -> Vec<String> {
+        let Reading { nodes, matches, notes, unused, .. } = self.reading;
+        let mut sentences = Vec::new();
+        for (at, node) in nodes.iter().enumerate() {
+            let remark = match self.number_of(at) {
+                _ if !self.members.contains(&at) => " (no events, so not taken for a node)".to_owned(),
+                Some(number) => format!(" (number {number})"),
+                None => String::new(),
+            };
+            sentences.push(format!(
+                "{}{remark}: {}, {}",
+                node.name,
+                joined(&inputs.logs[node.log].paths),
+                matches.of_node(at)
+            ));
+        }
+        sentences.extend(matches.unmatched().map(|(_, hint)| hint));
+        if !inputs.left_out.is_empty() {
+            sentences.push(format!("left out: {}", joined(&inputs.left_out)));
+        }
+        self.add_assumptions(&mut sentences);
+        sentences.extend(notes.iter().chain(unused.values()).map(|note| format!("skipped: {note}")));
+        sentences
+    }
+
+    /// Lists what was assumed or not checked, and how the user can change that.
+    fn add_assumptions(&self, sentences: &mut Vec<String>) {
+        // Who the nodes are.
+        let matches = &self.reading.matches;
+        if self.members.len() == 1 && !self.settings.has_shared_files() {
+            sentences.push(
+                "assumed: all lines are of one node (if nodes share the file, add --text 'node=PATTERN' with <node>)"
+                    .to_owned(),
+            );
+        }
+        if (matches.has(Key::Follows) || matches.has(Key::Vote)) && !matches.has(Key::Identity) {
+            sentences.push(
+                "assumed: lines refer to nodes by these names or numbers (if not, add an `identity` pattern; for a node without a log, pass ID=empty.log)"
+                    .to_owned(),
+            );
+        }
+        if let Some(word) = self.reading.clues.group_word {
+            sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
+        }
+        sentences.extend(self.role_sentences());
+        // What the logs cover.
+        sentences.extend(self.cut_sentences());
+        if self.texts.iter().all(|(key, _)| *key != Key::Run) {
+            let advice = "if the logs have several tests, add --text 'run=PATTERN'";
+            sentences.push(format!("assumed: all lines are of one life of one cluster ({advice})"));
+        }
+        let has_no_content = |text: &str| text.contains("<pos") && !text.contains("<entry>") && !text.contains("<id>");
+        if let Some((_, text)) = self.texts.iter().find(|(key, text)| *key == Key::Deliver && has_no_content(text)) {
+            sentences.push(format!(
+                "not checked: whether nodes apply the same entries, since {text:?} has no <entry> or <id>"
+            ));
+        }
+        // How the run ended.
+        if self.crashed.is_empty() {
+            sentences.push("assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned());
+        }
+        if !self.settings.is_settled {
+            sentences.push("not checked: liveness (add --settled if all messages had time to arrive)".to_owned());
+        }
+    }
+
+    /// The number by which logs may call a member, unless another one has it too.
+    fn number_of(&self, node: usize) -> Option<u64> {
+        if let Some(number) = self.unique_number(node, |node| node.number) {
+            return Some(number);
+        }
+
+        // Under Docker Compose all names end in the replica's number, so the 2 in `n2-1` identifies the node.
+        let is_compose =
+            self.settings.has_shared_files() && self.members.iter().all(|node| self.service_of(*node).is_some());
+        if is_compose { self.unique_number(node, |node| number_in(node.service()?)) } else { None }
+    }
+
+    /// The result of `number` for a node, unless another member has the same.
+    fn unique_number(&self, node: usize, number: impl Fn(&LogNode) -> Option<u64>) -> Option<u64> {
+        let nodes = &self.reading.nodes;
+        let own = number(&nodes[node]);
+        let is_shared = self.members.iter().any(|other| *other != node && number(&nodes[*other]) == own);
+        if is_shared { None } else { own }
+    }
+
+    /// The Compose service that a node is, unless another node or replica has that name too.
+    fn service_of(&self, node: usize) -> Option<&str> {
+        let nodes = &self.reading.nodes;
+        let service = nodes[node].service()?;
+        let namesakes = nodes.iter().filter(|other| belongs_to_service(&other.name, service));
+        (namesakes.count() == 1).then_some(service)
+    }
+
+    /// Writes the history of a test run. Returns for each op the number of its *quote*, the line that it was made from.
+    pub(super) fn write(&self, run: TestRun, out: &mut dyn Write) -> io::Result<Vec<u32>> {
+        let TestRun { mut events, present, may_have_restarted, .. } = run;
+        self.finish(&mut events);
+        events.summary.unseen_restart =
+            events.restarted_sender(&may_have_restarted).map(|node| events.nodes[node].name.clone());
+        // The header says which nodes log each kind of event. In shared files, a node may sit out a test run.
+        let names: Vec<String> = events.nodes.iter().map(|node| node.name.clone()).collect();
+        let taking_part = self.members.iter().filter(|node| {
+            present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
+        });
+        events.subscriptions = self.messaging.subscriptions;
+        let mut guarantees = Guarantees::default();
+        guarantees.messaging = self.messaging.clone();
+        for (key, _) in self.texts {
+            let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
+            guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
+        }
+        let header = self.header(&names, events.naming);
+
+        // Match deliveries with broadcasts. Log files have no times, so all their events are due at once.
+        let resolved = events.resolve(Promised::of(&header), false, false);
+        let mut writer = Writer::new(out, &events, resolved, false);
+        writer.op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
+        writer.events_until(0, 0)?;
+        // End as a run of temblor would: `drained` closes the wait for outstanding messages.
+        for name in self.crashed.iter().map(|node| &names[*node]) {
+            writer.op("nemesis", "invoke", "kill", &json!({ "node": name }))?;
+            writer.op(name, "info", "exit", &json!({ "status": "signal 9" }))?;
+        }
+        writer.op("nemesis", "info", SUMMARY, &json!(events.summary))?;
+        let unsettled =
+            (!self.settings.is_settled).then_some("the run may not have settled (if it had, add --settled)");
+        writer.op("nemesis", "ok", "drained", &json!({ "unsettled": unsettled }))?;
+        writer.finish()
+    }
+
+    /// Adds what is known only once all files are read.
+    fn finish(&self, events: &mut EventLogs) {
+        events.summary.of_files = true;
+        events.summary.truncated = self.is_truncated;
+        events.summary.single_node = self.members.len() == 1;
+        for (key, why) in &self.reading.unused {
+            events.skip(*key, why.clone());
+        }
+
+        for (at, node) in self.reading.nodes.iter().enumerate() {
+            // Lines may call a node by its number or service, unless an `identity` line has claimed that name.
+            let number = self.number_of(at).map(|number| number.to_string());
+            for alias in number.as_deref().into_iter().chain(self.service_of(at)) {
+                if events.node_called(alias).is_none() {
+                    events.alias(at, alias);
+                }
+            }
+
+            let ending = if self.crashed.contains(&at) {
+                Ending::Killed
+            } else if node.is_unfinished {
+                Ending::Unflushed
+            } else {
+                Ending::Complete
+            };
+            events.end(at, Arrival::default(), ending);
+        }
+
+        // A history needs a node, even if no pattern has named one.
+        if events.nodes.is_empty() {
+            events.add_node("unknown");
+        }
+    }
+
+    /// The properties that the patterns allow to check, for a user who has named none.
+    fn default_promises(&self, naming: Naming) -> Vec<&'static str> {
+        let usual = USUAL.iter().filter(|(_, key)| self.texts.iter().any(|(other, _)| other == key));
+        let mut promised: Vec<&str> = usual.map(|(name, _)| *name).collect();
+        if self.texts.iter().any(|(key, text)| *key == Key::Follows && text.contains("<term")) {
+            promised.push("one-leader-per-term");
+        }
+
+        if naming.has_indexes {
+            // Deliveries are entries of a replicated log, which may hold a command twice, and drop what a deposed
+            // leader proposed.
+            promised.retain(|name| !["no-duplication", "validity"].contains(name));
+            promised.push("gap-free-order");
+        }
+        if self.messaging.redelivery == Redelivery::InOrder {
+            promised.retain(|name| *name != "no-duplication");
+            promised.push("fifo-order");
+        }
+        if self.messaging.subscriptions == Subscriptions::FromNow {
+            // No node may have been subscribed when a message was sent.
+            promised.retain(|name| *name != "validity" && Subscriptions::FromNow.conflict(name).is_none());
+            promised.push("fifo-order");
+        }
+        promised
+    }
+
+    /// The header of the history. Liveness is only promised for a run that has settled.
+    fn header(&self, names: &[String], naming: Naming) -> Header {
+        let mut promised: Vec<&str> = self.settings.promises.iter().map(String::as_str).collect();
+        if promised.is_empty() {
+            promised = self.default_promises(naming);
+        }
+        promised
+            .retain(|name| self.settings.is_settled || find(name).is_some_and(|it| it.kind != PropertyKind::Liveness));
+
+        let promises: Map<String, Value> =
+            promised.into_iter().map(|name| (name.to_owned(), "always".into())).collect();
+        let header = json!({ "format": FORMAT, "system": "", "nodes": names, "crashes": "recover", "faulty_max": names.len(),
+            "ok": "taken", "promises": promises });
+        serde_json::from_value::<Header>(header).expect("it has all keys").judged_by(&self.settings.options)
+    }
+}
+
+/// Whether a name is that of a Compose service or of one of its replicas: `db`, `db-1`, `db_2`.
+fn belongs_to_service(name: &str, service: &str) -> bool {
+    let replica = name.strip_prefix(service).and_then(|rest| rest.strip_prefix(['-', '_']));
+    name == service || replica.is_some_and(|replica| replica.parse::<u64>().is_ok())
+}
+
+fn joined(paths: &[PathBuf]) -> String {
+    paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,118 @@
+//! Turns one log line into events, and gives each to its node and its test run.
+//!
+//! A `Fact` is what one of the user's patterns has found in a line. A fact with a *flaw* can't be trusted. It is
+//! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated. A
+//! fact is *open-ended* if its last value reaches the end of the line, and so is wrong if the line was cut off.
+
+use anyhow::{Context as _, Result};
+
+use super::{Cursor, Reading, TestRun, damage};
+use crate::host::text::clipped;
+use crate::store::event_logs::files::lines::LineEnd;
+use crate::store::event_logs::files::parse_course_line;
+use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::{Arrival, Ending};
+
+impl Reading<'_> {
+    /// Reads a line. Returns whether it matches the pattern of an event.
+    pub(super) fn read_line(&mut self, text: &str, end: LineEnd, cursor: &mut Cursor) -> Result<bool> {
+        let node = self.read_prefix(text, end, cursor)?;
+        let mut facts = self.facts_in(text, node);
+        let has_event = !facts.is_empty();
+        if end != LineEnd::Complete {
+            self.drop_open_ends(&mut facts, end, node, cursor);
+        }
+
+        let mut writer = node;
+        for (nth, mut fact) in facts.into_iter().enumerate() {
+            // `owner` is the pattern's `<self>`. It names the writer, unless that is known already.
+            if let Some(node) = node {
+                self.nodes[node].check_owner(&mut fact);
+            } else if let Some(name) = &fact.owner {
+                writer = Some(self.node_named(name, cursor)?);
+            }
+            // Overlapping excerpts repeat lines, with the same timestamps.
+            if nth == 0 && writer.is_some_and(|writer| self.is_copy(writer, text, cursor)) {
+                break;
+            }
+            // A fact gets a flaw if its line was wrapped, or if its term is from a line that may not be the latest.
+            damage::check_end(&mut fact, cursor);
+            if let Some(writer) = writer {
+                self.check_earlier_term(&mut fact, writer, cursor);
+            }
+
+            self.matches.count(writer.unwrap_or(usize::MAX), fact.pattern);
+            match (writer, &fact.flaw) {
+                (_, Some(flaw)) => self.leave_unused(fact.key, &cursor.place(), flaw),
+                (None, None) => {
+                    self.leave_unused(fact.key, &cursor.place(), "the `node` pattern does not say whose line it is")
+                }
+                (Some(writer), None) => self.push(writer, fact, text, cursor)?,
+            }
+        }
+
+        self.matches.take_line(writer, text);
+        if let Some(writer) = writer {
+            cursor.present.insert(writer);
+        }
+        Ok(has_event)
+    }
+
+    /// Applies the `node` and `run` patterns to a line. Returns its writer, if the file or the `node` pattern shows
+    /// that.
+    fn read_prefix(&mut self, text: &str, end: LineEnd, cursor: &mut Cursor) -> Result<Option<usize>> {
+        let mut node = if self.has_shared_files { None } else { Some(cursor.log) };
+        for fact in self.prefix_reader.read(text) {
+            self.matches.count(0, fact.pattern);
+            match &fact.owner {
+                // The name may be cut off: `n1` could be the beginning of `n12`.
+                Some(_) if end != LineEnd::Complete && fact.is_open_ended => {}
+                Some(name) => node = Some(self.node_named(name, cursor)?),
+                None if fact.key == Key::Node => {}
+                None => self.begin_run(text, cursor),
+            }
+        }
+        Ok(node)
+    }
+
+    /// Moves on to the next test run, at a line that matches the `run` pattern.
+    fn begin_run(&mut self, separator: &str, cursor: &mut Cursor) {
+        self.end_run(cursor);
+        cursor.run += 1;
+        cursor.has_common_gap = false;
+        cursor.cut_names.clear();
+        cursor.timeline.begin_run();
+        cursor.title = format!("{}: {}", cursor.place(), clipped(separator.trim(), 100));
+    }
+
+    /// The facts in a line of this node, or of an unknown one. Without patterns, lines have the format of university
+    /// courses.
+    pub(super) fn facts_in(&mut self, text: &str, node: Option<usize>) -> Vec<Fact> {
+        match node {
+            _ if self.settings.texts.is_empty() => parse_course_line(text).into_iter().collect(),
+            Some(node) => self.nodes[node].reader.read(text),
+            None => self.shared_reader.read(text),
+        }
+    }
+
+    /// Adds an event to the current test run, and keeps its line as a *quote* for reports.
+    fn push(&mut self, node: usize, fact: Fact, text: &str, cursor: &Cursor) -> Result<()> {
+        let quote = self
+            .quotes
+            .add(&cursor.file, cursor.line, cursor.notice.as_deref().unwrap_or(text))
+            .context("failed to write a temporary file")?;
+        self.quotes.link_term(quote, node, &fact);
+        self.clues.add(node, &fact, text);
+        self.events += 1;
+
+        let TestRun { events, active, .. } = self.current_run(cursor);
+        let has_earlier_events = !active.insert(node);
+        // A `start` line after other events is a restart, so the lines just before it may be lost.
+        if fact.key == Key::Start && has_earlier_events {
+            events.end(node, Arrival::default(), Ending::Killed);
+            events.begin(node, Arrival::default());
+        }
+        events.push(node, 0, Arrival { quote, ..Arrival::default() }, fact);
+        Ok(())
+    }
+}

@@ -1,0 +1,118 @@
+//! Puts the ops of a node into their final order, once the message of each log line is known.
+//!
+//! A *segment* is what the node logged from one start to the next, and its *draft* has an op for each line. This file
+//! adds the inferred broadcasts whose lines were lost, and two marks for the checker. A *cut* says that lines may be
+//! missing at the end of a segment. `NEW_SEQUENCE` says that later broadcasts owe no order to earlier ones.
+//!
+//! A *position* identifies a message. An `Arrival` says when a line was read, and which line it was (its `quote`).
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde_json::json;
+use temblor_checkers::applied::START;
+use temblor_checkers::logs::NEW_SEQUENCE;
+
+use super::Resolver;
+use crate::store::event_logs::{Arrival, Op, Segment};
+
+impl Resolver<'_> {
+    /// The sender's number for a message, if this op is its broadcast.
+    fn broadcast_number(&self, op: &Op) -> Option<u64> {
+        let Op::Broadcast(position) = op else { return None };
+        Some(self.messages[*position as usize].key)
+    }
+
+    /// Puts each missing broadcast into the first gap that its number allows, or else at the end. A later place would
+    /// give it false causes. `unlogged` has their positions by number.
+    fn with_unlogged(
+        &self,
+        draft: Vec<(Arrival, Op)>,
+        unlogged: BTreeMap<u64, u32>,
+        ended: Arrival,
+    ) -> Vec<(Arrival, Op)> {
+        // The numbers of the logged broadcasts that are still to come.
+        let mut logged = VecDeque::from_iter(draft.iter().filter_map(|(_, op)| self.broadcast_number(op)));
+        let mut unlogged = unlogged.into_iter().peekable();
+        let mut ops = Vec::with_capacity(draft.len() + unlogged.len());
+
+        for (at, op) in draft {
+            if matches!(op, Op::Broadcast(_)) {
+                logged.pop_front();
+            }
+            while let Op::Gap { .. } = op
+                && let Some((_, position)) =
+                    unlogged.next_if(|(number, _)| logged.front().is_none_or(|next| number < next))
+            {
+                ops.push((at, Op::Broadcast(position)));
+            }
+            ops.push((at, op));
+        }
+        ops.extend(unlogged.map(|(_, position)| (ended, Op::Broadcast(position))));
+        ops
+    }
+
+    /// All ops of a node, with the broadcasts that it did not log and the marks between its segments.
+    ///
+    /// `is_pending` is scratch space, by position: whether the current segment has a broadcast that is not placed yet.
+    pub(super) fn assemble(
+        &mut self,
+        node: usize,
+        segments: &[Segment],
+        drafts: Vec<Vec<(Arrival, Op)>>,
+        is_pending: &mut [bool],
+    ) -> VecDeque<(Arrival, Op)> {
+        let mut ops = VecDeque::with_capacity(drafts.iter().map(Vec::len).sum::<usize>() + 2);
+        // If one series of numbers spans all restarts, it orders all broadcasts.
+        let has_one_order = self.logs.naming.has_numbers && self.senders[node].epochs[0].len() == segments.len();
+        let mut keeps_order = true;
+        for (nth, (segment, mut draft)) in segments.iter().zip(drafts).enumerate() {
+            if let Some(unlogged) = self.unlogged.remove(&(node, nth)) {
+                draft = self.with_unlogged(draft, unlogged, segment.ended);
+            }
+            // If some message was provably never sent, drop those whose broadcast is merely missing. The checker would
+            // take them for inventions too, and might show one of them as its proof.
+            if self.has_invention {
+                draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) if self.anonymous.contains(position)));
+            }
+            let mut pending = VecDeque::new();
+            for (at, op) in &draft {
+                if let Op::Broadcast(position) = *op {
+                    pending.push_back((at.quote, position));
+                    is_pending[position as usize] = true;
+                }
+            }
+
+            // The order carries over into the next segment if the broadcasting daemon lived on (`intact`), or if
+            // messages of this segment are sent again later. `resent` counts back to those from the last broadcast.
+            let mut sequence = (!keeps_order && !has_one_order).then(|| Op::other(NEW_SEQUENCE, json!({})));
+            let resent = pending.iter().rev().enumerate().filter(|(_, (_, position))| self.resent.contains(position));
+            let resent = Vec::from_iter(resent.map(|(distance, _)| distance));
+            keeps_order = segment.intact.broadcasts && (keeps_order || !pending.is_empty()) || !resent.is_empty();
+
+            // A new sequence begins with the segment if temblor or a `start` line has shown the restart. Otherwise it
+            // begins with the first broadcast.
+            let has_start_line = matches!(draft.first(), Some((_, Op::Other(op))) if op.0 == START);
+            if nth > 0 && (has_start_line || segment.began.ops > segments[nth - 1].began.ops) && !pending.is_empty() {
+                ops.extend(sequence.take().map(|op| (segment.began, op)));
+            }
+
+            for (at, op) in draft {
+                // A program may log the delivery of its own message before the broadcast. So the first mention of a
+                // message places its broadcast, after all earlier ones.
+                while let Op::Broadcast(position) | Op::Deliver(position) | Op::Applied(Some(position), _) = op
+                    && is_pending[position as usize]
+                {
+                    let (quote, next) = pending.pop_front().expect("this one is among them");
+                    ops.extend(sequence.take().map(|op| (at, op)));
+                    ops.push_back((Arrival { quote, ..at }, Op::Broadcast(next)));
+                    is_pending[next as usize] = false;
+                }
+                if !matches!(op, Op::Broadcast(_)) {
+                    ops.push_back((at, op));
+                }
+            }
+            ops.extend(segment.cut(&resent).map(|op| (segment.ended, op)));
+        }
+        ops
+    }
+}
