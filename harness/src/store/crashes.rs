@@ -1,4 +1,11 @@
-//! What a node said when it crashed or did not come back. The judge reads no logs, so a witness seldom has that.
+//! Finds the error that a node logged when it crashed or did not come back.
+//!
+//! The checker reads only the history. So a violation's *witness*, the ops (*steps*) that prove it, seldom has the
+//! error. Reports need it, and use it to tell bugs apart. A witness's *shape* is the kind of violation.
+//!
+//! A *life* of a program lasts from a start to its exit. Each daemon logs to `nodes/NODE.DAEMON.log`, and the
+//! *adapter*, the program that answers temblor's requests, to `nodes/NODE.stderr`. A *forbidden line* is one whose text
+//! the user has declared a failure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,7 +25,7 @@ use crate::host::text::clipped;
 
 /// The shape of a failure before the first start was complete.
 pub(crate) const FIRST_START: &str = "first-start";
-/// The shapes of `survives` and `recovers` in which one node has crashed or stays away.
+/// The shapes of the properties `survives` and `recovers` in which one node has crashed or stays down.
 const SHAPES: [&str; 7] =
     ["exit", "crash", "forbidden-line", FIRST_START, "never-ready", "never-opens", "keeps-exiting"];
 /// Takes the place of the error of a program that had no chance to log one.
@@ -36,24 +43,25 @@ const EXITS_MAX: usize = 50;
 pub(crate) struct ExitError {
     pub node: String,
     pub is_crash: bool,
-    /// The line in its log, and the same without its time and level. They are a stranger's text.
+    /// The line in the program's log. This is untrusted text.
     pub line: Option<String>,
+    /// That line without its time and level.
     pub message: Option<String>,
 }
 
 /// The crash of a node, or its failure to come back.
 #[derive(Debug)]
 pub(crate) struct Crash {
-    /// The index of the start before it.
+    /// The index in the history of the start before the crash.
     pub life: u64,
     pub time_ns: u64,
     /// The exit status, if the program has ended.
     pub status: Option<String>,
-    /// The program's own message. It is a stranger's text.
+    /// The program's own message. This is untrusted text.
     pub error: Option<String>,
     /// The function or the source position, if every such bug has the same message.
     pub place: Option<String>,
-    /// Whether it is only a forbidden line that reports no panic or fatal error.
+    /// Whether the failure is only a forbidden line that reports no panic or fatal error.
     pub is_only_logged: bool,
 }
 
@@ -62,7 +70,8 @@ pub(crate) fn is_crash(property: &str, shape: &str) -> bool {
     ["survives", "recovers"].contains(&property) && SHAPES.contains(&shape)
 }
 
-/// Whether a program with this exit status was killed, during a run in which the kernel killed some process for lack of memory.
+/// Whether a program with this exit status was killed, during a run in which the kernel killed some process for lack of
+/// memory.
 fn was_out_of_memory(status: Option<&str>, run: &Path) -> bool {
     let signal = status.and_then(|status| ProcessStatus::parse(status).signal());
     signal == ProcessStatus::KILLED.signal() && RunFile::read(run).into_facts().oom_kills > 0
@@ -79,6 +88,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     }
     let node = witness.node.as_deref()?;
     let step = witness.steps.iter().max_by_key(|step| step.index)?;
+
     // Only a run folder has logs to read an error from.
     let events = if run.join("nodes").is_dir() { read_events() } else { None };
     let events = events.as_ref().map_or(&[][..], AsRef::as_ref);
@@ -87,10 +97,12 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         _ => None,
     }));
 
+    // The life ends with the witness's last step if that is an event of the node, and else with its latest exit.
     let at_step = past.last().copied().filter(|event| event.index == step.index);
     let end = at_step.or_else(|| last_exit(&past, &witness.shape));
     let daemon = end.and_then(|end| end.daemon.as_deref());
     let start = start_before(&past, end.map_or(step.index, |end| end.index), daemon);
+    let start_ns = start.map_or(0, |start| start.time_ns);
     let time_ns = end.map_or(step.time, |end| end.time_ns);
     let status = end.and_then(|end| end.status.clone());
 
@@ -98,12 +110,13 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     let error = if was_out_of_memory(status.as_deref(), run) {
         Some(OUT_OF_MEMORY.to_owned())
     } else if forbidden_lines.is_empty() {
+        // Read the log of the program that ended, or all logs of the node if that is unknown.
         let prefix = match (daemon, at_step) {
             (Some(daemon), _) => format!("{node}.{daemon}.log"),
             (None, Some(_)) => format!("{node}.stderr"),
             (None, None) => format!("{node}."),
         };
-        let logs = logs_between(run, &prefix, start.map_or(0, |start| start.time_ns), time_ns);
+        let logs = logs_between(run, &prefix, start_ns, time_ns);
         match most_severe(&logs, status.as_deref()) {
             Some(found) => Some(found.message),
             None if property.property == "recovers" => refusal(events, node, &logs),
@@ -112,13 +125,14 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     } else {
         Some(error_line::read(&forbidden_lines, 0).message)
     };
-    let life_ns = start.map_or(0, |start| start.time_ns)..time_ns;
-    let logs = logs_between(run, &format!("{node}."), life_ns.start, life_ns.end.saturating_add(BACKTRACE_NS));
+    // A backtrace may follow, and locate an error whose message is generic.
+    let logs = logs_between(run, &format!("{node}."), start_ns, time_ns.saturating_add(BACKTRACE_NS));
     let place = error
         .as_ref()
         .and_then(|error| logs.iter().find_map(|log| place_of(error, log)))
         .map(|place| clipped(place, 100));
     let error = error.map(|error| if error == SEGFAULT { segfault(&logs) } else { error });
+
     let is_only_logged = status.is_none()
         && !forbidden_lines.is_empty()
         && (0..forbidden_lines.len()).all(|at| error_line::read(&forbidden_lines, at).severity < Severity::Fatal);
@@ -145,16 +159,18 @@ pub(super) fn error_at_exit(
 
 /// Whether a program with this status and error ended in a panic, a failed assertion or a fatal signal.
 pub(super) fn ends_in_crash(status: Option<&str>, error: Option<&ErrorLine>) -> bool {
+    if status.and_then(crash_signal).is_some() {
+        return true;
+    }
+    let Some(error) = error else { return false };
     // In Python and on the JVM, a failed assertion is an exception like any other.
-    let is_panic = |error: &ErrorLine| {
-        error.severity == Severity::Panic || error.severity == Severity::Fatal && error.line.contains("AssertionError")
-    };
-    status.and_then(crash_signal).is_some() || error.is_some_and(is_panic)
+    error.severity == Severity::Panic || error.severity == Severity::Fatal && error.line.contains("AssertionError")
 }
 
 /// The errors of the exits among the events of the run in this folder, in order. A mere kill has none.
 pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
-    let (mut errors, mut starts_ns) = (Vec::new(), BTreeMap::new());
+    let mut errors = Vec::new();
+    let mut starts_ns = BTreeMap::new();
     for event in events {
         let Event::Node(NodeEvent { node, change, daemon, status, time_ns, .. }) = event else { continue };
         if *change == Change::Start {
@@ -163,9 +179,10 @@ pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
         if !matches!(change, Change::Exit | Change::DaemonExit) || errors.len() == EXITS_MAX {
             continue;
         }
+
         // The first life also has the lines from before its recorded start.
         let has_ended_before = errors.iter().any(|error: &ExitError| error.node == *node);
-        let begin_ns = starts_ns.get(node).copied().filter(|_| has_ended_before).unwrap_or(0);
+        let begin_ns = if has_ended_before { starts_ns.get(node).copied().unwrap_or(0) } else { 0 };
         let error = error_at_exit(run, node, daemon.as_deref(), &(begin_ns..*time_ns), status.as_deref());
         let is_crash = ends_in_crash(status.as_deref(), error.as_ref());
         if is_crash || error.is_some() {
@@ -176,14 +193,18 @@ pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
     errors
 }
 
-/// A panic at the end of any log of the run in this folder. Its program may have hung afterwards, or have been a step of the setup.
+/// A panic at the end of any log of the run in this folder. Its program may have hung afterwards, or have been a step
+/// of the setup.
 pub(crate) fn logged_panic(run: &Path) -> Option<ExitError> {
-    logs::names(&run.join("nodes")).into_iter().find_map(|name| {
-        let error = most_severe(&logs_between(run, &name, 0, u64::MAX), None)?;
-        let node = name.split('.').next()?.to_owned();
-        let is_crash = error.severity == Severity::Panic;
-        is_crash.then_some(ExitError { node, is_crash, line: Some(error.line), message: Some(error.message) })
-    })
+    for name in logs::names(&run.join("nodes")) {
+        if let Some(error) = most_severe(&logs_between(run, &name, 0, u64::MAX), None)
+            && error.severity == Severity::Panic
+        {
+            let node = name.split('.').next()?.to_owned();
+            return Some(ExitError { node, is_crash: true, line: Some(error.line), message: Some(error.message) });
+        }
+    }
+    None
 }
 
 fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
@@ -194,27 +215,28 @@ fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
 fn last_exit<'e>(past: &[&'e NodeEvent], shape: &str) -> Option<&'e NodeEvent> {
     let exit = past.iter().rfind(|event| matches!(event.change, Change::Exit | Change::DaemonExit))?;
     let started = past.iter().rfind(|event| event.change == Change::Start).map_or(0, |start| start.index);
-    // The history has the end of an upgrade's SIGTERM only after the next start.
+    // A `crash` may precede the latest start: the history has the end of an upgrade's SIGTERM only after that start.
     (shape == "crash" || exit.index > started).then_some(*exit)
 }
 
 /// The latest start of a node, or of this daemon of it, up to the op with this index.
 fn start_before<'e>(past: &[&'e NodeEvent], index: u64, daemon: Option<&str>) -> Option<&'e NodeEvent> {
-    let is_start = |event: &NodeEvent| match event.change {
+    let mut earlier = past.iter().copied().filter(|event| event.index <= index);
+    earlier.rfind(|event| match event.change {
         Change::Start => true,
         Change::DaemonStart => event.daemon.as_deref() == daemon,
         _ => false,
-    };
-    past.iter().copied().rfind(|event| event.index <= index && is_start(event))
+    })
 }
 
 /// The error with which an adapter refused to open its store.
 fn refusal(events: &[Event], node: &str, logs: &[String]) -> Option<String> {
+    // `Drained` ends the final wait for recovery, and has the last error of each node that was not ready.
     let error = events.iter().rev().find_map(|event| match event {
         Event::Drained { errors, .. } => errors.get(node),
         _ => None,
     })?;
-    // What a server logs while it hangs is a matter of chance.
+    // Ignore an error from a server's log: what it logs while it hangs is a matter of chance.
     let is_from_server = logs.len() > 1 && logs.iter().any(|log| log.replace('\t', " ").contains(error));
     (!is_from_server).then(|| error_line::read(&[error.as_str()], 0).message)
 }
@@ -222,38 +244,51 @@ fn refusal(events: &[Event], node: &str, logs: &[String]) -> Option<String> {
 /// What was added between two times to each log of a run whose name has this prefix.
 fn logs_between(run: &Path, prefix: &str, begin_ns: u64, end_ns: u64) -> Vec<String> {
     let folder = run.join("nodes");
-    let part = |name: String| {
-        let growth = logs::growth(&folder, &name);
-        let after = |ns: u64| growth.partition_point(|(ms, _)| ms.unsigned_abs() <= ns / 1_000_000);
-        let begin = growth[..after(begin_ns)].last().map_or(0, |(_, length)| *length as u64);
-        let end = growth.get(after(end_ns)).map_or(u64::MAX, |(_, length)| *length as u64);
-        logs::part(&folder.join(name), begin..end)
-    };
-    let is_wanted = |name: &String| name.starts_with(prefix) && open_within(run, &format!("nodes/{name}")).is_ok();
-    logs::names(&folder).into_iter().filter(is_wanted).map(part).collect()
+    let mut names = logs::names(&folder).into_iter().filter(|name| name.starts_with(prefix)).collect::<Vec<_>>();
+    // A link must not lead out of the run's folder.
+    names.retain(|name| open_within(run, &format!("nodes/{name}")).is_ok());
+    names.iter().map(|name| log_between(&folder, name, begin_ns, end_ns)).collect()
 }
 
-/// The line that explains this end. A signal can come at any moment, so the last line says nothing about it.
+/// What was added to a log between two times. Its length was only sampled, so both ends are rounded outwards.
+fn log_between(folder: &Path, name: &str, begin_ns: u64, end_ns: u64) -> String {
+    let samples = logs::growth(folder, name);
+    let first_after = |ns: u64| samples.partition_point(|(ms, _)| ms.unsigned_abs() <= ns / 1_000_000);
+    let begin = samples[..first_after(begin_ns)].last().map_or(0, |(_, length)| *length as u64);
+    let end = samples.get(first_after(end_ns)).map_or(u64::MAX, |(_, length)| *length as u64);
+    logs::part(&folder.join(name), begin..end)
+}
+
+/// The line of a log that explains why its program ended with this status.
 fn reason(log: &str, status: Option<&str>) -> Option<ErrorLine> {
+    // If a program exits or aborts by itself, even a line without a level (`Plain`) may be the reason. Other signals
+    // can come at any moment, so then only a fatal error counts.
     let least = match status.map(ProcessStatus::parse).map(|status| (status, status.crash_signal())) {
         Some((ProcessStatus::Code(_), None) | (_, Some("SIGABRT"))) => Severity::Plain,
         _ => Severity::Fatal,
     };
     let found = error_line::last(log).filter(|found| found.severity >= least)?;
-    let own = template(&found.line);
-    let is_routine = || log.lines().filter(|line| template(line) == own).nth(ROUTINE - 1).is_some();
-    (found.severity > Severity::Plain || !is_routine()).then_some(found)
+    if found.severity == Severity::Plain && is_routine(&found.line, log) {
+        return None;
+    }
+    Some(found)
+}
+
+/// Whether a log has this line [`ROUTINE`] times, apart from numbers and ids.
+fn is_routine(line: &str, log: &str) -> bool {
+    let masked = template(line);
+    log.lines().filter(|other| template(other) == masked).nth(ROUTINE - 1).is_some()
 }
 
 impl Crash {
-    /// The sentence of its witness with its error, as summaries show it.
+    /// Appends the crash's error to the sentence of its witness, as summaries show it.
     pub(crate) fn in_sentence(&self, sentence: &str) -> String {
         // Two quotes in a row would be hard to tell apart.
         let title = if sentence.contains('"') { "; its error" } else { "" };
         self.error_beyond(sentence).map_or(sentence.to_owned(), |error| format!("{sentence}{title}: \"{error}\""))
     }
 
-    /// Its error, unless this sentence quotes it already.
+    /// The crash's error, unless this sentence quotes it already.
     pub(crate) fn error_beyond(&self, sentence: &str) -> Option<String> {
         let error = Vec::from_iter(self.error.as_ref()?.split_whitespace()).join(" ");
         (!sentence.contains(&String::from_iter(error.chars().take(100)))).then(|| clipped(&error, 300))

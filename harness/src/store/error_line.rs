@@ -1,12 +1,15 @@
 //! Finds the line of a log that says why a program ended: the message of its panic or exception, and no stack frame.
+//!
+//! The program can be any, so this file knows the usual formats: JSON, logfmt, glog and log4j, and the crashes of Rust,
+//! Go, C++, Java, Python and Node. Each line near the end gets a [`Severity`], and the most severe one wins.
 
 use serde_json::Value;
 
 use super::crash_texts::{CRASH_TEXTS, Position};
 
-/// So many lines at the end are searched, without those of stack traces.
+/// How many lines at the end of a log are searched, not counting stack traces.
 const LINES: usize = 60;
-/// The same for lines that only mention an error.
+/// A line that only mentions an error must be among this many last lines.
 const LAST: usize = 3;
 /// The longest message, in characters.
 const WIDTH: usize = 1_000;
@@ -39,11 +42,11 @@ const ENDING: &str = "a abnormally abort aborted aborting above an and applicati
 /// How surely a line is the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
-    /// It has a level below that of errors.
+    /// The line has a level below that of errors.
     Info,
-    /// It has no level.
+    /// The line has no level.
     Plain,
-    /// It has no level, but speaks of an error.
+    /// The line has no level, but mentions an error.
     Mention,
     Error,
     Fatal,
@@ -54,9 +57,9 @@ pub(crate) enum Severity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ErrorLine {
     pub severity: Severity,
-    /// As it is in the log.
+    /// The line as it is in the log.
     pub line: String,
-    /// Without time, level and other fields.
+    /// The line without its time, level and other fields.
     pub message: String,
 }
 
@@ -64,58 +67,85 @@ pub(crate) struct ErrorLine {
 pub(crate) fn last(log: &str) -> Option<ErrorLine> {
     let lines = Vec::from_iter(log.lines());
     let all = (0..lines.len()).rev().filter(|at| !is_trace(&lines, *at)).take(LINES).map(|at| read(&lines, at));
-    let counts = |(age, line): &(usize, ErrorLine)| match line.severity {
+    let newest_first = all.filter(|line| !only_announces_exit(line)).enumerate();
+
+    // The less severe a line is, the closer to the end it must be.
+    let candidates = newest_first.filter(|(age, line)| match line.severity {
         Severity::Info | Severity::Plain => *age == 0,
         Severity::Mention => *age < LAST,
         _ => true,
-    };
-    let candidates = all.filter(|line| !only_ends(line)).enumerate().filter(counts);
+    });
     candidates.map(|(_, line)| line).min_by_key(|line| std::cmp::Reverse(line.severity))
 }
 
-/// The line at this position.
+/// Classifies the line at this position, and extracts its message. The first format that fits decides.
 pub(crate) fn read(lines: &[&str], at: usize) -> ErrorLine {
-    let mut line = lines[at].trim();
-    // A crash may interrupt another line.
-    let is_glued = |start: &usize| line[..*start].ends_with(char::is_alphanumeric);
-    let mut messages = CRASH_TEXTS.iter().filter(|known| known.is_message);
-    let beginnings = messages.clone().filter(|known| known.position == Position::LineStart);
-    line = &line[beginnings.filter_map(|known| line.find(&known.text)).find(is_glued).unwrap_or(0)..];
-    let is_crash = messages.any(|known| known.matches(line));
-    let (severity, message) = if let Some(fields) = structured(line) {
-        fields
-    } else if is_crash {
-        let mut message = line.split_once(" panicked at ").map_or(line, |(_, rest)| rest);
-        // A Rust panic has its message in the next line.
-        if let Some(next) = lines.get(at + 1).filter(|_| line.ends_with(':')) {
-            (line, message) = (next.trim(), next.trim());
-        }
-        let is_secondary = SECONDARY.iter().any(|text| message.contains(text));
-        let message = message.split(" [recovered").next().unwrap_or(message);
-        (if is_secondary { Severity::Error } else { Severity::Panic }, message.to_owned())
-    } else if line == SEGFAULT && at + 1 < lines.len() {
-        // A signal handler's report follows. As a last line it is a shell's, and says less than those before it.
-        (Severity::Fatal, line.to_owned())
-    } else if let Some(message) = exception(line) {
-        (severity_of_exception(lines, at), message.to_owned() + &root_cause(&lines[at + 1..]))
-    } else if let Some((severity, message)) = levelled(line) {
-        (severity, message.to_owned())
-    } else {
-        let lower = line.to_lowercase();
-        let mentions = ["error", "exception", "panic", "fatal", "corrupt"].iter().any(|word| lower.contains(word));
-        match is_after_traceback(lines, at) {
-            true => (severity_of_exception(lines, at), line.to_owned()),
-            false => (if mentions { Severity::Mention } else { Severity::Plain }, line.to_owned()),
-        }
-    };
-    let shown = |text: &str| text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect();
-    ErrorLine { severity, line: shown(line), message: shown(&message) }
+    let line = skip_interrupted_line(lines[at].trim());
+    if let Some((severity, message)) = structured(line) {
+        return ErrorLine::new(severity, line, &message);
+    }
+    if CRASH_TEXTS.iter().any(|known| known.is_message && known.matches(line)) {
+        return read_panic(line, lines.get(at + 1).copied());
+    }
+    // A signal handler's report follows this text. As a last line it is a shell's, and says less than those before it.
+    if line == SEGFAULT && at + 1 < lines.len() {
+        return ErrorLine::new(Severity::Fatal, line, line);
+    }
+    if let Some(message) = exception(line) {
+        let message = message.to_owned() + &root_cause(&lines[at + 1..]);
+        return ErrorLine::new(severity_of_exception(lines, at), line, &message);
+    }
+    if let Some((severity, message)) = levelled(line) {
+        return ErrorLine::new(severity, line, message);
+    }
+    if is_after_traceback(lines, at) {
+        return ErrorLine::new(severity_of_exception(lines, at), line, line);
+    }
+
+    let lower = line.to_lowercase();
+    let mentions = ["error", "exception", "panic", "fatal", "corrupt"].iter().any(|word| lower.contains(word));
+    ErrorLine::new(if mentions { Severity::Mention } else { Severity::Plain }, line, line)
 }
 
+impl ErrorLine {
+    fn new(severity: Severity, line: &str, message: &str) -> Self {
+        Self { severity, line: printable(line), message: printable(message) }
+    }
+}
+
+fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
+}
+
+/// Removes the beginning of another line that a crash message has interrupted, as in `compactipanic: ...`.
+fn skip_interrupted_line(line: &str) -> &str {
+    let beginnings = CRASH_TEXTS.iter().filter(|known| known.is_message && known.position == Position::LineStart);
+    let mut starts = beginnings.filter_map(|known| line.find(&known.text));
+    &line[starts.find(|start| line[..*start].ends_with(char::is_alphanumeric)).unwrap_or(0)..]
+}
+
+/// Reads a line with a known crash message.
+fn read_panic(line: &str, next_line: Option<&str>) -> ErrorLine {
+    let (line, message) = match next_line {
+        // A Rust panic has its message in the next line.
+        Some(next) if line.ends_with(':') => (next.trim(), next.trim()),
+        _ => (line, line.split_once(" panicked at ").map_or(line, |(_, rest)| rest)),
+    };
+
+    let is_secondary = SECONDARY.iter().any(|text| message.contains(text));
+    let message = message.split(" [recovered").next().unwrap_or(message);
+    ErrorLine::new(if is_secondary { Severity::Error } else { Severity::Panic }, line, message)
+}
+
+/// Whether the line at this position is blank or part of a stack trace.
 fn is_trace(lines: &[&str], at: usize) -> bool {
-    let (line, text) = (lines[at], lines[at].trim());
+    let line = lines[at];
+    let text = line.trim();
+
+    // C++ indents the message of an uncaught exception, and some loggers pad their level.
     let is_indented =
         line.starts_with('\t') || line.starts_with(' ') && !text.starts_with("what():") && levelled(text).is_none();
+    // Go writes each function without indentation, and its source position below it.
     let is_go_call = lines.get(at + 1).is_some_and(|next| next.starts_with('\t') && next.contains(".go:"))
         && !line.split('(').next().unwrap_or(line).contains(' ');
     let is_address = text.split_whitespace().nth(1).is_some_and(|word| word.starts_with("0x")) && !text.contains(": ")
@@ -124,13 +154,15 @@ fn is_trace(lines: &[&str], at: usize) -> bool {
     text.is_empty() || is_indented || is_go_call || is_address || is_title
 }
 
-fn only_ends(line: &ErrorLine) -> bool {
+/// Whether a line gives no reason, like "exiting due to previous error".
+fn only_announces_exit(line: &ErrorLine) -> bool {
     let text = line.message.to_lowercase();
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.contains(char::is_numeric));
     line.severity != Severity::Panic
         && words.filter(|word| !word.is_empty()).all(|word| ENDING.split(' ').any(|known| known == word))
 }
 
+/// The severity of a log level. The numbers are those of pino and bunyan.
 fn level(word: &str) -> Option<Severity> {
     Some(match &*word.to_lowercase() {
         "panic" | "dpanic" => Severity::Panic,
@@ -145,26 +177,44 @@ fn level(word: &str) -> Option<Severity> {
 /// The level and the message of a line in JSON or logfmt.
 fn structured(line: &str) -> Option<(Severity, String)> {
     let json = serde_json::from_str::<Value>(line).ok().filter(Value::is_object);
-    let field = |key: &&str| match &json {
-        Some(json) => match json.get(key).or_else(|| json["fields"].get(key))? {
-            Value::Number(number) => Some(number.to_string()),
-            value => value.as_str().or(value["message"].as_str()).map(str::to_owned),
-        },
-        None => {
-            let rest = line.strip_prefix(&format!("{key}=")).or(line.split_once(&format!(" {key}=")).map(|of| of.1))?;
-            let quoted = serde_json::Deserializer::from_str(rest).into_iter::<String>().next()?.ok();
-            quoted.or(rest.split(' ').next().map(str::to_owned))
-        }
+    let first_field = |keys: &[&str]| {
+        keys.iter().find_map(|key| match &json {
+            Some(json) => json_field(json, key),
+            None => logfmt_field(line, key),
+        })
     };
-    let named = ["level", "severity", "levelname", "lvl", "@level", "log.level", "s"].iter().find_map(field);
-    let error = ["error", "err", "exception"].iter().find_map(field);
-    let severity = match named {
+
+    let level_name = first_field(&["level", "severity", "levelname", "lvl", "@level", "log.level", "s"]);
+    let error = first_field(&["error", "err", "exception"]);
+    let severity = match level_name {
         Some(word) => level(&word).unwrap_or(Severity::Info),
-        None => json.as_ref().map(|_| if error.is_some() { Severity::Mention } else { Severity::Plain })?,
+        // Without a level, a line does not count as logfmt.
+        None if json.is_none() => return None,
+        None if error.is_some() => Severity::Mention,
+        None => Severity::Plain,
     };
-    let parts = ["msg", "message", "@message", "event"].iter().find_map(field).into_iter().chain(error);
+
+    let parts = first_field(&["msg", "message", "@message", "event"]).into_iter().chain(error);
     let parts = Vec::from_iter(parts.filter_map(|part| part.lines().next().map(str::to_owned)));
     (!parts.is_empty()).then(|| (severity, parts.join(": ")))
+}
+
+/// The text of a field, at the top level or under `fields`. An object stands for its `message`.
+fn json_field(json: &Value, key: &str) -> Option<String> {
+    match json.get(key).or_else(|| json["fields"].get(key))? {
+        Value::Number(number) => Some(number.to_string()),
+        value => value.as_str().or(value["message"].as_str()).map(str::to_owned),
+    }
+}
+
+/// The value in `key=value` or `key="some value"`.
+fn logfmt_field(line: &str, key: &str) -> Option<String> {
+    let rest = match line.strip_prefix(&format!("{key}=")) {
+        Some(rest) => rest,
+        None => line.split_once(&format!(" {key}="))?.1,
+    };
+    let quoted = serde_json::Deserializer::from_str(rest).into_iter::<String>().next()?.ok();
+    quoted.or(rest.split(' ').next().map(str::to_owned))
 }
 
 /// The level among the first words of a line, and the message behind it.
@@ -175,12 +225,14 @@ fn levelled(line: &str) -> Option<(Severity, &str)> {
     {
         return Some((severity, message));
     }
+
     let mut rest = line;
     for _ in 0..8 {
         let (before, text) = rest.split_at(rest.find(char::is_alphabetic)?);
         // The `m` ends a colour.
         let text = if before.contains('\x1b') { text.strip_prefix('m').unwrap_or(text) } else { text };
         let (word, after) = text.split_at(text.find(|c: char| !c.is_alphanumeric()).unwrap_or(text.len()));
+        // A level must stand out from the prose: `E | `, `ERROR`, `[error]`, or `error: ` at the start.
         let is_marked = match word.len() {
             1 => after.starts_with(" | "),
             _ => {
@@ -189,7 +241,7 @@ fn levelled(line: &str) -> Option<(Severity, &str)> {
                     || text == line && after.starts_with(": ") && word != "log"
             }
         };
-        if let Some(severity) = level(word).filter(|_| is_marked) {
+        if is_marked && let Some(severity) = level(word) {
             let message = after.trim_start_matches([']', ':', '|', '-', ' ', '\t']);
             // log4j names the thread and the class first.
             let behind = message.split_once(" - ").filter(|(head, _)| head.ends_with(']') || !head.contains(' '));
@@ -208,20 +260,25 @@ fn exception(line: &str) -> Option<&str> {
     (text != line || name.ends_with("Error") || name.ends_with("Exception")).then_some(text)
 }
 
-/// An exception that was caught has the level of the line that reports it.
+/// The severity of the exception at this position. An uncaught one is fatal, and a caught one has the level of the line
+/// that reports it.
 fn severity_of_exception(lines: &[&str], at: usize) -> Severity {
-    let is_first = |at: &usize| !is_trace(lines, *at) && !lines[*at].starts_with("Caused by: ");
-    let first = (0..=at).rev().find(is_first).unwrap_or(at);
+    // Go back to the outermost exception of a chain of causes.
+    let begins_record = |at: &usize| !is_trace(lines, *at) && !lines[*at].starts_with("Caused by: ");
+    let first = (0..=at).rev().find(begins_record).unwrap_or(at);
     let is_last = (at + 1..lines.len()).all(|later| is_trace(lines, later));
-    let before = (0..first).rev().find(is_first).and_then(|at| levelled(lines[at]));
-    match before.map(|(severity, _)| severity) {
-        _ if is_last || lines[first].starts_with("Exception in thread") => Severity::Fatal,
+    if is_last || lines[first].starts_with("Exception in thread") {
+        return Severity::Fatal;
+    }
+
+    let report = (0..first).rev().find(begins_record).and_then(|at| levelled(lines[at]));
+    match report.map(|(severity, _)| severity) {
         Some(Severity::Info) => Severity::Mention,
         severity => severity.unwrap_or(Severity::Error),
     }
 }
 
-/// Python's exceptions can have any name.
+/// Whether a line ends a Python traceback. It is then an exception, whatever its name.
 fn is_after_traceback(lines: &[&str], at: usize) -> bool {
     lines[..at].iter().rfind(|line| !line.starts_with(' ')).is_some_and(|line| line.starts_with("Traceback ("))
 }
@@ -229,7 +286,8 @@ fn is_after_traceback(lines: &[&str], at: usize) -> bool {
 /// The last of the causes that a Rust program lists below its error, behind a colon.
 fn root_cause(below: &[&str]) -> String {
     let ["", "Caused by:", causes @ ..] = below else { return String::new() };
-    causes.iter().take_while(|line| line.starts_with(' ')).last().map_or(String::new(), |of| format!(": {}", of.trim()))
+    let last = causes.iter().take_while(|line| line.starts_with(' ')).last();
+    last.map_or(String::new(), |cause| format!(": {}", cause.trim()))
 }
 
 #[cfg(test)]

@@ -1,10 +1,15 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
+//!
+//! A history is temblor's own, another tool's (such as Jepsen's), or made from log files. To *judge* it is to run the
+//! checkers. A verdict has a *witness* for each violation, whose *steps* are the ops that prove it. [`History`] keeps
+//! its latest verdict in a *typed* form, with data in place of sentences, from which reports take their details. A
+//! run's *trace* is the log of its network messages.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::check::{CheckError, check_with};
@@ -22,14 +27,13 @@ use tempfile::TempDir;
 
 use crate::config::options::{Executor, Gaps, JudgeArgs};
 use crate::host::exit::usage;
-use crate::host::files::{is_there, open_regular};
+use crate::host::files::open_regular;
 use crate::host::terminal::Ticker;
-use crate::host::text::quoted_path;
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::event_logs::files::{self, Source};
 use crate::store::event_logs::quotes::{self, Quote};
-use crate::store::folder::{history_of, trace_of};
+use crate::store::folder::trace_of;
 use crate::store::manifest::{Manifest, SYSTEM};
 use crate::store::ranking::violations;
 use crate::store::record::facts::RunFile;
@@ -39,35 +43,38 @@ use crate::store::shrunk::Shrunk;
 mod dissent;
 mod foreign;
 mod lines;
+mod location;
 
 pub use super::decompression::{FromStart, is_packed, unpacked, unzipped};
 pub(crate) use super::decompression::{is_archive, unpacked_from, unzipped_in};
 use foreign::Converted;
 use lines::Lines;
+pub use location::present;
+pub(crate) use location::{locate, refuse_campaign, unfinished_campaign};
 
-/// The usual compression of a history by zstd.
+/// The usual compression ratio of a history with zstd.
 const PACKED_TO: u64 = 12;
 
 /// A history that can be read repeatedly from its beginning.
 pub struct History {
     file: File,
-    /// Its ops in temblor's format, if the file has another.
+    /// The ops in temblor's format, if the file has another.
     converted: Option<Converted>,
-    /// Where its ops come from, if it was made from log files.
+    /// The log lines behind the ops, if the history was made from log files.
     source: Option<Source>,
-    /// Its name, for errors.
+    /// The history's name in error messages.
     name: String,
     trace: Option<PathBuf>,
-    /// The folder of the logs beside it.
+    /// The folder with the nodes' logs.
     logs: Option<PathBuf>,
     /// The folder of the file; `None` for stdin.
     folder: Option<PathBuf>,
-    /// The unpacked archive, if it was one.
+    /// The temporary folder of an unpacked archive, which must outlive the paths above.
     _unpacked: Option<TempDir>,
-    /// Its latest verdict. The public renderers get only a plain witness, and look up its typed steps here.
+    /// The latest verdict. The public renderers get only a plain witness, and look up its typed steps here.
     judged: Mutex<Option<TypedVerdict>>,
     roster: OnceLock<Roster>,
-    /// What its `results.edn` says, if that differs from its latest verdict.
+    /// What Jepsen's own `results.edn` says, if that differs from the latest verdict.
     dissent: Mutex<Option<String>>,
 }
 
@@ -85,43 +92,66 @@ impl History {
         Self::open_with(path, Settings::default())
     }
 
-    /// The same, with what the user knows about a history of another tool.
+    /// Like [`History::open`], with what the user knows about a history of another tool.
     pub(crate) fn open_with(path: &Path, mut settings: Settings) -> Result<Self> {
-        let (file, name, trace) = if path == Path::new("-") {
+        if path == Path::new("-") {
             let file = spool(io::stdin().lock()).context("failed to keep a copy of stdin")?;
-            (file, "the history on stdin".to_owned(), None)
-        } else {
-            present(path)?;
-            if let Some(unpacked) = unzipped(path)? {
-                let inside = Self::open_with(unpacked.path(), settings)?;
-                return Ok(Self { name: path.display().to_string(), _unpacked: Some(unpacked), ..inside });
-            }
-            let history = locate(path);
-            let name = history.display().to_string();
-            foreign::add_run(&mut settings, &history);
-            (open_regular(&history).with_context(|| format!("failed to open {name}"))?, name, trace_of(&history))
+            return Self::new(file, "the history on stdin".to_owned()).convert_if_foreign(&settings);
+        }
+
+        present(path)?;
+        if let Some(unpacked) = unzipped(path)? {
+            let inside = Self::open_with(unpacked.path(), settings)?;
+            return Ok(Self { name: path.display().to_string(), _unpacked: Some(unpacked), ..inside });
+        }
+
+        let path = locate(path);
+        let name = path.display().to_string();
+        foreign::add_run(&mut settings, &path);
+        let file = open_regular(&path).with_context(|| format!("failed to open {name}"))?;
+        let history = Self {
+            trace: trace_of(&path),
+            logs: path.with_file_name("nodes").canonicalize().ok(),
+            folder: Some(path.with_file_name(".")),
+            ..Self::new(file, name)
         };
-        let converted = foreign::convert(&file, &settings).with_context(|| format!("failed to read {name}"))?;
-        let (judged, roster, dissent) = Default::default();
-        let logs = locate(path).with_file_name("nodes").canonicalize().ok().filter(|_| path != Path::new("-"));
-        let folder = (path != Path::new("-")).then(|| locate(path).with_file_name("."));
-        Ok(Self { file, converted, source: None, name, trace, logs, folder, _unpacked: None, judged, roster, dissent })
+        history.convert_if_foreign(&settings)
     }
 
-    /// The history that one log file for each node gives.
+    /// A history in temblor's format, without any other files.
+    fn new(file: File, name: String) -> Self {
+        Self {
+            file,
+            converted: None,
+            source: None,
+            name,
+            trace: None,
+            logs: None,
+            folder: None,
+            _unpacked: None,
+            judged: Mutex::default(),
+            roster: OnceLock::new(),
+            dissent: Mutex::default(),
+        }
+    }
+
+    fn convert_if_foreign(mut self, settings: &Settings) -> Result<Self> {
+        self.converted = foreign::convert(&self.file, settings).with_context(|| self.failed())?;
+        Ok(self)
+    }
+
+    /// Makes a history from the nodes' log files.
     pub(crate) fn of_logs(paths: &[PathBuf], settings: &files::Settings) -> Result<Self> {
         let (file, source) = files::convert(paths, settings)?;
-        let (converted, trace, logs, folder, _unpacked, judged, roster, dissent) = Default::default();
-        let (source, name) = (Some(source), "the logs".to_owned());
-        Ok(Self { file, converted, source, name, trace, logs, folder, _unpacked, judged, roster, dissent })
+        Ok(Self { source: Some(source), ..Self::new(file, "the logs".to_owned()) })
     }
 
-    /// What was read, assumed and skipped, if it was made from log files.
+    /// What was read, assumed and skipped, if the history was made from log files.
     pub(crate) fn log_reading(&self) -> Option<&[String]> {
         Some(&self.source.as_ref()?.sentences)
     }
 
-    /// Judges it; it is read once or twice. If it names a checker program that the user trusts, this starts it.
+    /// Judges the history, reading it once or twice. If it names a checker program that the user trusts, that is run.
     pub fn judge(&self, options: &Options) -> Result<Verdict> {
         Ok(self.judge_typed(options)?.verdict)
     }
@@ -131,17 +161,13 @@ impl History {
         if options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM) && self.is_of_processes() {
             return Err(needs_virtual_time());
         }
-        let located = |error| match (error, &self.converted) {
-            (CheckError::History(HistoryError { line, what: ErrorKind::Line(what), .. }), Some(_)) => {
-                anyhow!("line {}: {what}", self.lines(&[line - 1]).map_or(line, |lines| lines[0]))
-            }
-            (error, _) => error.into(),
-        };
-        let ask = |checker: &OwnChecker, ops| {
-            Some(Program::of(&self.at_hand(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
+
+        let run_checker = |checker: &OwnChecker, ops| {
+            Some(Program::of(&self.checker_to_run(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
         };
         let _ticker = self.source.as_ref().map(|_| Ticker::start("checking the events"));
-        let mut typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
+        let checked = check_with(|| self.text(), options, run_checker);
+        let mut typed = checked.map_err(|error| self.with_original_line(error)).with_context(|| self.failed())?;
         if !self.has_times() {
             remove_durations(&mut typed.verdict);
         }
@@ -149,50 +175,66 @@ impl History {
         let dissent =
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
         *self.dissent.lock().unwrap_or_else(PoisonError::into_inner) = dissent;
-        Ok(self.judged.lock().unwrap_or_else(PoisonError::into_inner).insert(typed).clone())
+        Ok(self.latest_verdict().insert(typed).clone())
     }
 
-    /// Takes a verdict that is known already as its latest one.
+    /// Makes an error in a converted history point to the line of the user's file.
+    fn with_original_line(&self, error: CheckError) -> anyhow::Error {
+        match error {
+            CheckError::History(HistoryError { line, what: ErrorKind::Line(what), .. }) if self.converted.is_some() => {
+                anyhow!("line {}: {what}", self.lines(&[line - 1]).map_or(line, |lines| lines[0]))
+            }
+            error => error.into(),
+        }
+    }
+
+    fn latest_verdict(&self) -> MutexGuard<'_, Option<TypedVerdict>> {
+        self.judged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the latest verdict to one that is known already.
     pub(crate) fn with_verdict(self, judged: &TypedVerdict) -> Self {
         Self { judged: Mutex::new(Some(judged.clone())), ..self }
     }
 
-    /// Whether the record beside it says that it ran on real processes.
+    /// Whether the run's `run.json` says that it used real processes, not virtual time.
     fn is_of_processes(&self) -> bool {
         self.folder().is_some_and(|run| RunFile::read(run).executor.as_deref() == Some(Executor::Processes.name()))
     }
 
-    /// The verdict of the test that wrote it, in words, if that differs from its latest one.
+    /// The verdict of the Jepsen test that wrote the history, in words, if it differs from the latest one.
     pub(crate) fn dissent(&self) -> Option<String> {
         self.dissent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The typed steps of a witness of its latest verdict; none for any other. It is judged first, if it never was.
+    /// The typed steps of a witness of the latest verdict; none for any other. Judges the history if necessary.
     pub(crate) fn steps_of(&self, witness: &Witness) -> Result<TypedSteps> {
-        let judged = || self.judged.lock().unwrap_or_else(PoisonError::into_inner);
-        if judged().is_none() {
+        if self.latest_verdict().is_none() {
             self.judge(&Options::default())?;
         }
-        Ok(judged().as_ref().and_then(|typed| typed.steps_of(witness)).cloned().unwrap_or_default())
+        Ok(self.latest_verdict().as_ref().and_then(|typed| typed.steps_of(witness)).cloned().unwrap_or_default())
     }
 
-    /// The definition of a built-in property, in the form of its latest verdict.
+    /// The definition of a built-in property, in the variant that the latest verdict has checked.
     pub(crate) fn definition(&self, property: &str) -> Option<&'static str> {
-        self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.definition(property)
+        self.latest_verdict().as_ref()?.definition(property)
     }
 
-    /// The effects of its faults, by class and name. It is judged first, unless it has been.
+    /// The effects of the faults, by class and name. Judges the history if necessary.
     pub(crate) fn effects(&self) -> BTreeMap<(String, String), u64> {
-        let known = || Some(self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.effects.clone());
-        known().or_else(|| self.judge(&Options::default()).ok().and_then(|_| known())).unwrap_or_default()
+        let is_judged = self.latest_verdict().is_some();
+        if !is_judged && self.judge(&Options::default()).is_err() {
+            return BTreeMap::new();
+        }
+        self.latest_verdict().as_ref().map(|typed| typed.effects.clone()).unwrap_or_default()
     }
 
-    /// The outages that its latest verdict has found, the longest first; `None` unless it is of a real system.
+    /// The outages that the latest verdict has found, the longest first; `None` unless a real system was tested.
     pub(crate) fn outages(&self) -> Option<Vec<Outage>> {
-        self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.outages.clone()
+        self.latest_verdict().as_ref()?.outages.clone()
     }
 
-    /// Its content from the beginning, as JSON lines.
+    /// Reads the history from its beginning, as JSON lines.
     pub fn bytes(&self) -> Result<Box<dyn Read + '_>> {
         Ok(Box::new(Lines::new(self.text().with_context(|| self.failed())?)))
     }
@@ -201,17 +243,17 @@ impl History {
         unpacked(self.converted.as_ref().map_or(&self.file, |converted| &converted.file)).map(Utf8::new)
     }
 
-    /// How its ops were understood, if it comes from another tool.
+    /// How the ops were interpreted, if the history comes from another tool.
     pub(crate) fn reading(&self) -> Option<&Reading> {
         self.converted.as_ref()?.imported.reading.as_ref()
     }
 
-    /// Whether the times of its ops were measured. Log files and some histories of other tools only give an order.
+    /// Whether the times of the ops were measured. Log files and some histories of other tools only give an order.
     pub(crate) fn has_times(&self) -> bool {
         self.source.is_none() && self.converted.as_ref().is_none_or(|converted| converted.imported.has_times)
     }
 
-    /// The name of its file.
+    /// The name of the history's file.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -229,7 +271,7 @@ impl History {
         }
     }
 
-    /// The lines in its file, from 1, of the ops with these indices.
+    /// The line numbers in the original file, from 1, of the ops with these indices.
     pub(crate) fn lines(&self, indices: &[u64]) -> Result<Vec<u64>> {
         if let Some(source) = &self.source {
             return Ok(indices
@@ -237,66 +279,81 @@ impl History {
                 .map(|index| source.quotes(*index).last().map_or(0, |quote| quote.line))
                 .collect());
         }
-        let mut found: Vec<u64> = indices.iter().map(|index| index + 1).collect();
         if let Some(Converted { imported, .. }) = &self.converted {
-            let line = |(index, own): (&u64, u64)| imported.lines.get(*index as usize).copied().unwrap_or(own);
-            return Ok(indices.iter().zip(found).map(line).collect());
+            return Ok(indices
+                .iter()
+                .map(|&index| imported.lines.get(index as usize).copied().unwrap_or(index + 1))
+                .collect());
         }
-        // Beside a trace is the history as temblor wrote it, which may be long.
-        let last = indices.iter().max().filter(|_| self.trace.is_none()).map_or(0, |last| last + 1);
+
+        // temblor writes one op per line. A history with a trace beside it is its own, and may be long, so only others
+        // are scanned for ops on other lines.
+        let mut found: Vec<u64> = indices.iter().map(|index| index + 1).collect();
+        let last = if self.trace.is_some() { 0 } else { indices.iter().max().map_or(0, |last| last + 1) };
         let mut lines = Lines::new(self.text()?);
         for index in 0..last {
             let Some(line) = lines.advance().with_context(|| self.failed())? else { break };
             if line != index + 1 {
-                found.iter_mut().zip(indices).filter(|(_, of)| **of == index).for_each(|(found, _)| *found = line);
+                for (found, _) in found.iter_mut().zip(indices).filter(|(_, wanted)| **wanted == index) {
+                    *found = line;
+                }
             }
         }
         Ok(found)
     }
 
-    /// The judge's options of its run.
+    /// The options with which the run was judged, from the history's header.
     pub fn options(&self) -> Result<Options> {
         let mut reader = Reader::new(self.bytes()?);
         reader.next().with_context(|| self.failed())?;
         Ok(reader.header().map(Header::options).unwrap_or_default())
     }
 
-    /// The checker program that it names, if any.
+    /// The custom checker program that the header names, if any.
     pub(crate) fn own_checker(&self) -> Result<Option<OwnChecker>> {
         let mut reader = Reader::new(self.bytes()?);
         reader.next().with_context(|| self.failed())?;
-        Ok(reader.header().and_then(|header| Some(self.at_hand(header.checker.as_ref()?))))
+        Ok(reader.header().and_then(|header| Some(self.checker_to_run(header.checker.as_ref()?))))
     }
 
-    /// Its checker: the one that came in its archive, unless the user has run the original here.
-    fn at_hand(&self, checker: &OwnChecker) -> OwnChecker {
-        let packed = || {
-            let folder = self.folder.as_ref()?.canonicalize().ok()?;
-            Manifest::read(&folder).ok()??.checker(checker, &folder.join(SYSTEM))
-        };
-        packed().filter(|_| !Program::of(checker).is_ready()).unwrap_or_else(|| checker.clone())
+    /// The copy of a checker to run: the one that came in the run's archive, unless the user has run the original here.
+    fn checker_to_run(&self, checker: &OwnChecker) -> OwnChecker {
+        match self.archived_checker(checker) {
+            Some(archived) if !Program::of(checker).is_ready() => archived,
+            _ => checker.clone(),
+        }
     }
 
-    /// The folder with the other files of its run.
+    fn archived_checker(&self, checker: &OwnChecker) -> Option<OwnChecker> {
+        let folder = self.folder.as_ref()?.canonicalize().ok()?;
+        Manifest::read(&folder).ok()??.checker(checker, &folder.join(SYSTEM))
+    }
+
+    /// The folder with the other files of the run.
     pub(crate) fn folder(&self) -> Option<&Path> {
         self.folder.as_deref()
     }
 
-    /// What shrinking has found, if this is the first violation of its latest verdict.
+    /// The result of shrinking the run's plan, if this witness is the first violation of the latest verdict.
     pub(crate) fn shrunk(&self, witness: &Witness) -> Option<Shrunk> {
-        let judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
+        let judged = self.latest_verdict();
         let (property, first) = *violations(&judged.as_ref()?.verdict).first()?;
-        (first == witness).then(|| Shrunk::read(self.folder()?, &property.property))?
+        if first != witness {
+            return None;
+        }
+        Shrunk::read(self.folder()?, &property.property)
     }
 
-    /// The roles, members and versions of its nodes.
+    /// The roles, membership and versions of the nodes.
     pub(crate) fn roster(&self) -> Result<&Roster> {
         if let Some(roster) = self.roster.get() {
             return Ok(roster);
         }
+
         let mut reader = Reader::new(self.bytes()?);
         reader.next().with_context(|| self.failed())?;
-        let judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
+        // The header is enough if the verdict shows that no node has changed.
+        let judged = self.latest_verdict();
         let roster = match reader.header() {
             Some(header) if judged.as_ref().is_some_and(|judged| !judged.has_changing_nodes) => Roster::of(header),
             Some(header) => Roster::read(header, self.bytes()?).with_context(|| self.failed())?,
@@ -305,7 +362,7 @@ impl History {
         Ok(self.roster.get_or_init(|| roster))
     }
 
-    /// The names of its nodes, in the order of its first line.
+    /// The names of the nodes, in the order of the header.
     pub fn nodes(&self) -> Result<Vec<String>> {
         let mut reader = Reader::new(self.bytes()?);
         reader.next().with_context(|| self.failed())?;
@@ -314,15 +371,11 @@ impl History {
 
     /// The approximate uncompressed size of the history and its trace.
     pub fn bytes_about(&self) -> u64 {
-        let length = |file: Option<std::fs::Metadata>| file.map_or(0, |facts| facts.len());
-        let packed = |name: &str| if name.ends_with(".zst") || name.ends_with(".gz") { PACKED_TO } else { 1 };
-        let trace = self.trace.as_deref();
-        let of_trace = length(trace.and_then(|path| path.metadata().ok()));
-        let times = packed(&trace.map_or(String::new(), |path| path.display().to_string()));
-        length(self.file.metadata().ok()) * packed(&self.name) + of_trace * times
+        let trace = self.trace().map_or(0, |path| unpacked_size(path.metadata(), &path.to_string_lossy()));
+        unpacked_size(self.file.metadata(), &self.name) + trace
     }
 
-    /// The error message if it can't be read.
+    /// The error message for a failure to read the history.
     pub fn failed(&self) -> String {
         format!("failed to read {}", self.name)
     }
@@ -333,22 +386,16 @@ impl History {
     }
 }
 
+/// Estimates the size of a file after decompression; 0 if it is unknown.
+fn unpacked_size(metadata: io::Result<std::fs::Metadata>, name: &str) -> u64 {
+    let ratio = if name.ends_with(".zst") || name.ends_with(".gz") { PACKED_TO } else { 1 };
+    metadata.map_or(0, |metadata| metadata.len()) * ratio
+}
+
 /// Judges the history at `path`.
 pub fn judge_path(path: &Path, args: &JudgeArgs) -> Result<Verdict> {
     let options = options(args)?;
     History::open(path)?.judge(&options)
-}
-
-/// The file of the history that `path` means, whether it exists or not.
-pub(crate) fn locate(path: &Path) -> PathBuf {
-    let own = history_of(path);
-    if path.is_dir() && !own.exists() { foreign::find(path).unwrap_or(own) } else { own }
-}
-
-/// Checks that there is a history at `path`; if not, that is a mistake in the command line.
-pub fn present(path: &Path) -> Result<()> {
-    let history = locate(path);
-    if path == Path::new("-") || is_there(&history)? { Ok(()) } else { Err(absent(path, &history)) }
 }
 
 /// The error for `commit-on-quorum` on real processes.
@@ -395,51 +442,6 @@ fn spool(mut input: impl Read) -> io::Result<File> {
     let mut file = tempfile::tempfile()?;
     io::copy(&mut input, &mut file)?;
     Ok(file)
-}
-
-fn absent(path: &Path, history: &Path) -> anyhow::Error {
-    if let Err(error) = refuse_campaign(path) {
-        return error;
-    }
-    if path.join("test.jepsen").is_file() {
-        let why = "temblor can't read test.jepsen, and the test wrote no history.edn, history.txt or jepsen.log";
-        return usage(format!("{}: {why}", path.display()));
-    }
-    if path.is_dir() {
-        let advice = "pass a run directory, such as results/latest, or use `temblor check --text` for log files";
-        return usage(format!("{} has no history.jsonl; {advice}", path.display()));
-    }
-    usage(format!("{} does not exist; `temblor run` writes its history to results/latest", history.display()))
-}
-
-/// What to do about a campaign in this folder that has not written its reports; `None` for any other folder.
-pub(crate) fn unfinished_campaign(path: &Path) -> Option<String> {
-    let is_unfinished = path.join("invocation.json").is_file() && !path.join("campaign.json").exists();
-    let path = quoted_path(path);
-    is_unfinished.then(|| {
-        format!(
-            "{path} is a campaign or search that was killed, or is still running.\n\
-             To continue it:  temblor campaign --resume {path}\n\
-             To get a copy with reports:  temblor merge {path}"
-        )
-    })
-}
-
-/// A search is a campaign too, so `results/latest` is often one.
-pub(crate) fn refuse_campaign(path: &Path) -> Result<()> {
-    if let Some(advice) = unfinished_campaign(path) {
-        return Err(usage(format!("{advice}\nIts failed runs, if any, are in {}", path.join("runs").display())));
-    }
-    if path.join("campaign.json").is_file() {
-        let runs = std::fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|entry| entry.path());
-        let first = runs.filter(|run| run.is_dir()).min();
-        let such = first.map_or_else(
-            || " (it kept none, because only failed runs are saved)".to_owned(),
-            |run| format!(", such as {}; runs.jsonl in the same directory lists all results", run.display()),
-        );
-        return Err(usage(format!("{} is a campaign; choose one of its runs{such}", path.display())));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! The cases of one execution, from the JUnit XML that it has written.
+//! Reads the JUnit XML that one execution of the user's test suite has written, to learn which cases failed and how.
+//!
+//! The suite runs during faults, so a report may be cut off. The cases up to that point still count. Test runners fill
+//! in the format differently, which accounts for most of the special cases here.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read};
@@ -11,19 +14,22 @@ use super::failure_kinds::FailureKind;
 use super::test_output::{TEXT_MAX, cause, crash, first_line, kind_with_causes, messages, without_frames};
 use crate::host::files::open_regular;
 
-/// The most bytes of all files, the deepest folder, and the most bytes of a failure's text that are searched.
+/// The most bytes that are read of all files together.
 const BYTES_MAX: u64 = 64 << 20;
+/// The deepest nesting of folders that is searched.
 const DEPTH_MAX: usize = 8;
+/// The most bytes of a failure's text that are searched.
 const BODY_MAX: usize = 4 << 20;
 /// So many characters show that a failure's text has the same message as its attribute.
 const COMPARED: usize = 40;
 
-/// What the files say.
+/// The content of all reports of one execution.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Junit {
     pub cases: Vec<Case>,
-    /// Why one could not be read to its end.
+    /// Why a file could not be read to its end.
     pub damage: Option<String>,
+    /// The bytes read so far.
     bytes: u64,
 }
 
@@ -38,32 +44,35 @@ pub(crate) struct Case {
 pub(crate) enum CaseEnd {
     Passed,
     Skipped,
-    /// The suite itself expects it to fail: `xfail`, `todo`.
+    /// The suite itself expects the case to fail: `xfail`, `todo`.
     Expected,
     Failed(CaseFailure),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct CaseFailure {
+    /// The `message` attribute, shortened.
     pub message: String,
+    /// The first line of the most informative message.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cause: String,
-    /// Its messages at full length, for `fail-on`.
+    /// The messages at full length, against which the user's `fail-on` texts are matched.
     #[serde(skip)]
     pub texts: Vec<String>,
     pub kind: FailureKind,
+    /// The name of the crash, if the test's own process crashed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crash: Option<&'static str>,
 }
 
-/// The elements that are open in a file.
+/// The parser's state: the elements that are open in a file.
 #[derive(Default)]
 struct Open {
     suites: Vec<String>,
     case: Option<Case>,
     /// A `failure` or an `error`, and its text.
     failure: Option<(BytesStart<'static>, String)>,
-    /// The most failures that a suite has counted.
+    /// The highest number of failures or errors that a suite claims in its attributes.
     counted: u64,
     is_junit: bool,
 }
@@ -84,19 +93,27 @@ impl Junit {
         })
     }
 
+    /// The names of the cases that ended in this way.
     pub fn names(&self, end: CaseEnd) -> impl Iterator<Item = &String> {
         self.cases.iter().filter(move |case| case.end == end).map(|case| &case.name)
     }
 
+    /// Reads a report, or all XML files below a folder. The first problem is kept in `damage`.
     fn read_path(&mut self, path: &Path, depth: usize) {
-        if let Some(entries) = path.read_dir().ok().filter(|_| depth < DEPTH_MAX) {
+        if depth < DEPTH_MAX
+            && let Ok(entries) = path.read_dir()
+        {
             let mut paths = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
             paths.retain(|path| {
                 path.extension().is_some_and(|ending| ending == "xml") || path.is_dir() && !path.is_symlink()
             });
             paths.sort();
-            return paths.iter().for_each(|path| self.read_path(path, depth + 1));
+            for path in &paths {
+                self.read_path(path, depth + 1);
+            }
+            return;
         }
+
         let why = match open_regular(path).map_err(|error| error.to_string()).and_then(|file| self.parse(file)) {
             // A folder may have other reports too.
             Ok(is_junit) if is_junit || depth > 0 => return,
@@ -107,11 +124,16 @@ impl Junit {
         self.damage.get_or_insert_with(|| format!("{}: {why}", path.file_name().unwrap_or_default().to_string_lossy()));
     }
 
-    /// Takes the cases of a file as far as it goes. Returns whether it is JUnit.
+    /// Adds the cases of a file, as far as it can be parsed. Returns whether it is JUnit.
     fn parse(&mut self, xml: impl Read) -> Result<bool, String> {
         let mut reader = Reader::from_reader(BufReader::new(xml.take(BYTES_MAX.saturating_sub(self.bytes))));
         reader.config_mut().expand_empty_elements = true;
-        let (mut open, mut buffer, mut depth, first) = (Open::default(), Vec::new(), None, self.cases.len());
+        let first = self.cases.len();
+        let mut open = Open::default();
+        let mut buffer = Vec::new();
+        // The number of open elements; `None` before the first one.
+        let mut depth = None;
+
         let result = loop {
             buffer.clear();
             match reader.read_event_into(&mut buffer) {
@@ -134,15 +156,16 @@ impl Junit {
             }
         };
         self.bytes += reader.buffer_position();
+        // If the file breaks off within a case, that only counts if it has failed.
         let unfinished = open.end(b"failure").or(open.case);
         self.cases.extend(unfinished.filter(|case| matches!(case.end, CaseEnd::Failed(_))));
+        let is_junit = result?;
         let has_failure =
             self.cases[first..].iter().any(|case| matches!(case.end, CaseEnd::Failed(_) | CaseEnd::Expected));
-        result.and_then(|is_junit| {
-            (has_failure || open.counted == 0)
-                .then_some(is_junit)
-                .ok_or("it counts failures, but names none".to_owned())
-        })
+        if open.counted > 0 && !has_failure {
+            return Err("it counts failures, but names none".to_owned());
+        }
+        Ok(is_junit)
     }
 
     /// Puts the suite before each name that two suites have.
@@ -159,15 +182,17 @@ impl Junit {
 }
 
 impl Open {
+    /// Handles an opening tag.
     fn begin(&mut self, tag: &BytesStart<'_>) {
         match (tag.local_name().as_ref(), &mut self.case) {
             (name @ (b"testsuite" | b"testsuites"), _) => {
                 self.is_junit = true;
-                self.suites.extend((name == b"testsuite").then(|| attribute(tag, "name")));
-                self.counted = ["failures", "errors"]
-                    .iter()
-                    .filter_map(|key| attribute(tag, key).parse().ok())
-                    .fold(self.counted, u64::max);
+                if name == b"testsuite" {
+                    self.suites.push(attribute(tag, "name"));
+                }
+                for key in ["failures", "errors"] {
+                    self.counted = self.counted.max(attribute(tag, key).parse().unwrap_or(0));
+                }
             }
             (b"testcase", _) => {
                 let parts = [attribute(tag, "classname"), attribute(tag, "name")];
@@ -193,13 +218,14 @@ impl Open {
         }
     }
 
+    /// Appends text to the open failure, if there is one.
     fn add(&mut self, text: &str) {
         if let Some((_, body)) = self.failure.as_mut().filter(|(_, body)| body.len() < BODY_MAX) {
             body.extend(text.chars().take(BODY_MAX));
         }
     }
 
-    /// Returns the case that ends with this element.
+    /// Handles a closing tag. Returns the case that it completes.
     fn end(&mut self, name: &[u8]) -> Option<Case> {
         match name {
             b"testcase" => return self.case.take(),
@@ -208,6 +234,7 @@ impl Open {
                 let end = self.failure.take().map(|(tag, body)| CaseEnd::Failed(failure(&tag, &body)))?;
                 match &mut self.case {
                     Some(case) if matches!(case.end, CaseEnd::Passed | CaseEnd::Skipped) => case.end = end,
+                    // A case keeps its first failure, and an expected one stays expected.
                     Some(_) => {}
                     None => return Some(Case { name: "(no case)".to_owned(), suite: self.suite(), end }),
                 }
@@ -217,36 +244,44 @@ impl Open {
         None
     }
 
+    /// The names of the open suites, joined with slashes.
     fn suite(&self) -> String {
         self.suites.iter().flat_map(|name| ['/'].into_iter().chain(name.chars())).skip(1).take(TEXT_MAX).collect()
     }
 }
 
+/// Interprets a `failure` or `error` element with this text.
 fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
-    let (message, mut type_name) = (attribute(tag, "message"), attribute(tag, "type"));
-    // nextest gives only the place, Go's converters only a word, and Node wraps the error.
-    let says_nothing = message.contains(" panicked at ")
+    let message = attribute(tag, "message");
+    // Node wraps the error in one of its own.
+    let type_name =
+        if body.contains("ERR_TEST_FAILURE") { cause(body).unwrap_or_default() } else { attribute(tag, "type") };
+
+    // In the attribute, nextest gives only the place and Go's converters only a word. The body then has the message.
+    let is_generic = message.contains(" panicked at ")
         || ["", "failed", "test failure", "collection failure"].contains(&&*message.to_lowercase());
-    if body.contains("ERR_TEST_FAILURE") {
-        type_name = cause(body).unwrap_or_default();
-    }
     let whole = without_frames(&whole_attribute(tag, "message"));
     let mut texts = messages(body);
-    // Some runners cut the attribute short, or give only its first line.
-    let beginning = String::from_iter(first_line(&whole).chars().take(COMPARED));
-    let last = texts.last().filter(|text| says_nothing || text.contains(&beginning)).cloned();
-    if !says_nothing {
-        texts = Vec::from_iter(last.clone());
-    }
-    let main = last.filter(|_| says_nothing).unwrap_or_else(|| whole.clone());
-    let (cause, kind) =
-        (first_line(&main), FailureKind::of(&main, &type_name, tag.local_name().as_ref() == b"failure"));
-    let kind = kind_with_causes(kind, body);
+    let main = if is_generic {
+        texts.last().unwrap_or(&whole)
+    } else {
+        // Some runners cut the attribute short, or give only its first line. Keep the body's version of it too.
+        let beginning = String::from_iter(first_line(&whole).chars().take(COMPARED));
+        texts = Vec::from_iter(texts.pop().filter(|text| text.contains(&beginning)));
+        &whole
+    };
+
+    let cause = first_line(main);
+    let kind = FailureKind::of(main, &type_name, tag.local_name().as_ref() == b"failure");
     texts.push(whole);
-    // A case may assert something about a crash of its own child.
-    let is_of_runner = type_name == "test abort" || message == "test failed";
-    let crash = crash(None, &format!("{message} {body}")).filter(|_| is_of_runner);
-    CaseFailure { message, cause, texts, kind: if is_of_runner { FailureKind::Error } else { kind }, crash }
+
+    // Only a crash that the runner itself reports counts. A case may assert something about a crash of its own child.
+    let is_from_runner = type_name == "test abort" || message == "test failed";
+    if is_from_runner {
+        let crash = crash(None, &format!("{message} {body}"));
+        return CaseFailure { message, cause, texts, kind: FailureKind::Error, crash };
+    }
+    CaseFailure { message, cause, texts, kind: kind_with_causes(kind, body), crash: None }
 }
 
 fn attribute(tag: &BytesStart<'_>, name: &str) -> String {

@@ -1,10 +1,12 @@
-//! `jepsen`: the requests of clients and the faults, with the values that Knossos, Elle and Jepsen's checkers read.
+//! Exports a history as Jepsen's EDN: the requests of clients and the faults, in the form that Knossos, Elle and
+//! Jepsen's checkers read.
 //!
 //! ```text
 //! {:index 4, :time 48200000, :type :ok, :process 3, :f :cas, :value [7 [1 2]], :node "n1"}
 //! ```
 //!
-//! Keys of registers are those of `jepsen.independent`. What nodes report has no place in such a history, and is left out.
+//! Keys of registers are those of `jepsen.independent`. In temblor's JSON history, a `process` is a client's number,
+//! `nemesis`, or a node's name. The ops of nodes have no place in Jepsen's, and are left out.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -21,14 +23,16 @@ struct Export<'a, W> {
     index: u64,
     /// By node: the index of the invocation of its final read, and that of the reply.
     finals: BTreeMap<String, [u64; 2]>,
-    /// By client: the first parts of the list that it is reading.
+    /// By client: the beginning of the list that it is reading. temblor records a long reply in several `part` ops.
     parts: BTreeMap<u64, Vec<Value>>,
+    /// Works out from the ops when each fault begins and ends.
     faults: FaultTimeline,
     /// By id: the value with which each fault in force began. The line that ends it may be about something else.
     invocations: BTreeMap<u64, String>,
 }
 
-/// Writes a history, which `open` returns from its beginning. Returns the number of reports of nodes that were left out.
+/// Writes a history, which `open` returns from its beginning. Returns the number of reports of nodes that were left
+/// out.
 pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl Write) -> io::Result<u64> {
     let mut export = Export {
         out,
@@ -38,10 +42,11 @@ pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl W
         faults: FaultTimeline::default(),
         invocations: BTreeMap::new(),
     };
-    let (mut left_out, mut is_rewriting) = (0, false);
+    let mut left_out = 0;
+    let mut is_rewriting = false;
     for op in ops(open()?) {
         let op = op?;
-        // No poll follows what is sent from here on, so Jepsen would take it for lost.
+        // `rewrite` begins the final writes. No poll follows them, so Jepsen would take these sends for lost.
         is_rewriting |= op["process"] == "nemesis" && op["f"] == "rewrite";
         match &op["process"] {
             Value::Number(_) if is_rewriting && op["f"] == "send" => {}
@@ -61,25 +66,34 @@ pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl W
 fn ops(history: impl Read) -> impl Iterator<Item = io::Result<Value>> {
     let lines = BufReader::with_capacity(1 << 18, history).split(b'\n').enumerate();
     lines.map(|(at, line)| {
-        let invalid =
-            |error| io::Error::new(io::ErrorKind::InvalidData, format!("line {} is not JSON: {error}", at + 1));
-        serde_json::from_slice(&line?).map_err(invalid)
+        serde_json::from_slice(&line?).map_err(|error| {
+            io::Error::new(io::ErrorKind::InvalidData, format!("line {} is not JSON: {error}", at + 1))
+        })
     })
 }
 
-/// The last read of each node, if that began after the heal or there is no heal.
+/// Finds the reads that get `:final? true`: the last of each node, if it began after the heal or there is no heal.
 fn finals(history: impl Read) -> io::Result<BTreeMap<String, [u64; 2]>> {
-    let (mut finals, mut open, mut are_current) = (BTreeMap::new(), BTreeMap::new(), false);
+    let mut finals = BTreeMap::new();
+    let mut invoked = BTreeMap::new();
+    let mut checks_every_read = false;
     for op in ops(history) {
         let op = op?;
-        let (index, client) = (op["index"].as_u64().unwrap_or_default(), op["process"].as_u64());
+        let index = op["index"].as_u64().unwrap_or_default();
+        let client = op["process"].as_u64();
         match (op["f"].as_str(), op["type"].as_str()) {
-            (Some("run"), _) => are_current = op["value"]["promises"].get("counter-bounds").is_some(),
-            (Some("heal"), _) if client.is_none() => (finals, open) = Default::default(),
-            (Some("read"), _) if are_current || op["value"].get("key").is_some() => {}
-            (Some("read"), Some("invoke")) => drop(open.insert(client, index)),
+            (Some("run"), _) => checks_every_read = op["value"]["promises"].get("counter-bounds").is_some(),
+            (Some("heal"), _) if client.is_none() => {
+                finals.clear();
+                invoked.clear();
+            }
+            // Registers, and counters whose reads must always be current, have no final reads.
+            (Some("read"), _) if checks_every_read || op["value"].get("key").is_some() => {}
+            (Some("read"), Some("invoke")) => drop(invoked.insert(client, index)),
             (Some("read"), Some("ok")) => {
-                finals.extend(open.remove(&client).map(|asked| (op["value"]["node"].to_string(), [asked, index])));
+                if let Some(invocation) = invoked.remove(&client) {
+                    finals.insert(op["value"]["node"].to_string(), [invocation, index]);
+                }
             }
             _ => {}
         }
@@ -88,24 +102,35 @@ fn finals(history: impl Read) -> io::Result<BTreeMap<String, [u64; 2]>> {
 }
 
 impl<W: Write> Export<'_, W> {
+    /// Writes the invocation or completion of a client's request.
     fn request(&mut self, mut op: Value) -> io::Result<()> {
         let earlier = self.parts.remove(&op["process"].as_u64().unwrap_or_default()).unwrap_or_default();
         let node = op["value"].as_object_mut().and_then(|fields| fields.shift_remove("node")).unwrap_or_default();
-        let (f, fields) = (op["f"].as_str().unwrap_or_default(), &op["value"]);
+        let f = op["f"].as_str().unwrap_or_default();
+        let fields = &op["value"];
+
+        // In Jepsen, a read of a missing key (Maelstrom's code 20) succeeds, and a dequeue from an empty queue fails.
         let is_absent = f == "read" && fields.get("key").is_some() && op["error"][0] == "code 20";
         let (kind, error) = match op["type"].as_str().unwrap_or_default() {
             "fail" if is_absent => ("ok", None),
             "ok" if f == "dequeue" && fields["value"].is_null() => ("fail", Some(":empty".to_owned())),
             kind => (kind, op.get("error").map(text_of)),
         };
+
         if f == "poll" && kind == "invoke" {
             // Jepsen's polls name no offsets; only an `assign` lets a client move.
             let keys: Vec<&String> = fields["offsets"].as_object().into_iter().flatten().map(|(key, _)| key).collect();
-            ["invoke", "ok"].iter().try_for_each(|kind| self.write(&op, kind, "assign", &text_of(&json!(keys))))?;
+            for kind in ["invoke", "ok"] {
+                self.write(&op, kind, "assign", &text_of(&json!(keys)))?;
+            }
         }
-        let (f, mut rest) = shaped(f, fields, kind == "ok", earlier);
-        rest.extend((!node.is_null()).then(|| format!(", :node {}", text_of(&node))));
-        rest.extend(error.map(|error| format!(", :error {error}")));
+        let (f, mut rest) = jepsen_operation(f, fields, kind == "ok", earlier);
+        if !node.is_null() {
+            rest += &format!(", :node {}", text_of(&node));
+        }
+        if let Some(error) = error {
+            rest += &format!(", :error {error}");
+        }
         if self.finals.get(&node.to_string()).is_some_and(|read| read.iter().any(|index| op["index"] == *index)) {
             rest.push_str(", :final? true");
         }
@@ -134,6 +159,7 @@ impl<W: Write> Export<'_, W> {
                     self.invocations.remove(&fault.id);
                     ("stop", fault, text_of(&op["value"]))
                 }
+                // An op about something else has ended the fault, so the stop repeats the value of the start.
                 FaultChange::Ended(fault, _) => {
                     let value = self.invocations.remove(&fault.id).unwrap_or_else(|| "nil".to_owned());
                     ("stop", fault, value)
@@ -152,17 +178,22 @@ impl<W: Write> Export<'_, W> {
     /// Writes an op with the time and the process of `op`. `rest` is its value and any further keys.
     fn write(&mut self, op: &Value, kind: &str, f: &str, rest: &str) -> io::Result<()> {
         let process = op["process"].as_u64().map_or(":nemesis".to_owned(), |client| client.to_string());
-        let (index, time, kind, f) = (self.index, text_of(&op["time"]), keyword(&kind.into()), keyword(&f.into()));
+        let time = text_of(&op["time"]);
+        let kind = keyword(&kind.into());
+        let f = keyword(&f.into());
+        let index = self.index;
         self.index += 1;
         writeln!(self.out, "{{:index {index}, :time {time}, :type {kind}, :process {process}, :f {f}, :value {rest}}}")
     }
 }
 
 /// Jepsen's function and value for a request. `earlier` has the first parts of a long list.
-fn shaped<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Vec<Value>) -> (&'a str, String) {
+fn jepsen_operation<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Vec<Value>) -> (&'a str, String) {
     let field = |name: &str| text_of(&fields[name]);
     let result = |name: &str| if is_ok { field(name) } else { "nil".to_owned() };
-    let (key, is_keyed) = (field("key"), fields.get("key").is_some());
+    let key = field("key");
+    let is_keyed = fields.get("key").is_some();
+
     match f {
         "read" if is_keyed => (f, format!("[{key} {}]", result("value"))),
         "write" | "delete" if is_keyed => ("write", format!("[{key} {}]", field("value"))),
@@ -183,10 +214,7 @@ fn shaped<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Vec<Value>) 
         "send" => (f, format!("[[:send {key} {}]]", field("msg"))),
         "poll" if is_ok => (f, format!("[[:poll {}]]", map(&fields["msgs"], |key| text_of(&key.into())))),
         "poll" => (f, "[[:poll]]".to_owned()),
-        "txn" => {
-            let step = |step: &Value| format!("[{} {} {}]", keyword(&step[0]), text_of(&step[1]), text_of(&step[2]));
-            (f, format!("[{}]", fields["txn"].as_array().into_iter().flatten().map(step).collect::<Vec<_>>().join(" ")))
-        }
+        "txn" => (f, transaction(&fields["txn"])),
         "balances" if is_ok => {
             ("read", map(&fields["balances"], |key| text_of(&key.parse::<i64>().map_or(key.into(), Value::from))))
         }
@@ -197,7 +225,14 @@ fn shaped<'a>(f: &'a str, fields: &Value, is_ok: bool, mut earlier: Vec<Value>) 
     }
 }
 
-/// A map whose keys are not keywords.
+/// The micro-operations of a transaction, such as `[[:r 1 nil] [:append 1 2]]`.
+fn transaction(steps: &Value) -> String {
+    let steps = steps.as_array().into_iter().flatten();
+    let steps = steps.map(|step| format!("[{} {} {}]", keyword(&step[0]), text_of(&step[1]), text_of(&step[2])));
+    format!("[{}]", steps.collect::<Vec<_>>().join(" "))
+}
+
+/// An EDN map whose keys are written by `key`, instead of as keywords.
 fn map(object: &Value, key: impl Fn(&str) -> String) -> String {
     let entries =
         object.as_object().into_iter().flatten().map(|(name, value)| format!("{} {}", key(name), text_of(value)));

@@ -1,8 +1,8 @@
-//! Unpacks an archive of a run from an untrusted source: only the files of a run and its system, never a link, and only as much as
-//! a history of that size can have.
+//! Unpacks the zip archive of a run, which may come from anybody. It only writes the files of a run and of the tested
+//! system, never a link, and no more bytes than a history could plausibly compress into that archive.
 //!
-//! This module reads the table of contents at the end of an archive itself (PKWARE's APPNOTE, 4.3.12 to 4.3.16), because
-//! libraries allocate memory for as many entries as it claims.
+//! This module reads the table of contents at the end of an archive itself (PKWARE's APPNOTE, 4.3.12 to 4.3.16),
+//! because libraries allocate memory for as many entries as it claims.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
@@ -19,13 +19,13 @@ use crate::store::manifest::{MANIFEST, SYSTEM, stays_within};
 
 /// The longest table of contents, in bytes; that of a thousand nodes is ten times shorter.
 const CONTENTS_MAX: u64 = 1 << 20;
-/// The size that may always be unpacked, in bytes ...
+/// The size that may always be unpacked, in bytes.
 const UNPACKED_MIN: u64 = 64 << 20;
-/// ... and the greatest compression. Histories shrink to a tenth, rarely to a thirtieth.
+/// The further bytes allowed for each byte of the archive. Histories shrink to a tenth, rarely to a thirtieth.
 const UNPACKED_TIMES: u64 = 100;
-/// The record that ends an archive, without its comment.
+/// The length of the record that ends an archive, without its comment.
 const END: usize = 22;
-/// The longest comment, and the position of the larger form before the end.
+/// Room for the longest comment after that record, and for the ZIP64 locator before it.
 const AROUND_END: u64 = (1 << 16) + 20;
 
 /// A file in an archive.
@@ -35,56 +35,88 @@ struct Entry {
     encrypted: bool,
     method: u64,
     crc: u64,
+    /// The compressed and the original size, as the archive claims them.
     packed: u64,
     unpacked: u64,
-    /// The position of its own header.
+    /// The offset of the file's local header.
     begin: u64,
+    /// Whether the file is an executable of the tested system.
     is_program: bool,
+}
+
+/// Unpacks files within one limit for their total size.
+struct Unpacker<'a, R> {
+    archive: R,
+    folder: &'a Path,
+    limit_bytes: u64,
+    left_bytes: u64,
 }
 
 /// Unpacks the files of a run into a folder, and ignores all others.
 ///
 /// # Errors
-/// It is no archive, it is damaged, it has no history, or it would take more room than a run does.
+/// The input is not an archive, is damaged, has no history, or would take more room than a run does.
 pub fn unzip(mut archive: impl Read + Seek, folder: &Path) -> io::Result<()> {
     let entries = entries(&mut archive)?;
     let length = archive.seek(SeekFrom::End(0))?;
-    let most = UNPACKED_MIN.saturating_add(length.saturating_mul(UNPACKED_TIMES));
-    let mut left = most;
-    let mut take = |entry: &Entry, name: &str| {
-        let taken = unpack(&mut archive, entry, &folder.join(name), left).map_err(|error| of_file(name, &error))?;
-        let too_much = || bad(format!("{name}: it would unpack to more than {} MiB, too much for a run", most >> 20));
-        left = left.checked_sub(taken).ok_or_else(too_much)?;
-        Ok::<_, io::Error>(())
-    };
+    let limit_bytes = UNPACKED_MIN.saturating_add(length.saturating_mul(UNPACKED_TIMES));
+    let mut unpacker = Unpacker { archive, folder, limit_bytes, left_bytes: limit_bytes };
+
+    // The run's own files have fixed names. Of two entries with one name, the last counts.
     for name in NAMES.into_iter().chain(LATER_NAMES).chain([MANIFEST]) {
-        entries.iter().rfind(|entry| entry.name == name.as_bytes()).map_or(Ok(()), |entry| take(entry, name))?;
+        if let Some(entry) = entries.iter().rfind(|entry| entry.name == name.as_bytes()) {
+            unpacker.extract(entry, name)?;
+        }
     }
+    // The files of the system may have any names that stay within the folder.
     let named = entries.iter().filter_map(|entry| Some((entry, str::from_utf8(&entry.name).ok()?)));
     let named = named.filter(|(_, name)| stays_within(Path::new(name)));
     for (entry, name) in named.clone().filter(|(_, name)| Path::new(name).starts_with(SYSTEM)) {
-        match name.ends_with('/') {
-            true => fs::create_dir_all(folder.join(name)).map_err(|error| of_file(name, &error))?,
-            false => take(entry, name)?,
+        if name.ends_with('/') {
+            fs::create_dir_all(folder.join(name)).map_err(|error| of_file(name, &error))?;
+        } else {
+            unpacker.extract(entry, name)?;
         }
     }
-    let is_log = |name: &str| !name.contains('/') && (logs::is_log(name) || name == logs::TIMES);
-    for (entry, name) in named.filter(|(_, name)| name.strip_prefix("nodes/").is_some_and(is_log)) {
-        // A verdict needs no log, and a log can be very repetitive.
-        if let Err(error) = take(entry, name) {
+    // Logs come last, and may fail: a verdict needs none, and a repetitive one can exceed the limit.
+    for (entry, name) in named.filter(|(_, name)| is_node_log(name)) {
+        if let Err(error) = unpacker.extract(entry, name) {
             note(&format!("skipped the log {error}"));
-            fs::remove_file(folder.join(name))
-                .or_else(|error| if folder.join(name).exists() { Err(error) } else { Ok(()) })?;
+            let partial = folder.join(name);
+            if let Err(error) = fs::remove_file(&partial)
+                && partial.exists()
+            {
+                return Err(error);
+            }
             break;
         }
     }
+
     if folder.join("history.jsonl").exists() || folder.join("history.jsonl.zst").exists() {
         return Ok(());
     }
     Err(bad("it has no history.jsonl"))
 }
 
-/// Unpacks a file and returns its size. It writes at most one byte more than `left`.
+/// Whether a name is that of a log directly in `nodes/`, or of the file with the logs' times.
+fn is_node_log(name: &str) -> bool {
+    name.strip_prefix("nodes/").is_some_and(|name| !name.contains('/') && (logs::is_log(name) || name == logs::TIMES))
+}
+
+impl<R: Read + Seek> Unpacker<'_, R> {
+    fn extract(&mut self, entry: &Entry, name: &str) -> io::Result<()> {
+        let path = self.folder.join(name);
+        let size = unpack(&mut self.archive, entry, &path, self.left_bytes).map_err(|error| of_file(name, &error))?;
+        if size > self.left_bytes {
+            let limit_mib = self.limit_bytes >> 20;
+            return Err(bad(format!("{name}: it would unpack to more than {limit_mib} MiB, too much for a run")));
+        }
+        self.left_bytes -= size;
+        Ok(())
+    }
+}
+
+/// Unpacks a file and returns its size. A size above `left` means that the file is too large, and was not completed.
 fn unpack(archive: &mut (impl Read + Seek), entry: &Entry, path: &Path, left: u64) -> io::Result<u64> {
     if entry.encrypted {
         return Err(bad("it is encrypted"));
@@ -92,10 +124,12 @@ fn unpack(archive: &mut (impl Read + Seek), entry: &Entry, path: &Path, left: u6
     if entry.unpacked > left {
         return Ok(entry.unpacked);
     }
+
     let header: [u8; 30] = read_at(archive, entry.begin)?;
     if !header.starts_with(b"PK\x03\x04") {
         return Err(bad("its offset does not match the archive's table of contents"));
     }
+    // The data follows the header's name and extra field.
     archive.seek_relative((number(&header, 26, 2) + number(&header, 28, 2)) as i64)?;
     let packed = archive.take(entry.packed);
     let data: Box<dyn Read + '_> = match entry.method {
@@ -103,31 +137,38 @@ fn unpack(archive: &mut (impl Read + Seek), entry: &Entry, path: &Path, left: u6
         8 => Box::new(DeflateDecoder::new(packed)),
         method => return Err(bad(format!("it uses compression method {method}, but temblor only supports deflate"))),
     };
+
     let mut data = CrcReader::new(data);
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     let mut file = File::create(path)?;
     if entry.is_program {
         file.set_permissions(Permissions::from_mode(0o755))?;
     }
+
+    // The claimed size may be a lie. One byte more than allowed reveals that.
     let taken = io::copy(&mut data.by_ref().take(left.saturating_add(1)), &mut file)?;
     let whole = taken == entry.unpacked && u64::from(data.crc().sum()) == entry.crc;
     if whole || taken > left { Ok(taken) } else { Err(bad("it is damaged: its checksum or length is wrong")) }
 }
 
-/// The table of contents.
+/// Reads the table of contents (the central directory).
 fn entries(archive: &mut (impl Read + Seek)) -> io::Result<Vec<Entry>> {
     let (begin, length) = contents(archive)?;
     if length > CONTENTS_MAX {
         return Err(bad("its table of contents is too large for a run"));
     }
+
     archive.seek(SeekFrom::Start(begin))?;
     let mut bytes = Vec::new();
     archive.take(length).read_to_end(&mut bytes)?;
-    let (mut rest, mut entries) = (bytes.as_slice(), Vec::new());
+    // Each entry has 46 fixed bytes, followed by three fields whose lengths are among them.
+    let mut rest = bytes.as_slice();
+    let mut entries = Vec::new();
     while let Some(head) = rest.get(..46).filter(|head| head.starts_with(b"PK\x01\x02")) {
         let [name, extra, comment] = [28, 30, 32].map(|at| number(head, at, 2) as usize);
-        let cut = || bad("its table of contents is incomplete");
-        let behind = rest.get(46..46 + name + extra + comment).ok_or_else(cut)?;
+        let Some(behind) = rest.get(46..46 + name + extra + comment) else {
+            return Err(bad("its table of contents is incomplete"));
+        };
         entries.push(entry(head, &behind[..name], &behind[name..name + extra]));
         rest = &rest[46 + name + extra + comment..];
     }
@@ -141,42 +182,68 @@ fn contents(archive: &mut (impl Read + Seek)) -> io::Result<(u64, u64)> {
     archive.seek(SeekFrom::Start(from))?;
     let mut tail = Vec::new();
     archive.take(length - from).read_to_end(&mut tail)?;
+
     let ends = memchr::memmem::rfind(&tail[..tail.len().saturating_sub(END - 4)], b"PK\x05\x06");
     let at = ends.ok_or_else(|| bad("it has no table of contents, so it is incomplete or not an archive"))?;
-    let (length, begin) = (number(&tail, at + 12, 4), number(&tail, at + 16, 4));
-    let place = at.checked_sub(20).map(|at| &tail[at..at + 20]).filter(|place| place.starts_with(b"PK\x06\x07"));
-    match place {
-        Some(place) if length == u64::from(u32::MAX) || begin == u64::from(u32::MAX) => {
-            let end: [u8; 56] = read_at(archive, number(place, 8, 8))?;
+    let length = number(&tail, at + 12, 4);
+    let begin = number(&tail, at + 16, 4);
+
+    // If a number does not fit into four bytes, a locator before this record points to the ZIP64 record.
+    let locator = at.checked_sub(20).map(|at| &tail[at..at + 20]).filter(|bytes| bytes.starts_with(b"PK\x06\x07"));
+    match locator {
+        Some(locator) if length == u64::from(u32::MAX) || begin == u64::from(u32::MAX) => {
+            let end: [u8; 56] = read_at(archive, number(locator, 8, 8))?;
             Ok((number(&end, 48, 8), number(&end, 40, 8)))
         }
         _ => Ok((begin, length)),
     }
 }
 
-/// An entry of the table of contents. Numbers that don't fit into four bytes are in a separate field, one after the other.
-fn entry(head: &[u8], name: &[u8], mut extra: &[u8]) -> Entry {
+/// Parses an entry of the table of contents.
+fn entry(head: &[u8], name: &[u8], extra: &[u8]) -> Entry {
+    // The ZIP64 field has only the numbers that don't fit into four bytes, in this order.
+    let mut large = zip64_field(extra);
+    let unpacked = widen(number(head, 24, 4), &mut large);
+    let packed = widen(number(head, 20, 4), &mut large);
+    let begin = widen(number(head, 42, 4), &mut large);
+
+    // Byte 40 has the low bits of the Unix mode.
+    let is_program = head[40] & 0o100 != 0 && name.starts_with(SYSTEM.as_bytes());
+    Entry {
+        name: name.to_vec(),
+        encrypted: number(head, 8, 2) & 1 == 1,
+        method: number(head, 10, 2),
+        crc: number(head, 16, 4),
+        packed,
+        unpacked,
+        begin,
+        is_program,
+    }
+}
+
+/// The content of the ZIP64 field among an entry's extra fields; empty if there is none.
+fn zip64_field(mut extra: &[u8]) -> &[u8] {
     let mut large: &[u8] = &[];
     while extra.len() >= 4 {
-        let (kind, length) = (number(extra, 0, 2), number(extra, 2, 2) as usize);
+        let kind = number(extra, 0, 2);
+        let length = number(extra, 2, 2) as usize;
         let end = (4 + length).min(extra.len());
         if kind == 1 {
             large = &extra[4..end];
         }
         extra = &extra[end..];
     }
-    let mut size = |at: usize| match number(head, at, 4) {
-        small if small < u64::from(u32::MAX) || large.len() < 8 => small,
-        _ => {
-            let (first, rest) = large.split_at(8);
-            large = rest;
-            number(first, 0, 8)
-        }
-    };
-    let (unpacked, packed, begin) = (size(24), size(20), size(42));
-    let (encrypted, method, crc) = (number(head, 8, 2) & 1 == 1, number(head, 10, 2), number(head, 16, 4));
-    let is_program = head[40] & 0o100 != 0 && name.starts_with(SYSTEM.as_bytes());
-    Entry { name: name.to_vec(), encrypted, method, crc, packed, unpacked, begin, is_program }
+    large
+}
+
+/// Returns a four-byte number or, if that has overflowed, takes the next one from the ZIP64 field.
+fn widen(small: u64, zip64: &mut &[u8]) -> u64 {
+    if small < u64::from(u32::MAX) || zip64.len() < 8 {
+        return small;
+    }
+    let (first, rest) = zip64.split_at(8);
+    *zip64 = rest;
+    number(first, 0, 8)
 }
 
 /// The little-endian number with this many bytes at a position.
