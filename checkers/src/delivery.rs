@@ -21,7 +21,7 @@ pub struct Delivery {
     /// Whether the node need not show all earlier messages: it joined without a past, or its log has gaps.
     pub is_partial: bool,
     /// Whether a kill may have cut lines off the node's log before.
-    pub follows_cut: bool,
+    pub follows_kill: bool,
     /// Whether the node is not the sender, and a fault was in force at some time between broadcast and delivery.
     pub disturbed: bool,
     /// Whether it is disturbed, or the node delivered another disturbed message after this one was broadcast: this one could have

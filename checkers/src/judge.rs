@@ -423,7 +423,7 @@ impl Judge {
         let place = self.ledger.place(id);
         let is_partial = self.ledger.nodes.get(node).owes_from.is_some();
         let mut delivery =
-            Delivery { node, id, place, at, again, is_partial, follows_cut: false, disturbed, contested };
+            Delivery { node, id, place, at, again, is_partial, follows_kill: false, disturbed, contested };
         if self.ledger.logs.has_deliveries {
             self.add_state_of_log(&mut delivery, sender);
         }
@@ -441,8 +441,8 @@ impl Judge {
 
         let follows_gap = logs.record_delivery(node, at.index, id, sender, again);
         delivery.is_partial |= follows_gap || logs.is_ambiguous_before(node, at.index);
-        delivery.follows_cut = logs.is_cut_before(node, at.index);
-        delivery.again |= delivery.follows_cut && logs.lost.excuse(node, id).is_some();
+        delivery.follows_kill = logs.is_cut_before(node, at.index);
+        delivery.again |= delivery.follows_kill && logs.lost.excuse(node, id).is_some();
     }
 
     fn restart(&mut self, node: Node) {

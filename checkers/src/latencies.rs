@@ -15,7 +15,7 @@ use crate::statistics::{Availability, Polled, Quantiles, Statistics, Visibility}
 
 /// What became of an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum ElementOutcome {
     /// It was visible everywhere after this many ns.
     Stable(u64),
     Lost,
@@ -61,13 +61,13 @@ fn visibility(reads: &Reads, names: &Names) -> Visibility {
         } else if !lacking.is_empty() {
             visibility.gone += 1;
         }
-        match fate(element, elements.sight(id)) {
-            Fate::Stable(latency_ns) => {
+        match outcome_of(element, elements.sight(id)) {
+            ElementOutcome::Stable(latency_ns) => {
                 visibility.stale += u64::from(latency_ns > 0);
                 latencies.push(latency_ns / 1_000);
             }
-            Fate::Lost => visibility.lost += 1,
-            Fate::NeverRead => visibility.never_read += 1,
+            ElementOutcome::Lost => visibility.lost += 1,
+            ElementOutcome::NeverRead => visibility.never_read += 1,
         }
     }
     visibility.stable = latencies.len() as u64;
@@ -76,12 +76,14 @@ fn visibility(reads: &Reads, names: &Names) -> Visibility {
     visibility
 }
 
-fn fate(element: &Element, Sight { present_ns, absent_ns }: Sight) -> Fate {
+fn outcome_of(element: &Element, Sight { present_ns, absent_ns }: Sight) -> ElementOutcome {
     match (present_ns, absent_ns) {
-        (Some(_), None) => Fate::Stable(0),
-        (Some(present), Some(absent)) if present > absent => Fate::Stable(absent.saturating_sub(element.known_ns)),
-        (_, Some(absent)) if element.known_ns < absent => Fate::Lost,
-        _ => Fate::NeverRead,
+        (Some(_), None) => ElementOutcome::Stable(0),
+        (Some(present), Some(absent)) if present > absent => {
+            ElementOutcome::Stable(absent.saturating_sub(element.known_ns))
+        }
+        (_, Some(absent)) if element.known_ns < absent => ElementOutcome::Lost,
+        _ => ElementOutcome::NeverRead,
     }
 }
 

@@ -169,7 +169,7 @@ pub struct Ledger {
     pub unreported: Option<Node>,
     /// Whether a node reported a broadcast after the judge had classified it as one that reports none. The order that
     /// was assumed for its messages is then unreliable.
-    pub straggled: bool,
+    pub has_late_reporter: bool,
     /// How many nodes report their broadcasts.
     pub reporters: usize,
     /// By sender: its *stream*, the list of its messages in the order of sending.
@@ -227,7 +227,7 @@ impl Ledger {
             initially: None,
             circular: false,
             unreported: None,
-            straggled: false,
+            has_late_reporter: false,
             reporters: 0,
             streams: Vec::new(),
             acknowledgement_ranks: Vec::new(),

@@ -380,5 +380,5 @@ impl Pairs {
 /// Whether earlier deliveries of the node may be unrecorded: it joined late, or its log lacks lines, as after a kill.
 #[inline]
 fn has_unknown_position(delivery: &Delivery) -> bool {
-    delivery.is_partial || delivery.follows_cut
+    delivery.is_partial || delivery.follows_kill
 }

@@ -102,7 +102,7 @@ impl Ledger {
             }
             Reporting::Silent => {
                 // The report is too late to change the order, so only note that the sender was misclassified.
-                self.straggled = true;
+                self.has_late_reporter = true;
                 return Some(id);
             }
         }

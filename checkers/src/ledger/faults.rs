@@ -37,7 +37,7 @@ pub struct FaultLedger {
     /// Counts the faults that had an effect, and keeps the reasons of those that had none.
     pub effects: Effects,
     /// The beginnings of the faults that may have made a clock wrong, by their names and ids.
-    pub of_clocks: BTreeMap<String, BTreeMap<u64, Moment>>,
+    pub clock_faults: BTreeMap<String, BTreeMap<u64, Moment>>,
     /// The line of the first fault with each name, and of the first one in each class.
     pub first_lines: BTreeMap<String, u64>,
     /// The periods in which faults could have lost messages, which statistics leave out.
@@ -243,8 +243,8 @@ impl FaultLedger {
             return;
         }
 
-        if op.class.as_deref() == Some("clock") && self.of_clocks.len() < KEPT {
-            self.of_clocks.entry(shortened(&fault.f)).or_default().insert(fault.id, fault.began);
+        if op.class.as_deref() == Some("clock") && self.clock_faults.len() < KEPT {
+            self.clock_faults.entry(shortened(&fault.f)).or_default().insert(fault.id, fault.began);
         }
         self.open.insert(fault.id, fault);
     }
@@ -279,7 +279,7 @@ impl FaultLedger {
 
     fn forget_clock_fault(&mut self, id: u64) {
         // A name without faults must not count towards the bound on names.
-        self.of_clocks.retain(|_, faults| {
+        self.clock_faults.retain(|_, faults| {
             faults.remove(&id);
             !faults.is_empty()
         });

@@ -75,7 +75,7 @@ impl Ledger {
         state.down = Some(cause);
         match cause {
             ExitCause::Kill => state.crashes += 1,
-            ExitCause::Itself => state.falls += 1,
+            ExitCause::Itself => state.unprovoked_exits += 1,
         }
     }
 

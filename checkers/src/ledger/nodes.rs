@@ -111,7 +111,7 @@ pub struct NodeState {
     /// How many lives a fault ended.
     pub crashes: u32,
     /// How many lives ended by themselves.
-    pub falls: u32,
+    pub unprovoked_exits: u32,
     /// Why the node is down now, if it is.
     pub down: Option<ExitCause>,
     /// Whether the heal left the node out, so that it stays down or cut off.

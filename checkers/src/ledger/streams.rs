@@ -123,7 +123,7 @@ impl Stream {
     }
 
     /// The last of these ranks that precedes the message at `ranks.end`. In the module's example, `0..4` gives 1.
-    pub fn last_binding(&self, mut ranks: Range<u32>) -> Option<u32> {
+    pub fn nearest_predecessor(&self, mut ranks: Range<u32>) -> Option<u32> {
         // Trim open ends off the back. Several are adjacent if the sender crashed repeatedly with nothing owed.
         for open in self.open_ends[..self.epoch(ranks.end)].iter().rev() {
             if open.end != ranks.end {

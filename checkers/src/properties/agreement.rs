@@ -191,7 +191,7 @@ impl Agreement {
 
     /// The earlier violation that explains why `node` lacks a message, if any.
     fn cause(&self, id: Id, node: Node, end: &Ending<'_>) -> Option<Cause> {
-        let unprovoked_exits = end.ledger.nodes.get(node).falls;
+        let unprovoked_exits = end.ledger.nodes.get(node).unprovoked_exits;
         if unprovoked_exits > 0 {
             return Some(Cause::Exited);
         }

@@ -332,7 +332,7 @@ impl CausalOrder {
             FifoGaps::Forbidden => {
                 // If a sender began to report its broadcasts only after its messages were judged, its stream was
                 // rebuilt, and the counts from before can't vouch for the causes.
-                let was_stream_rebuilt = ledger.straggled;
+                let was_stream_rebuilt = ledger.has_late_reporter;
                 self.check_strict(ledger, delivery, place) && !was_stream_rebuilt
             }
             FifoGaps::Allowed => {

@@ -130,7 +130,7 @@ impl Property for FifoOrder {
             self.exercised += 1;
         }
 
-        let follows_kill = delivery.follows_cut;
+        let follows_kill = delivery.follows_kill;
         let may_follow_hole = delivery.is_partial;
         if self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node) {
             self.check_weak(ledger, delivery, place);
@@ -266,7 +266,7 @@ impl FifoOrder {
         let mut rank = stream.skip_open(ranks.start, epoch);
         while rank < ranks.end {
             let id = stream.at(rank);
-            let follows_kill = delivery.follows_cut;
+            let follows_kill = delivery.follows_kill;
             let counts_as_delivered =
                 ledger.nodes.has(delivery.node, id) || (follows_kill && self.is_excused(ledger, delivery, id));
             if !counts_as_delivered {
@@ -296,7 +296,7 @@ impl FifoOrder {
     fn check_after_kill_and_hole(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
         // Look only at the nearest predecessor that is not in an open end.
-        let predecessor = stream.last_binding(place.first..place.after);
+        let predecessor = stream.nearest_predecessor(place.first..place.after);
         if predecessor.is_some_and(|rank| !ledger.nodes.has(delivery.node, stream.at(rank))) {
             self.skips_at_holes += 1;
         }

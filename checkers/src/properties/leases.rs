@@ -42,7 +42,7 @@ impl Property for LeaseKept {
 /// The first fault of a clock that the system does not claim to survive.
 fn wrong_clock(end: &Ending<'_>) -> Option<(Moment, String)> {
     let is_claimed = |f: &String| end.ledger.guarantees.as_ref().is_some_and(|of| of.survives.contains(f));
-    let unclaimed = end.ledger.faults.of_clocks.iter().filter(|(f, _)| !is_claimed(f));
+    let unclaimed = end.ledger.faults.clock_faults.iter().filter(|(f, _)| !is_claimed(f));
     let faults = unclaimed.flat_map(|(f, faults)| faults.iter().map(move |(id, at)| (f, id, at)));
     let (f, id, at) = faults.min_by_key(|(.., at)| at.index)?;
     Some((*at, format!("after {f} #{id}, which the system does not claim to survive")))

@@ -44,7 +44,7 @@ impl Conductor<'_> {
 
     /// Makes the run end as soon as nothing is owed, and give up early. What is missing then proves nothing.
     pub(crate) fn hasten(&mut self, ready_us: u64) {
-        self.phases.set_hasty(true);
+        self.phases.set_ends_early(true);
         (self.task.bound_ms, self.task.init_timeout_us) = (self.task.bound_ms.min(HASTY_BOUND_MS), ready_us);
     }
 
@@ -55,7 +55,7 @@ impl Conductor<'_> {
 
     /// Gives it these times back.
     pub(crate) fn slow_down(&mut self, bound_ms: u64, ready_us: u64) {
-        self.phases.set_hasty(false);
+        self.phases.set_ends_early(false);
         self.task.bound_ms = bound_ms;
         self.task.init_timeout_us = ready_us;
     }

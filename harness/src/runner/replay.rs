@@ -149,7 +149,7 @@ impl PastRun {
     }
 
     /// Changes to the folder that the run's paths are relative to. `out` is made absolute first.
-    pub(crate) fn enter_its_folder(&mut self, out: &mut PathBuf) -> Result<()> {
+    pub(crate) fn enter_working_directory(&mut self, out: &mut PathBuf) -> Result<()> {
         let folder = match self.start_of_packed()? {
             Some(folder) => Some(folder),
             None => self.likely_start()?,

@@ -202,7 +202,7 @@ impl Evidence<'_> {
             _ if self.limits.has_overflowed && feed.is_of_messages() => {
                 "too many deliveries came before their broadcasts, so the rest was not checked"
             }
-            _ if feed == Feed::SenderOrder && ledger.straggled => {
+            _ if feed == Feed::SenderOrder && ledger.has_late_reporter => {
                 "a broadcast was recorded too long after its delivery to check the order there"
             }
             _ if feed == Feed::SenderOrder && ledger.has_too_many_lives() => {

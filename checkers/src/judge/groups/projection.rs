@@ -133,7 +133,7 @@ impl Projection<'_> {
             let state = judge.ledger.nodes.get_mut(node);
             state.down = known.down;
             state.crashes = known.crashes;
-            state.falls = known.falls;
+            state.unprovoked_exits = known.unprovoked_exits;
             state.left_in_order = known.left_in_order;
             state.unhealed = whole.is_broken(node);
             state.only_sends = !whole.is_receiver(node) || !self.is_subscribed(node);

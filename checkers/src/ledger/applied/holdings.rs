@@ -135,8 +135,10 @@ fn covers(steps: &[Step]) -> impl Iterator<Item = u64> {
 
 /// A node whose state covers an index that nobody has reported or passed over. That is a no-op, or an entry whose line was lost.
 pub fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
-    let may_lack_lines =
-        ledger.nodes.iter().any(|(node, state)| state.crashes + state.falls > 0 || ledger.logs.get(node).is_some());
+    let may_lack_lines = ledger
+        .nodes
+        .iter()
+        .any(|(node, state)| state.crashes + state.unprovoked_exits > 0 || ledger.logs.get(node).is_some());
     if !may_lack_lines && ledger.logs.gaps.is_empty() {
         return None;
     }

@@ -132,7 +132,7 @@ impl<'a> Graph<'a> {
         let ledger = self.ledger;
 
         // The prefix that ends at a rank is vertex `bases[sender] + rank`. It extends the prefix of the nearest
-        // predecessor in the same life. `last_binding` finds that, skipping broadcasts that a crash may have kept from
+        // predecessor in the same life. `nearest_predecessor` finds that, skipping broadcasts that a crash may have kept from
         // leaving.
         let mut bases = Vec::new();
         for (_, stream) in ledger.streams() {
@@ -140,7 +140,10 @@ impl<'a> Graph<'a> {
             bases.push(base);
             for rank in 0..stream.len() {
                 let first = stream.life_begins(stream.life_of(rank)).unwrap_or(rank);
-                self.extend(stream.last_binding(first..rank).map_or(NONE, |previous| base + previous), stream.at(rank));
+                self.extend(
+                    stream.nearest_predecessor(first..rank).map_or(NONE, |previous| base + previous),
+                    stream.at(rank),
+                );
             }
         }
 
@@ -154,7 +157,7 @@ impl<'a> Graph<'a> {
                 self.judged.insert(id.at());
             }
             if let Some(place) = place
-                && let Some(previous) = ledger.stream(place.sender).last_binding(place.first..place.after)
+                && let Some(previous) = ledger.stream(place.sender).nearest_predecessor(place.first..place.after)
             {
                 self.causes[id.at()][0] = bases[place.sender.at()] + previous;
             }

@@ -69,7 +69,7 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
     // The path of the description is relative to where the run began, so change to that folder while reading it.
     let original_dir = std::env::current_dir()?;
     let folder = past.folder.clone();
-    let started = past.enter_its_folder(&mut original_dir.clone()).map(|()| started_commands(&past));
+    let started = past.enter_working_directory(&mut original_dir.clone()).map(|()| started_commands(&past));
     std::env::set_current_dir(original_dir)?;
 
     let text = bug_report::markdown(&folder, (&history, &verdict), violation, &started?, &commands)?;

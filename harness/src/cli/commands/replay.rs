@@ -58,7 +58,7 @@ fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
     // Resolve the paths on the command line before changing to the folder in which the run began.
     let other_version = past.typed(args.bin.clone(), args.upgrade_to.clone())?;
     upgrade::check_executor(past.foreign.as_ref(), args.executor.unwrap_or(past.executor))?;
-    past.enter_its_folder(&mut args.out)?;
+    past.enter_working_directory(&mut args.out)?;
 
     let args = &args;
     if args.variant.is_some() || other_version.is_some() {

@@ -58,7 +58,7 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
         (PastRun::open_to_repeat(&args.run, &args.out, true, Consent::of(args.trust))?, args.clone());
     past.check_planned()?;
     let version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
-    past.enter_its_folder(&mut args.out)?;
+    past.enter_working_directory(&mut args.out)?;
     if let Some(version) = version {
         past.replace_programs(version, Consent::of(args.trust))?;
     }

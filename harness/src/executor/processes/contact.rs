@@ -16,7 +16,7 @@ impl ProcessExecutor<'_> {
     /// because it times faults by bursts of packets.
     pub(super) fn read_traffic(&mut self) {
         let Network::Packets(network) = &self.network else { return };
-        if !self.conductor.follows_contact() && !self.conductor.follows_bursts() {
+        if !self.conductor.tracks_test_traffic() && !self.conductor.follows_bursts() {
             return;
         }
 
@@ -28,7 +28,7 @@ impl ProcessExecutor<'_> {
 
     /// Reports whether a running server has a Unix socket that is meant for clients on other nodes.
     pub(super) fn look_for_shared_socket(&mut self) {
-        let tests_run_during_faults = self.conductor.follows_contact();
+        let tests_run_during_faults = self.conductor.tracks_test_traffic();
         if !tests_run_during_faults {
             return;
         }

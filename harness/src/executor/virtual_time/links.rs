@@ -8,7 +8,7 @@ use super::network::{LATENCY_MAX_NS, ScheduledArrival};
 use super::world::{Event, World};
 use crate::run::order;
 use crate::testbed::proxy::FaultImpact;
-use crate::testbed::proxy::policy::Marks;
+use crate::testbed::proxy::policy::FaultEffects;
 
 /// A link, by the positions of its nodes, from and to.
 type Link = (usize, usize);
@@ -55,8 +55,10 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn reset(&mut self, id: u32, links: &[Link]) {
         let open: Vec<Link> = links.iter().copied().filter(|link| self.is_open(*link)).collect();
         open.iter().for_each(|link| self.network.reset(*link, id));
-        let bites =
-            open.iter().map(|link| FaultImpact::new(*link, &Marks { connections: 1, ..Marks::default() })).collect();
+        let bites = open
+            .iter()
+            .map(|link| FaultImpact::new(*link, &FaultEffects { connections: 1, ..FaultEffects::default() }))
+            .collect();
         self.notify(order::Event::Bitten { fault: id, bites });
     }
 

@@ -16,9 +16,9 @@ use temblor_workloads::plan::PartitionMode;
 
 use super::cluster::PeerFrame;
 use crate::testbed::proxy::framing::FrameFormat;
-use crate::testbed::proxy::policy::{Marks, Policy};
+use crate::testbed::proxy::policy::{FaultEffects, Policy};
 use crate::testbed::proxy::queue::{After, Gate};
-use crate::testbed::proxy::trace::{FrameFate, Trace, TraceEntry, ends};
+use crate::testbed::proxy::trace::{FrameOutcome, Trace, TraceEntry, ends};
 
 /// The shortest latency of a frame, in ns.
 const LATENCY_MIN_NS: u64 = 50_000;
@@ -51,7 +51,7 @@ pub struct ScheduledArrival<B> {
 pub struct Transit {
     /// When the frame was sent.
     in_ns: u64,
-    what: FrameFate,
+    what: FrameOutcome,
     /// The fault that has affected the frame.
     fault: Option<u32>,
     /// The number of resets of its link before it left.
@@ -110,7 +110,7 @@ impl<B: Clone> VirtualNetwork<B> {
         let seed = self.seed;
         let index = self.link_index((frame.from, frame.to));
         let link = &mut self.links[index];
-        let transit = Transit { in_ns: now_ns, what: FrameFate::Passed, fault: None, resets: link.resets };
+        let transit = Transit { in_ns: now_ns, what: FrameOutcome::Passed, fault: None, resets: link.resets };
         if link.policy.is_clear() {
             return [Some(link.depart(seed, now_ns, frame, transit)), None];
         }
@@ -123,16 +123,16 @@ impl<B: Clone> VirtualNetwork<B> {
                 [None, None]
             }
             Some((fault, mode)) => {
-                let what = if mode == PartitionMode::Reset { FrameFate::Reset } else { FrameFate::Dropped };
+                let what = if mode == PartitionMode::Reset { FrameOutcome::Reset } else { FrameOutcome::Dropped };
                 self.trace_frame(&frame, Transit { what, fault: Some(fault), ..transit }, None);
                 [None, None]
             }
             None => {
                 let leaves_ns = now_ns.saturating_add(decision.delay_ns);
-                let what = if decision.delayed_by.is_some() { FrameFate::Delayed } else { FrameFate::Passed };
-                let copy = decision
-                    .doubled_by
-                    .map(|fault| (frame.clone(), Transit { what: FrameFate::Doubled, fault: Some(fault), ..transit }));
+                let what = if decision.delayed_by.is_some() { FrameOutcome::Delayed } else { FrameOutcome::Passed };
+                let copy = decision.doubled_by.map(|fault| {
+                    (frame.clone(), Transit { what: FrameOutcome::Doubled, fault: Some(fault), ..transit })
+                });
                 let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..transit })), copy];
                 // A fault may fix the time of arrival or the duration. That replaces the latency and the link's order.
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
@@ -157,11 +157,11 @@ impl<B: Clone> VirtualNetwork<B> {
     pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, transit: Transit, is_up: bool) -> bool {
         let link = &self.links[self.link_index((frame.from, frame.to))];
         if transit.resets != link.resets {
-            self.trace_frame(frame, Transit { what: FrameFate::Reset, fault: link.reset_by, ..transit }, None);
+            self.trace_frame(frame, Transit { what: FrameOutcome::Reset, fault: link.reset_by, ..transit }, None);
         } else if is_up {
             self.trace_frame(frame, transit, Some(now_ns));
         } else {
-            self.trace_frame(frame, Transit { what: FrameFate::Down, fault: None, ..transit }, None);
+            self.trace_frame(frame, Transit { what: FrameOutcome::Down, fault: None, ..transit }, None);
         }
         is_up && transit.resets == link.resets
     }
@@ -175,7 +175,7 @@ impl<B: Clone> VirtualNetwork<B> {
 
         let resets = link.resets;
         for held in std::mem::take(&mut link.held) {
-            let transit = Transit { in_ns: held.in_ns, what: FrameFate::Reset, fault: Some(id), resets };
+            let transit = Transit { in_ns: held.in_ns, what: FrameOutcome::Reset, fault: Some(id), resets };
             self.trace_frame(&held.frame, transit, None);
         }
     }
@@ -193,7 +193,7 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Ends a fault on this link. Returns its effects, and the held frames that leave now.
-    pub fn lift(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (Marks, Vec<ScheduledArrival<B>>) {
+    pub fn lift(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (FaultEffects, Vec<ScheduledArrival<B>>) {
         let seed = self.seed;
         let index = self.link_index(link);
         let link = &mut self.links[index];
@@ -203,12 +203,12 @@ impl<B: Clone> VirtualNetwork<B> {
         let mut lost = Vec::new();
         for held in std::mem::take(&mut link.held) {
             let transit =
-                Transit { in_ns: held.in_ns, what: FrameFate::Held, fault: Some(held.fault), resets: link.resets };
+                Transit { in_ns: held.in_ns, what: FrameOutcome::Held, fault: Some(held.fault), resets: link.resets };
             match link.policy.after(Gate::Lift(held.fault)) {
                 After::Stay => link.held.push(held),
                 After::Held(fault) => link.held.push(Held { fault, ..held }),
                 After::Go => left.push(link.depart(seed, now_ns, held.frame, transit)),
-                After::Lost => lost.push((held.frame, Transit { what: FrameFate::Dropped, ..transit })),
+                After::Lost => lost.push((held.frame, Transit { what: FrameOutcome::Dropped, ..transit })),
             }
         }
         for (frame, transit) in &lost {
@@ -280,7 +280,7 @@ impl<B> Link<B> {
         self.last_ns = at_ns;
         // A reordering fault only scores a hit when a frame that it has set aside is overtaken.
         for (_, fault) in self.aside.extract_if(.., |(aside_ns, _)| at_ns < *aside_ns) {
-            self.policy.bite(fault, 1);
+            self.policy.count_hits(fault, 1);
         }
         ScheduledArrival { at_ns, ..departure }
     }

@@ -43,7 +43,7 @@ impl OwnTests {
 
 impl Conductor<'_> {
     /// Whether the executor has to report packets. A crash state has its fault within a call of the program.
-    pub(crate) fn follows_contact(&self) -> bool {
+    pub(crate) fn tracks_test_traffic(&self) -> bool {
         self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
     }
 
@@ -83,7 +83,7 @@ impl Conductor<'_> {
                 && (is_due || load().any(|of| of.test.name == test.name))
         });
         let can_begin = !self.phases.is_in_first_start() && !self.own_tests.turns.is_closed && self.nemesis.is_idle();
-        self.follows_contact()
+        self.tracks_test_traffic()
             && can_begin
             && !has_contact
             && hopeful.any(|test| (self.now_ns - since_ns) / 1_000 < test.limit_us)
@@ -91,7 +91,7 @@ impl Conductor<'_> {
 
     /// Records what an execution has used: its own machine, its servers, and the nodes that those talk to.
     pub(super) fn record_contact(&mut self, of: &Execution) {
-        if of.test.when != When::During || !self.follows_contact() {
+        if of.test.when != When::During || !self.tracks_test_traffic() {
             return;
         }
         let mut value = json!({ "node": self.name(of.node), "test": of.test.name });

@@ -92,7 +92,7 @@ impl<'a> Conductor<'a> {
     fn may_cover_long_test(&self) -> bool {
         // Covering applies to plans with scenes (sections that wait for the system), whose only load is the user's
         // tests that run during the faults.
-        let has_load_tests = self.follows_contact();
+        let has_load_tests = self.tracks_test_traffic();
         let applies = has_load_tests && self.has_only_tests() && !self.task.plan.scenes.is_empty();
         let is_repeating_ineffective_faults = self.phases.overtime.until_ns.is_some();
 

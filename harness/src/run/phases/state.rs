@@ -201,7 +201,7 @@ impl Phases {
         self.ends_early
     }
 
-    pub fn set_hasty(&mut self, ends_early: bool) {
+    pub fn set_ends_early(&mut self, ends_early: bool) {
         self.ends_early = ends_early;
     }
 

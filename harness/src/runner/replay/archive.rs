@@ -65,7 +65,8 @@ impl PastRun {
         let mut past = Self::open_with(run, Files::Original)?;
 
         let here = std::env::current_dir()?;
-        let is_trusted = past.enter_its_folder(&mut here.clone()).is_ok() && past.check_already_trusted().is_ok();
+        let is_trusted =
+            past.enter_working_directory(&mut here.clone()).is_ok() && past.check_already_trusted().is_ok();
         std::env::set_current_dir(here)?;
         Ok(is_trusted)
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::packet::{Endpoint, PacketHeaders};
 use crate::testbed::proxy::FrameFormat;
-use crate::testbed::proxy::trace::{FrameFate, Trace, TraceEntry, ends};
+use crate::testbed::proxy::trace::{FrameOutcome, Trace, TraceEntry, ends};
 
 /// The longest time for one line, in ns.
 const LENGTH_NS: u64 = 1_000_000_000;
@@ -26,7 +26,7 @@ pub struct PacketJournal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacketOutcome {
     /// In a word.
-    pub what: FrameFate,
+    pub what: FrameOutcome,
     /// The fault that did it.
     pub fault: Option<u32>,
     /// When it left, in ns, if known.

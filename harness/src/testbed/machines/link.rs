@@ -7,7 +7,7 @@ use temblor_workloads::plan::PartitionMode;
 
 use super::packet::HEADERS;
 use crate::testbed::proxy::LinkCounters;
-use crate::testbed::proxy::policy::{Marks, Policy, Ports};
+use crate::testbed::proxy::policy::{FaultEffects, Policy, Ports};
 use crate::testbed::proxy::queue::{After, Gate};
 
 /// The capacity of a link's queue, in bytes. Further packets are lost, as in any router.
@@ -71,7 +71,7 @@ impl MachineLink {
     }
 
     /// A fault ends; gives what it did, or `None` if it was not in force here.
-    pub fn lift(&mut self, id: u32) -> Option<Marks> {
+    pub fn lift(&mut self, id: u32) -> Option<FaultEffects> {
         self.policy.remove(id)
     }
 
@@ -189,7 +189,7 @@ impl MachineLink {
         if let Next::Lost(id) = next {
             self.counters.tally.dropped += 1;
             self.dropped.push(kept.frame.clone());
-            return self.policy.bite(*id, 1);
+            return self.policy.count_hits(*id, 1);
         }
         send(&kept.frame);
         let stay_ns = now_ns.saturating_sub(kept.in_ns);
@@ -213,7 +213,7 @@ impl MachineLink {
         for kept in self.aside.iter_mut().filter(|kept| kept.place < place) {
             if let Some(id) = kept.overtakes.take() {
                 self.counters.tally.overtaken += 1;
-                self.policy.bite(id, 1);
+                self.policy.count_hits(id, 1);
             }
         }
     }
@@ -237,7 +237,7 @@ impl Kept {
             (After::Go, _) => Next::Go,
             (After::Held(id), _) => {
                 self.gate = Gate::Lift(id);
-                policy.bite(id, 1);
+                policy.count_hits(id, 1);
                 Next::Stay(None)
             }
             (After::Lost, _) => Next::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),

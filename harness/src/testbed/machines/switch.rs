@@ -28,8 +28,8 @@ use super::sniffer::Sniffer;
 use super::tap::Tap;
 use super::traffic::Traffic;
 use crate::host::clock::RunClock;
-use crate::testbed::proxy::policy::Marks;
-use crate::testbed::proxy::trace::{FrameFate, Trace};
+use crate::testbed::proxy::policy::FaultEffects;
+use crate::testbed::proxy::trace::{FrameOutcome, Trace};
 use crate::testbed::proxy::{Bites, FaultImpact, LinkCounters};
 
 /// The settings of a network between machines.
@@ -222,14 +222,14 @@ impl Switch {
             }
             (_, Some(diversion)) => {
                 diversion.block((from, to), frame, mode == PartitionMode::Hold);
-                if mode == PartitionMode::Hold { FrameFate::Held } else { FrameFate::Dropped }
+                if mode == PartitionMode::Hold { FrameOutcome::Held } else { FrameOutcome::Dropped }
             }
         };
 
         // Count the frame as a hit of the fault, and log it.
         let in_ns = self.clock.now_ns();
         let bytes = (frame.len() - HEADERS) as u64;
-        self.links[at].policy.bite(id, 1);
+        self.links[at].policy.count_hits(id, 1);
         if let Some(traffic) = &mut self.traffic {
             traffic.note(packet, in_ns);
         }
@@ -268,7 +268,7 @@ impl Switch {
         let (what, fault, out_ns) = match forwarding {
             Forwarding::Lost(id) => {
                 self.connections.lost(&packet, frame);
-                (FrameFate::Dropped, Some(id), None)
+                (FrameOutcome::Dropped, Some(id), None)
             }
             Forwarding::Reset(id) => {
                 if packet.segment.is_some_and(|segment| segment.resets) {
@@ -276,19 +276,21 @@ impl Switch {
                     self.connections.lost(&packet, frame);
                 }
                 self.reset(&packet, Some((id, at)));
-                (FrameFate::Reset, Some(id), None)
+                (FrameOutcome::Reset, Some(id), None)
             }
             // A connection that was reset earlier answers everything with another reset.
             _ if !is_open && packet.segment.is_some_and(|segment| !segment.resets) => {
                 self.reset(&packet, None);
-                (FrameFate::Reset, None, None)
+                (FrameOutcome::Reset, None, None)
             }
             Forwarding::Waits(fault, until_ns) => {
                 self.connections.passed(&packet);
                 self.waiting.insert(at);
-                (if until_ns.is_some() { FrameFate::Delayed } else { FrameFate::Held }, fault, until_ns)
+                (if until_ns.is_some() { FrameOutcome::Delayed } else { FrameOutcome::Held }, fault, until_ns)
             }
-            Forwarding::Passes(copies) => (FrameFate::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies))),
+            Forwarding::Passes(copies) => {
+                (FrameOutcome::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies)))
+            }
         };
         self.journal.add(&packet, in_ns, bytes, PacketOutcome { what, fault, out_ns });
     }
@@ -417,7 +419,7 @@ impl Switch {
         let mut impacts = Vec::with_capacity(links.len());
         for link in links {
             let connections = self.break_connections(id, *link, ResetTarget::Both);
-            impacts.push(FaultImpact::new(*link, &Marks { connections, ..Marks::default() }));
+            impacts.push(FaultImpact::new(*link, &FaultEffects { connections, ..FaultEffects::default() }));
         }
         impacts
     }

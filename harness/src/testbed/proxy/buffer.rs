@@ -156,7 +156,7 @@ impl Buffer {
 mod tests {
     use super::{Buffer, Release};
     use crate::testbed::proxy::queue::{After, Gate, Label};
-    use crate::testbed::proxy::trace::FrameFate;
+    use crate::testbed::proxy::trace::FrameOutcome;
 
     fn passing(in_ns: u64) -> Label {
         Label::passing(in_ns)
@@ -165,7 +165,7 @@ mod tests {
     fn kept(fault: u32, due_ns: u64) -> Label {
         Label {
             gate: Gate::Until(fault, due_ns),
-            what: FrameFate::Delayed,
+            what: FrameOutcome::Delayed,
             fault: Some(fault),
             kept: true,
             ..passing(0)

@@ -19,11 +19,11 @@ use super::counters::{LinkCounters, LinkTotals};
 use super::frames;
 use super::framing::FrameFormat;
 use super::notifier::{BreakCause, Notifier};
-use super::policy::{Marks, Policy};
+use super::policy::{FaultEffects, Policy};
 use super::queue::{After, Gate, Label};
 use super::room::Room;
 use super::target::Target;
-use super::trace::{FrameFate, Trace, TraceEntry, ends};
+use super::trace::{FrameOutcome, Trace, TraceEntry, ends};
 use crate::host::clock::RunClock;
 
 /// The state that all links of a network share.
@@ -163,7 +163,7 @@ impl ProxyLink {
 
     /// Ends a fault: connections release the frames that it delayed, and those that it left half open are reset.
     /// Returns the fault's effects, or `None` if it was not in force on this link.
-    pub fn lift(&self, id: u32) -> Option<Marks> {
+    pub fn lift(&self, id: u32) -> Option<FaultEffects> {
         let marks = self.state.borrow_mut().policy.remove(id)?;
         for notifier in &*self.notifiers.borrow() {
             if notifier.half_open() == Some(id) {
@@ -313,7 +313,7 @@ impl ProxyLink {
         let State { policy, counters, .. } = &mut *self.state.borrow_mut();
         counters.tally.overtaken += faults.len() as u64;
         for id in faults {
-            policy.bite(*id, 1);
+            policy.count_hits(*id, 1);
         }
     }
 
@@ -321,21 +321,21 @@ impl ProxyLink {
     pub fn lose(&self, FrameBatch { frames: batch, in_ns }: FrameBatch<'_>, cause: BreakCause) {
         let frames = self.network.count_frames(batch);
         let (what, fault) = match cause {
-            BreakCause::Down => (FrameFate::Down, None),
-            BreakCause::Oversized => (FrameFate::Reset, None),
-            BreakCause::Fault(id) => (FrameFate::Reset, Some(id)),
-            BreakCause::HalfOpen(id) => (FrameFate::Dropped, Some(id)),
+            BreakCause::Down => (FrameOutcome::Down, None),
+            BreakCause::Oversized => (FrameOutcome::Reset, None),
+            BreakCause::Fault(id) => (FrameOutcome::Reset, Some(id)),
+            BreakCause::HalfOpen(id) => (FrameOutcome::Dropped, Some(id)),
         };
 
         let State { policy, counters, .. } = &mut *self.state.borrow_mut();
         let lost = match what {
-            FrameFate::Down => &mut counters.tally.down,
-            FrameFate::Dropped => &mut counters.tally.dropped,
+            FrameOutcome::Down => &mut counters.tally.down,
+            FrameOutcome::Dropped => &mut counters.tally.dropped,
             _ => &mut counters.tally.reset,
         };
         *lost += frames;
         if let Some(id) = fault {
-            policy.bite(id, frames);
+            policy.count_hits(id, frames);
         }
 
         self.trace(&Label { in_ns, gate: Gate::Open, what, fault, kept: false }, None, batch);
@@ -366,13 +366,13 @@ impl ProxyLink {
         let label = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
                 self.count(|tally| tally.held += 1);
-                Label { in_ns, gate: Gate::Lift(id), what: FrameFate::Held, fault: Some(id), kept: true }
+                Label { in_ns, gate: Gate::Lift(id), what: FrameOutcome::Held, fault: Some(id), kept: true }
             }
             (Some((id, mode)), _) => return self.record_dropped(frame, id, mode),
             (None, Some(id)) => {
                 self.count(|tally| tally.delayed += 1);
                 let gate = Gate::Until(id, in_ns.saturating_add(decision.delay_ns));
-                Label { in_ns, gate, what: FrameFate::Delayed, fault: Some(id), kept: true }
+                Label { in_ns, gate, what: FrameOutcome::Delayed, fault: Some(id), kept: true }
             }
             (None, None) => Label::passing(in_ns),
         };
@@ -381,14 +381,14 @@ impl ProxyLink {
         // A duplicate waits as long as its original. Held frames are not duplicated.
         if let (None, Some(id)) = (decision.blocked, decision.doubled_by) {
             self.count(|tally| tally.doubled += 1);
-            let duplicate = Label { what: FrameFate::Doubled, fault: Some(id), ..label };
+            let duplicate = Label { what: FrameOutcome::Doubled, fault: Some(id), ..label };
             enqueue(buffer, duplicate, frame.frames, decision.set_aside_by);
         }
     }
 
     /// Counts each of these frames as a hit of the fault `id`.
     fn count_hits(&self, id: u32, batch: &[u8]) {
-        self.state.borrow_mut().policy.bite(id, self.network.count_frames(batch));
+        self.state.borrow_mut().policy.count_hits(id, self.network.count_frames(batch));
     }
 
     /// Counts and traces frames that the fault `id` has dropped. The fault's hits are counted separately.
@@ -396,10 +396,10 @@ impl ProxyLink {
         let frames = self.network.count_frames(batch);
         let what = if mode == PartitionMode::Reset {
             self.count(|tally| tally.reset += frames);
-            FrameFate::Reset
+            FrameOutcome::Reset
         } else {
             self.count(|tally| tally.dropped += frames);
-            FrameFate::Dropped
+            FrameOutcome::Dropped
         };
         self.trace(&Label { in_ns, gate: Gate::Open, what, fault: Some(id), kept: false }, None, batch);
     }

@@ -57,7 +57,7 @@ pub use residence::{Residence, ResidenceSummary};
 use crate::host::clock::RunClock;
 use link::{LinkEnd, ProxyLink, SharedState};
 use notifier::BreakCause;
-use policy::Marks;
+use policy::FaultEffects;
 use room::Room;
 use target::{AddressState, Target};
 use trace::Trace;
@@ -118,8 +118,8 @@ pub struct FaultImpact {
 
 impl FaultImpact {
     /// The effects on a link, from these counts.
-    pub(crate) fn new((from, to): (usize, usize), marks: &Marks) -> Self {
-        let Marks { frames, connections, residence } = marks;
+    pub(crate) fn new((from, to): (usize, usize), marks: &FaultEffects) -> Self {
+        let FaultEffects { frames, connections, residence } = marks;
         Self { from, to, frames: *frames, connections: *connections, residence: residence.summary() }
     }
 }
@@ -233,7 +233,7 @@ impl Proxy {
         let mut impacts = Vec::with_capacity(links.len());
         for &(from, to) in links {
             let connections = self.inner.link(from, to).break_connections(BreakCause::Fault(id));
-            impacts.push(FaultImpact::new((from, to), &Marks { connections, ..Marks::default() }));
+            impacts.push(FaultImpact::new((from, to), &FaultEffects { connections, ..FaultEffects::default() }));
         }
         impacts
     }

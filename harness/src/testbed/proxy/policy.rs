@@ -24,14 +24,14 @@ const NO_PORTS: Ports = [0; 2];
 pub struct Policy {
     active: Vec<ActiveFault>,
     /// The effects of each of `active`.
-    marks: Vec<Marks>,
+    marks: Vec<FaultEffects>,
     /// The ports of each fault that is limited to some, by the fault's id.
     ports: BTreeMap<u32, Vec<u16>>,
 }
 
 /// The effects of a fault on one link.
 #[derive(Clone, Debug, Default)]
-pub struct Marks {
+pub struct FaultEffects {
     /// The number of frames that the fault has dropped, delayed, duplicated or reordered.
     pub frames: u64,
     /// The number of connections that the fault has closed.
@@ -45,11 +45,11 @@ impl Policy {
     pub fn add(&mut self, fault: ActiveFault) {
         assert!(!self.is_in_force(fault.id), "fault {} is in force already", fault.id);
         self.active.push(fault);
-        self.marks.push(Marks::default());
+        self.marks.push(FaultEffects::default());
     }
 
     /// Ends a fault. Returns its effects, or `None` if it did not affect this link.
-    pub fn remove(&mut self, id: u32) -> Option<Marks> {
+    pub fn remove(&mut self, id: u32) -> Option<FaultEffects> {
         let at = self.position(id)?;
         self.active.remove(at);
         self.ports.remove(&id);
@@ -123,7 +123,7 @@ impl Policy {
     }
 
     /// Counts frames that a fault has hit, unless the fault has ended.
-    pub fn bite(&mut self, id: u32, frames: u64) {
+    pub fn count_hits(&mut self, id: u32, frames: u64) {
         if let Some(at) = self.position(id) {
             self.marks[at].frames += frames;
         }

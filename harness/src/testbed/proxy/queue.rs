@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use super::frames;
 use super::framing::FrameFormat;
-use super::trace::FrameFate;
+use super::trace::FrameOutcome;
 
 /// The most bytes of one write.
 const WRITE_MAX: usize = 256 << 10;
@@ -39,7 +39,7 @@ pub struct Label {
     /// What the frames wait for.
     pub gate: Gate,
     /// The outcome that the trace, the log of all frames, will show.
-    pub what: FrameFate,
+    pub what: FrameOutcome,
     /// The fault that the trace will name.
     pub fault: Option<u32>,
     /// Whether a fault made the frames wait: their own, or that of earlier ones. [`Queue::push`] sets the latter.
@@ -49,7 +49,7 @@ pub struct Label {
 impl Label {
     /// The metadata of frames without delay.
     pub fn passing(in_ns: u64) -> Self {
-        Self { in_ns, gate: Gate::Open, what: FrameFate::Passed, fault: None, kept: false }
+        Self { in_ns, gate: Gate::Open, what: FrameOutcome::Passed, fault: None, kept: false }
     }
 }
 
@@ -265,10 +265,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{After, FrameFormat, Gate, Label, Queue};
-    use crate::testbed::proxy::trace::FrameFate;
+    use crate::testbed::proxy::trace::FrameOutcome;
 
     fn label(in_ns: u64, gate: Gate) -> Label {
-        Label { in_ns, gate, what: FrameFate::Passed, fault: None, kept: gate != Gate::Open }
+        Label { in_ns, gate, what: FrameOutcome::Passed, fault: None, kept: gate != Gate::Open }
     }
 
     fn text(bytes: &[u8]) -> &str {

@@ -33,7 +33,7 @@ const BODY_MAX: usize = 240;
 
 /// What happened to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FrameFate {
+pub enum FrameOutcome {
     /// The frame was forwarded normally.
     Passed,
     /// A fault dropped the frame.
@@ -60,7 +60,7 @@ pub struct TraceEntry<'a> {
     /// When the frames were written, in ns; `None` if they were lost.
     pub out_ns: Option<u64>,
     /// What happened to the frames.
-    pub what: FrameFate,
+    pub what: FrameOutcome,
     /// The responsible fault.
     pub fault: Option<u32>,
     /// The format of a frame.
@@ -169,17 +169,17 @@ impl State {
     }
 }
 
-impl FrameFate {
+impl FrameOutcome {
     /// The value of `what` in a line.
     fn word(self) -> &'static str {
         match self {
-            FrameFate::Passed => "passed",
-            FrameFate::Dropped => "dropped",
-            FrameFate::Held => "held",
-            FrameFate::Delayed => "delayed",
-            FrameFate::Doubled => "doubled",
-            FrameFate::Down => "down",
-            FrameFate::Reset => "reset",
+            FrameOutcome::Passed => "passed",
+            FrameOutcome::Dropped => "dropped",
+            FrameOutcome::Held => "held",
+            FrameOutcome::Delayed => "delayed",
+            FrameOutcome::Doubled => "doubled",
+            FrameOutcome::Down => "down",
+            FrameOutcome::Reset => "reset",
         }
     }
 }
@@ -243,7 +243,7 @@ mod tests {
 
     use expect_test::expect;
 
-    use super::{FrameFate, FrameFormat, Trace, TraceEntry, ends};
+    use super::{FrameFormat, FrameOutcome, Trace, TraceEntry, ends};
 
     const RUN: &[u8] = b"{\"src\":\"n1\",\"dest\":\"n2\",\"key\":\"relay/17\",\"body\":1}\n{\"body\":2}\n";
 
@@ -256,12 +256,12 @@ mod tests {
             ends: &ends,
             in_ns: 0,
             out_ns: Some(u64::MAX),
-            what: FrameFate::Passed,
+            what: FrameOutcome::Passed,
             fault: None,
             framing: FrameFormat::Lines,
         };
         trace.add(&passed, RUN);
-        trace.add(&TraceEntry { out_ns: None, what: FrameFate::Dropped, fault: Some(3), ..passed }, RUN);
+        trace.add(&TraceEntry { out_ns: None, what: FrameOutcome::Dropped, fault: Some(3), ..passed }, RUN);
         trace.flush();
         expect![[r#"
             {"format":1,"f":"messages"}
@@ -297,8 +297,10 @@ mod tests {
         assert!(trace.failure().unwrap().contains("No space left"));
         let ends = ends("n1", "n2");
         let framing = FrameFormat::Lines;
-        trace
-            .add(&TraceEntry { ends: &ends, in_ns: 0, out_ns: None, what: FrameFate::Down, fault: None, framing }, RUN);
+        trace.add(
+            &TraceEntry { ends: &ends, in_ns: 0, out_ns: None, what: FrameOutcome::Down, fault: None, framing },
+            RUN,
+        );
         trace.flush();
         assert!(trace.failure().is_some());
     }

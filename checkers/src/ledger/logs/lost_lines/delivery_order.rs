@@ -55,7 +55,7 @@ fn add_fifo_order(builder: &mut Builder, ledger: &Ledger) {
         let mut of_sender = Vec::new();
         for rank in 0..stream.len() {
             let first = stream.life_begins(stream.life_of(rank)).unwrap_or(rank);
-            let shorter = stream.last_binding(first..rank).map(|previous| of_sender[previous as usize]);
+            let shorter = stream.nearest_predecessor(first..rank).map(|previous| of_sender[previous as usize]);
             of_sender.push(builder.add_after(shorter.into_iter().chain([stream.at(rank).0])));
         }
         prefixes.push(of_sender);
@@ -63,7 +63,7 @@ fn add_fifo_order(builder: &mut Builder, ledger: &Ledger) {
 
     for (id, _) in ledger.messages.iter() {
         let Some(place) = ledger.place(id) else { continue };
-        let previous = ledger.stream(place.sender).last_binding(place.first..place.after);
+        let previous = ledger.stream(place.sender).nearest_predecessor(place.first..place.after);
         builder.order(previous.map(|rank| prefixes[place.sender.at()][rank as usize]), id);
     }
 }

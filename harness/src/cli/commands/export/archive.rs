@@ -60,7 +60,7 @@ fn system(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
         return Ok(Default::default());
     }
     let here = std::env::current_dir()?;
-    past.enter_its_folder(&mut here.clone())?;
+    past.enter_working_directory(&mut here.clone())?;
     let description = past.description().map(absolute).transpose()?;
     let is_gone = description.as_ref().is_some_and(|file| !file.exists());
     let script = past.script.as_ref().map(|script| &script.command[..]);
