@@ -152,7 +152,8 @@ fn quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
     (text[end] == b'"').then(|| (&text[..end], &text[end + 1..]))
 }
 
-/// The envelope's key, or a hash of its body if there is none.
+/// The envelope's key, or a hash of its body if there is none. As in the proxy, a key that needs escapes counts as
+/// none, because it is written into envelopes and the trace as it is.
 fn key_of(line: &[u8], body: &[u8]) -> String {
     #[derive(serde::Deserialize)]
     struct Keyed {
@@ -160,6 +161,21 @@ fn key_of(line: &[u8], body: &[u8]) -> String {
         key: Option<String>,
     }
     let keyed: Option<Keyed> = serde_json::from_slice(line).ok();
-    let hash = || format!("{:016x}", temblor_workloads::chance::of_bytes(body));
-    keyed.and_then(|keyed| keyed.key).unwrap_or_else(hash)
+    match keyed.and_then(|keyed| keyed.key) {
+        Some(key) if !key.contains(|c| c < ' ' || c == '"' || c == '\\') => key,
+        _ => format!("{:016x}", temblor_workloads::chance::of_bytes(body)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::key_of;
+
+    #[test]
+    fn a_key_that_needs_escapes_is_replaced_by_the_hash() {
+        assert_eq!(key_of(br#"{"key":"relay\/1"}"#, b"1"), "relay/1");
+        for line in [r#"{"key":"a\"b"}"#, r#"{"key":"a\\b"}"#, r#"{"key":"a\nb"}"#] {
+            assert_eq!(key_of(line.as_bytes(), b"1"), key_of(b"{}", b"1"), "{line}");
+        }
+    }
 }
