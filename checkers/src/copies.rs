@@ -35,7 +35,7 @@ pub(crate) const ROUNDS_MAX: usize = 1_000;
 /// The fewest rounds that can show a lasting difference.
 const ROUNDS_MIN: usize = 3;
 
-/// A node's copy of one part.
+/// A node's copy of one part, such as `{"part":"shard-1","position":42,"members":["n1","n2"],"state":{"rows":7}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PartCopy {
@@ -213,7 +213,8 @@ impl Comparison {
         })
     }
 
-    /// The violations, at most one for each part.
+    /// The violations, at most one for each part: two nodes that disagreed throughout the window, while neither was
+    /// catching up. The `shape` says how; `Diverged` means different states at the same position.
     pub(crate) fn disagreements(&self) -> Vec<Disagreement> {
         let Some(window) = self.window() else { return Vec::new() };
         rules::disagreements(window, &self.unsettled_parts())

@@ -11,6 +11,9 @@
 //!
 //! A *position* is an index in one node's deliveries. The [`Ledger`] holds the other facts of the history; its `size`
 //! is the number of nodes, if the history announces it.
+//!
+//! `Orders::deliver` is called for each delivery. At the end, the checkers ask for `fork`, `inversions` and `circle`. A
+//! *real system* is a user's, as opposed to one of temblor's bundled algorithms.
 
 pub mod merge;
 
@@ -107,7 +110,9 @@ enum State {
 /// Pairs of nodes, compared.
 #[derive(Default)]
 struct Pairs {
-    /// The position of each message in flight, by node, from 1; 0 means not delivered.
+    /// A row for each message that some node has yet to deliver, with its position at each node, from 1; 0 means not
+    /// delivered. `add` creates a missing row, and `note` counts a delivery. `delivered` counts one too, and frees the
+    /// row once all nodes have the message.
     positions: Flight,
     /// By nodes q and p: the highest position in p's order of a message that both have delivered, and that message.
     common: Vec<Vec<Option<(u32, Id)>>>,

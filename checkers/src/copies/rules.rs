@@ -90,6 +90,7 @@ pub(super) fn is_quiet(window: &[Round]) -> bool {
 /// Why a part does not agree in the last round, in words.
 pub(super) fn objection(window: &[Round], part: &str) -> String {
     let last = window.last().expect("there has been a round");
+    // The holders are the nodes with a copy, except excused ones whose position no other node shares.
     let holders = last.holders(part);
     let name = shortened(part);
     let Some((first_node, first)) = holders.first() else { return format!("no node holds {name}") };

@@ -174,6 +174,7 @@ impl<'a> Row<'a> {
         is_op.then_some(Row { prefix, process, kind, rest })
     }
 
+    /// Parses the row's columns. `form(0)` parses one EDN value at nesting depth 0, and turns a keyword into a string.
     fn op(&self) -> Result<JepsenOp, String> {
         let process = Parser::new(self.process.as_bytes(), Dialect::Edn).form(0)?;
         let mut parser = Parser::new(self.rest.as_bytes(), Dialect::Edn);

@@ -4,6 +4,9 @@
 //! function it knows, and says whether their values have its *shapes*. The model that fits most requests wins, unless
 //! the user named one. It then fills in a `Setup`: the properties to check, and what had to be assumed. The second
 //! reading translates the ops into temblor's *native* format.
+//!
+//! The importer calls `survey`, and then `Survey::choose` on the result. A `ModelRow` is a model's entry in the table
+//! `MODELS`. `Syntax::Forms` is EDN or JSON, and `Syntax::Lines` is Jepsen's log or its table `history.txt`.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -198,6 +201,7 @@ impl Survey {
             settings,
             is_unfinished: self.facts.is_log && test.is_maelstrom && !self.facts.is_finished,
             test,
+            // Logs and tables omit `:final?`, Maelstrom's mark on the final reads.
             has_marks: self.syntax != Syntax::Lines,
             has_invocations: self.pairing.has_invocations,
             is_knossos: self.syntax == Syntax::Forms(Dialect::Edn) && self.is_list && self.first_time.is_none(),

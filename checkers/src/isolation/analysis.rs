@@ -32,7 +32,9 @@ const EFFORT_OTHER: u64 = 500_000;
 /// Each read or write of the history adds this much to a budget.
 const EFFORT_PER_OP: u64 = 40;
 
-/// The rules that are decided first, because each settles many others.
+/// The rules that are decided first, because each settles many others. `Any` forbids all cycles (serializability),
+/// `Nonadjacent` those without two rw edges in a row (snapshot isolation), and `Flow` those without rw edges (G1c).
+/// `Timing::Free` adds neither session nor real-time edges.
 const FIRST: [(Cycles, Timing); 6] = [
     (Cycles::Any, Timing::RealTime),
     (Cycles::Flow, Timing::RealTime),

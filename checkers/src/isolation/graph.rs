@@ -14,6 +14,8 @@
 //!
 //! A rule's [`Cycles`] selects the edges: ww only (`Writes`), also wr (all others), and also rw (see [`counts_rw`]).
 //! `Nonadjacent` is snapshot isolation, and `Prefix` is the same without its ban on concurrent writes to a key.
+//! A rule's `Timing` adds the edges of each client's order (`Session`), those of real time (`RealTime`), or neither
+//! (`Free`).
 
 use super::groups::Groups;
 use super::levels::{Cycles, Rule, Timing};
@@ -250,6 +252,7 @@ impl Builder<'_> {
         let predecessor = if is_session {
             previous_of_client
         } else if is_untimed {
+            // The analysis either assumes nothing, or guesses that transactions ran in the order of their ends.
             match self.versions.reading {
                 Reading::Cautious => previous_of_client,
                 Reading::Likeliest => number.checked_sub(1),
@@ -302,7 +305,8 @@ impl Builder<'_> {
         self.link(helper, None);
     }
 
-    /// Adds an rw edge into the current vertex from each transaction that read a version, other than `except`.
+    /// Adds an rw edge into the current vertex from each transaction that read a version, other than `except`, which
+    /// may be `NONE`.
     fn link_readers(&mut self, version: u32, except: u32) {
         let Graph { layout, links, readers } = &mut self.graph;
         let readers = readers.get(version).iter().map(|read| self.versions.history.op(*read).transaction);

@@ -14,6 +14,10 @@
 //! committed writes). A *sweep* visits the transactions in that order: `next` returns the current one, and `pass` moves
 //! on. An added edge may reorder them, which moves the sweep back. [`Grounds`] are the guesses and cycles that such an
 //! edge rests on. Reads, writes and versions are identified by their numbers in the history.
+//!
+//! `settle` guesses the order of two writes, and `backtrack` reverses the last guess that a cycle rests on. An `Err`
+//! from either is the final decision. `order.effort` is the search budget, and `next_number` counts the assumptions so
+//! far.
 
 use std::collections::BTreeSet;
 
@@ -143,6 +147,7 @@ fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss
     let earliest = stale.iter().map(|read| read.since).min()?;
 
     if matches!(rule.cycles, Cycles::Vanishing | Cycles::Fractured) {
+        // Without sessions (`Timing::Free`), only the writers that this transaction read from count as seen.
         let direct = find_direct_miss(order, transaction, rule, &stale);
         if direct.is_some() || rule.timing == Timing::Free {
             return direct;
@@ -153,6 +158,7 @@ fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss
     // missed.
     let layout = order.graph.layout;
     let end = layout.commit(transaction);
+    // With no origin to stop at and no length limit, the search leaves all that it can reach in `paths.reached`.
     order.search(Goal { end, origin: NONE, length_max: NONE }, earliest, |link| makes_visible(link, rule));
     let seen = Vec::from_iter(order.paths.reached.iter().filter_map(|vertex| layout.committing(*vertex)));
     order.effort.spend(seen.iter().map(|seen| versions.history.ops_of(*seen).len()).sum());

@@ -196,6 +196,7 @@ impl<'a> Narrator<'a> {
     /// What a micro-operation wrote or read. Of a long list, the elements up to the one after `position`.
     fn value_around(&self, op: u32, position: usize) -> String {
         let history = self.versions.history;
+        // `Prefix` and `Divergent` are the two ways to store a read of a list. A list that was read as null is empty.
         let list = match history.op(op).access {
             Access::Read(Scalar::NULL) if history.keys[history.op(op).key as usize].is_appended => &[],
             Access::Write(value) | Access::Read(value) => return self.scalar(value),

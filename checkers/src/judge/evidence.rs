@@ -7,6 +7,10 @@
 //! Every checker's *finding* (its tally of violations) passes through [`Evidence::weigh`], which may set two fields:
 //! - `unknown`: why the lack of a violation proves nothing, such as missing events. A violation still wins.
 //! - `doubt`: why even a violation proves nothing, since the lines that could refute it are lost (see `doubts`).
+//!
+//! A *real system* is one that the user defines in a *description* file; its claims are in `ledger.guarantees`. That is
+//! `None` for a *bundled model*, one of temblor's own algorithms. `Ending` is all that is known at the end of a
+//! history.
 
 mod doubts;
 
@@ -158,6 +162,7 @@ impl Evidence<'_> {
             Feed::Entries => reported.entries,
             Feed::Commits => reported.commits,
             Feed::Assertions => reported.assertions || ledger.executions.unread_assertions > 0,
+            // If a description defines its own requests, their names say nothing about their meaning.
             Feed::Requests(kinds) => {
                 kinds.iter().any(|f| ledger.service.has_seen(f) || ledger.requests.counts.contains_key(*f))
                     && !ledger.service.has_own_requests
@@ -204,6 +209,7 @@ impl Evidence<'_> {
         // show that it sent them.
         let needs_senders = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
         let lacks_messages = feed.is_of_messages() && messages == 0 && end.ledger.comparison.is_none();
+        // `anonymous` counts the messages known only from deliveries, and `unlogged` those with no broadcast line.
         let lacks_senders = needs_senders && messages <= logs.anonymous;
         let lacks_broadcasts = feed == Feed::Broadcasts && logs.summary.unlogged >= messages as u64;
         if lacks_messages || lacks_senders || lacks_broadcasts {

@@ -4,6 +4,9 @@
 //! A node may exit after SIGTERM, while it is not a member, and when it has lost a daemon to a fault (`lacks_process`).
 //! It must not *crash* then, that is, die of a signal such as SIGABRT. Only a fault of its disk (an `impairment`)
 //! excuses that too. If the system claims to be `memory_safe`, a mere I/O error excuses no memory error.
+//!
+//! A *daemon* is one of a node's processes, and a *forbidden line* matches a pattern that the user has ruled out. The
+//! *ledger* is the checkers' shared state. `ExitCause::Kill` stands for any excused exit, and `Itself` for the others.
 
 use serde_json::Value;
 
@@ -20,7 +23,7 @@ use crate::text::{quoted, shortened};
 const LINES: usize = 6;
 
 impl Judge {
-    /// Handles a node's `exit` op.
+    /// Handles a node's `exit` op, with a value such as `{"process":"store","status":"code 134"}`.
     pub(super) fn exit(&mut self, node: Node, value: &Value, names: &Names) {
         let status = value["status"].as_str();
         let daemon = value["process"].as_str().map(shortened);
@@ -35,6 +38,7 @@ impl Judge {
         // it.
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
+        // `may_stop` still holds after such an error, but `is_excused` ends with the first start after it.
         let gives_up = !by_kill && may_stop && is_member && !state.is_excused() && !state.lacks_process;
         let cause = if by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
         state.gave_up = gives_up.then(|| (self.last, status.to_owned()));
@@ -182,6 +186,7 @@ impl Judge {
         Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines))
     }
 
+    /// Whether forbidden lines in this daemon's log are tolerated now.
     fn excuses_lines(&self, node: Node, daemon: &str) -> bool {
         !self.ledger.members.has(node) || self.is_disturbed(node, daemon)
     }

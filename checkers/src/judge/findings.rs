@@ -4,6 +4,10 @@
 //! violation comes with a *proof*, which refers to earlier ops that were not kept in memory. A second reading of the
 //! history locates them, and so turns each proof into the *witness* that the user sees. [`Findings`] is the state
 //! between the two readings. The *ledger* holds the facts that the first one gathered.
+//!
+//! The judge ends by calling `weigh`. Its caller then passes ops to `Findings::locate` for as long as `wants_more`
+//! holds, and finishes with `into_verdict` or `into_typed`. `judge.conducted` is set if temblor itself made the run,
+//! and `ledger.guarantees` if that tested a user's system rather than a bundled algorithm.
 
 use std::collections::BTreeMap;
 
@@ -82,6 +86,7 @@ impl Findings {
         self.into_typed(names).verdict
     }
 
+    /// The verdict, together with the structured data behind its sentences.
     pub(crate) fn into_typed(mut self, names: &Names) -> TypedVerdict {
         let mut verdict = self.verdict;
         let mut steps = Vec::new();
@@ -237,6 +242,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let effects = ledger.faults.effects.ops.clone();
+    // `held.longest` is the most lines for which a delivery had to wait for its broadcast.
     let search = PointSearch::of(&proofs, held.longest);
     let faults = ledger.faults.into_all();
     let members = ledger.members;
@@ -319,6 +325,7 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     if let Some(cause) = &judge.interrupted {
         reasons.push(Reason::CutShort { why: format!("the run was interrupted: {cause}") });
     }
+    // `guess` is an assumption made to import another tool's history, under which only a violation is certain.
     for why in judge.guess.clone().into_iter().chain(judge.ledger.members.unfinished()) {
         reasons.push(Reason::Unresolved { why });
     }

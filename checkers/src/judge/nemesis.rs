@@ -5,6 +5,10 @@
 //! `run` is the header, `heal` lifts the faults, and `drained` ends the time in which the system could settle.
 //! `self.follows` is set if the system must serve again after the heal, and `self.conducted` once a heal shows that
 //! temblor made the run. In an op's value, `of` is the id of the fault that caused it.
+//!
+//! An op arrives as `Other`: its `f`, such as `restart`, and its JSON value, such as `{"node":"n2","of":3}`. A *daemon*
+//! is one of a node's processes. Once `self.quotes_errors` is set, the error texts of requests are kept for the
+//! verdict.
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -70,6 +74,7 @@ impl Judge {
                 self.take_return(value, names);
                 self.follow_fault(op.kind, other, names);
             }
+            // Faults may hit the system's first start, so note whether that is still under way.
             "first-start" if self.follows => self.ledger.service.is_first_start = value["complete"] == false,
             "impaired" => self.impairment(value, names),
             FILES_INTACT => {
@@ -82,6 +87,7 @@ impl Judge {
             copies::ROUND => self.ledger.copies.take_round(self.last, value),
             // When one of the system's own tests used which nodes.
             CONTACT if value["test"].is_string() => self.ledger.executions.contacts.take(value, names),
+            // These notes are no faults, and need no record here.
             "upgrade-command" | "quiet" | "late-reply" | "client-timeout" | "background" => {}
             _ => return false,
         }
@@ -162,9 +168,11 @@ impl Judge {
 
         // No more broadcasts will come, so pass on the deliveries that were held back for theirs.
         self.close = Some(close);
+        // The argument is only for a judge of one group of messages, which needs the whole history's ledger.
         self.release_all(None);
     }
 
+    /// Stores the log parser's summary, which says what was missing or unclear in the programs' logs.
     fn logs_read(&mut self, value: &Value) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
             self.ledger.logs.summary = summary;
@@ -196,6 +204,7 @@ impl Judge {
         }
     }
 
+    /// Records the heal. The nodes that its value lists as `faulty` stay down or cut off.
     fn heal(&mut self, value: &Value, names: &Names) {
         self.conducted = true;
         self.quotes_errors = self.follows;

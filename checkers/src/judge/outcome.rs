@@ -11,6 +11,8 @@
 //! 3. A promise is undecided, the history is cut short, or a requested fault had no effect: inconclusive.
 //! 4. No promise to clients was exercised: nothing to judge.
 //! 5. Otherwise the run is clean.
+//!
+//! At the end of a history, `judged` is called for each property, and then `conclude` once.
 
 mod standing;
 
@@ -94,12 +96,14 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
     let Finding { tally, doubt, unknown, exercised, remark } = finding;
+    // Keep a few proofs with different causes, each with the sender of its message.
     let kept = tally.into_causes(counts);
     if needs_living_sender && only_crashed_senders {
         standing = Standing::NotInForce(sender_crashed(&kept, end));
     }
 
     // A silent node or stuck stream violates liveness, so it is excused if the faults exceeded the system's model.
+    // A proof's `shape` names its kind of violation; `PropertyKind::Both` has safety and liveness violations.
     let is_silence = !kept.is_empty() && kept.iter().all(|(_, proof)| matches!(proof.shape, "silent" | "stuck"));
     if kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
@@ -297,7 +301,7 @@ fn untested<'a>(counted: impl Iterator<Item = &'a PropertyVerdict>) -> Option<St
         .then(|| listed(idle.iter().map(|verdict| verdict.property.clone()).collect()))
 }
 
-/// Whether a property is about what clients get.
+/// Whether a property is about what clients get, rather than about elections or about nodes staying up and answering.
 fn is_of_clients(name: &str) -> bool {
     feed(name).is_none_or(|feed| !matches!(feed, Feed::Start | Feed::AnyRequest) && !feed.is_of_elections())
 }

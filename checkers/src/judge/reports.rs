@@ -3,6 +3,9 @@
 //! This is part of the `Judge`, the single pass over a history; `self.last` is its current line. Some ops only update
 //! the *ledger*, the state that checkers share. The others become a [`NodeReport`], which every checker receives. If
 //! the user has *declared* patterns to parse events from programs' output, further ops mark where that is incomplete.
+//!
+//! An op arrives as `Other`: its `f`, such as `vote`, and its JSON value, such as `{"term":3,"for":"n2"}`. A *daemon*
+//! is one of a node's processes.
 
 use serde_json::Value;
 

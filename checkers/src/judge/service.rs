@@ -4,6 +4,10 @@
 //! and feeds three records of the *ledger*, the checkers' shared state: `parts` (whether each key, lock or log is
 //! served again), `outages` (when no node answered) and `majorities` (when a healthy majority did not). An *answer* is
 //! a success, or a refusal because of the data, such as a failed compare-and-set.
+//!
+//! For each client op, `take_error` is called first, and then `follow`. `self.last` is the current line. `self.follows`
+//! is set if the system must serve again, and `self.quotes_errors` from the heal or the first disk fault on. A *real
+//! system* is a user's, as opposed to one of temblor's bundled algorithms.
 
 use serde_json::Value;
 
@@ -35,6 +39,7 @@ impl Judge {
     #[inline]
     pub(crate) fn take_error(&mut self, op: &Op, error: impl FnOnce() -> Option<String>) {
         let (Process::Client(client), Kind::Fail | Kind::Info) = (op.process, op.kind) else { return };
+        // Before errors are quoted, keep one example for each kind of request.
         if self.quotes_errors || self.follows && self.ledger.service.lacks_error(client) {
             self.error = error();
 
@@ -99,6 +104,7 @@ impl Judge {
         let completion = Completion { attempt, at, kind: op.kind, is_answer, is_success, error };
         ledger.parts.take(&completion, ledger.service.healed);
         ledger.outages.take(&completion, ledger.service.healed);
+        // The bound exists only if the system promises how soon a healthy majority replies.
         if let Some(bound_ns) = ledger.serves_within_ns() {
             ledger.majorities.completed(&completion, &ledger.attempts, bound_ns);
         }

@@ -8,6 +8,9 @@
 //!
 //! A sender's kind is `Unknown` until its first report or the end of the history. Meanwhile it is tracked as a silent
 //! one. A stream is divided into *lives*: when the sender loses its memory, a new, independent order begins.
+//!
+//! The pass over the history calls `record_request`, `broadcast` and `record_acknowledgement` as it meets those ops,
+//! and `close` at the end. A *real system* is a user's, whose nodes may each run several processes (*daemons*).
 
 use super::faults::Moment;
 use super::logs::events::EventKind;

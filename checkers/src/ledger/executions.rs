@@ -5,6 +5,12 @@
 //!
 //! A *judging* test has to pass. Any other test is *load*, which may fail under faults, unless the harness has marked
 //! that failure with `counts`. A test that fails before any fault and has never passed shows a mistake in the set-up.
+//!
+//! A failure has a value like the one below. `cases` lists the test cases that failed, if they are known.
+//!
+//! ```text
+//! {"name":"smoke","when":"during","judges":true,"status":"code 1","output":"...","cases":[{"name":"a","message":"b"}]}
+//! ```
 
 use std::collections::BTreeMap;
 

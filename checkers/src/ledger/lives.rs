@@ -35,6 +35,7 @@ impl Ledger {
     /// Prepares for a node that will join later. If the system keeps no old messages that it could hand over, the node
     /// owes no deliveries until it has joined. Otherwise it owes them all.
     pub fn expect_join(&mut self, node: Node) {
+        // With `Taken`, the `ok` of a broadcast promises no delivery. `owes_from` is the id of the first message owed.
         let keeps_no_messages = self.crashes == Crashes::Stop && self.ok == Acknowledges::Taken;
         self.nodes.get_mut(node).owes_from = if keeps_no_messages { Some(usize::MAX) } else { None };
     }

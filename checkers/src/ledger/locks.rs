@@ -11,6 +11,10 @@
 //!
 //! A `RecordedRequest` is one op of a client: `at` is its own history line and time, and `asked` that of its
 //! invocation.
+//!
+//! Each method of `Locks` is called for an invocation and again for its completion, with the op's value, such as
+//! `{"key":"a","lease_ms":500,"token":7}`. At the end, the checkers read each lock's `clashes`, `losses` and
+//! `unfenced`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,6 +8,10 @@
 //!
 //! An `Attempt` is a client's request, `open` holds the outstanding ones, and a `Moment` is a history line with its
 //! time.
+//!
+//! The pass over the history calls `Majorities::sent` and `completed` for each request. After each line that may change
+//! the majority, it passes `Ledger::healthy_majority` to `Majorities::set`; at the end, it sets an empty one. An
+//! *answer* is a success, or a refusal because of the data, such as a failed compare-and-set.
 
 use std::collections::{BTreeMap, BTreeSet};
 

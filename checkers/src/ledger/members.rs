@@ -4,6 +4,9 @@
 //! A node is a member until the nemesis begins its `leave`, and again once its `join` has succeeded; a `replace`
 //! consists of both. It joins with an empty disk, so it is a new *process* under the old name. This *successor* gets a
 //! new [`Node`], with an empty past in every checker, and the old one stays out for good.
+//!
+//! A `Node` is an index into `Names`, the table of node names. With n1 to n3 as the nodes 0 to 2, replacing n2 adds
+//! node 3, also named n2. Then `first` maps 3 to 1, and `current` maps 1 to 3.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

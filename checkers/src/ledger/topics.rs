@@ -6,6 +6,15 @@
 //!
 //! A *line* is an index into the history. A `RecordedRequest` is one op of a client: `at` is its own line, and `asked`
 //! that of its invocation. The *heal* is the point at which the run lifts its faults.
+//!
+//! `Topics` has one method for each kind of op. It gets the op's value, which in a reply includes the request's fields:
+//!
+//! ```text
+//! send     {"key":"a","msg":7,"offset":3}
+//! poll     {"offsets":{"a":3},"msgs":{"a":[[3,7],[4,9]]}}
+//! commit   {"offsets":{"a":4}}
+//! list     {"keys":["a"],"offsets":{"a":4}}
+//! ```
 
 use std::collections::BTreeMap;
 

@@ -4,6 +4,10 @@
 //! All reads of a list should be prefixes of the longest one, so a read is kept as its length. Only a read that is no
 //! such prefix is kept whole. Transactions are numbered in the order in which they end, and their micro-operations in
 //! one sequence.
+//!
+//! `History::record` is called for each op of a transaction, and `close` at the end. A `RecordedRequest` is that op:
+//! `at` is its own line, and `asked` that of its invocation. `MicroOps` is its parsed value: `ops` has pairs of a key
+//! and an action, and `elements` the contents of all lists that were read.
 
 pub mod micro_ops;
 

@@ -4,6 +4,14 @@
 //! Each request of a watcher names the revision that it expects next, so every reply can be judged by itself. A *line*
 //! is an index into the history. A `RecordedRequest` is one op: `at` is its own line, and `asked` that of its
 //! invocation.
+//!
+//! The values of replies look like this. `open` asks for a new stream, and an event is `[revision, key, value]`.
+//!
+//! ```text
+//! put     {"key":4,"value":17,"revision":9}
+//! watch   {"watcher":1,"from":9,"open":true,"changes":{"events":[[9,4,17]]}}
+//! list    {"listing":{"revision":9,"entries":[[4,17]]}}
+//! ```
 
 use std::collections::BTreeMap;
 

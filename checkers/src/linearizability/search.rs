@@ -88,7 +88,7 @@ struct OpenOperation {
     action: Action,
 }
 
-/// A running search.
+/// A running search. `T` models the object, and `S` is a bit set of slots.
 pub struct Search<'a, T, S> {
     /// The model of the object, whose states are numbers.
     states: T,
@@ -138,6 +138,7 @@ const FREE: OpenOperation = OpenOperation { index: NEVER, action: Action::Read(I
 impl<'a, T: States, S: Slots> Search<'a, T, S> {
     /// A search over operations in the order of their calls, with limited effort.
     pub fn new(states: T, operations: &'a [TimedOperation], mode: SearchMode, effort: u64) -> Self {
+        // Begin with the initial content (state 0), before the first event (position 0).
         let state = states.settle(0, 0);
         let none = S::default();
         let spent = Spent::default();
@@ -334,6 +335,8 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     }
 
     /// Takes steps from the work list until it, the width or the effort is exhausted. Open operations are tried first.
+    /// `try_open` and `try_lost` add a result to `configurations` if the operation in `slot` has taken effect in it,
+    /// and to `reached` if the search must go on from it.
     fn explore(&mut self, slot: usize) {
         // How many entries of the work list have been tried with open operations, and how many with lost ones.
         let mut open = 0;

@@ -3,6 +3,9 @@
 //! A run has many faults, so we guess the few that are most likely the cause. A *change* is a fault that adds, removes,
 //! replaces, upgrades or downgrades a node. A *call fault* tampers with one call between processes; its `hit` records
 //! that call. A *backend* is a node that serves no clients, such as the storage behind a gateway.
+//!
+//! A `RecordedFault` has a name (`f`), and targets one `node` (perhaps only one `process` of it), several `nodes`, or
+//! `links`. An `index` is a line of the history. The *heal* is the point at which the run lifts its faults.
 
 use crate::faults::{CallHit, FaultKind};
 use crate::ledger::faults::{Moment, RecordedFault};

@@ -166,6 +166,7 @@ impl Agreement {
         }
         let Some(place) = end.ledger.place(id) else { return };
 
+        // `place.after` counts the sender's earlier messages, and `place.first` those of its earlier incarnations.
         let this = FirstMissing { predecessors: place.after, number: end.ledger.messages.get(id).number };
         for node in nodes_lacking(id, nodes, end) {
             let first = self.first_missing.entry((node, place.sender, place.first)).or_insert(this);
@@ -186,6 +187,7 @@ impl Agreement {
         let cause = cause.or_else(|| self.implied(id, nodes, end));
         let rank = if cause.is_some() { Rank::Consequence } else { Rank::First };
         let sender = end.ledger.messages.get(id).sender;
+        // The tally counts every violation, but keeps only a few: those with the lowest ids, and consequences last.
         tally.add(Some(sender), rank, id.at() as u64, || Missing { id, node, cause });
     }
 

@@ -7,6 +7,10 @@
 //! The broadcast checkers see the same entries as deliveries of messages, without indexes. Their result is the *plain*
 //! finding, which this file keeps, replaces or puts in doubt. The *ledger* holds the facts of the history; its `logs`
 //! are the programs' text logs, from which steps may be read, and which may lack lines.
+//!
+//! `Comparison::finding` is called for each property at the end. A `Finding` has a tally of violations, and a count of
+//! the events that `exercised` the property. Its `doubt` makes a violation inconclusive, and its `unknown` the lack of
+//! one. `tally.add(None, Rank::First, order, ..)` adds a violation that has no sender and follows from no other one.
 
 use std::collections::BTreeSet;
 

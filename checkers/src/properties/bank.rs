@@ -11,6 +11,10 @@
 //! A [`Record`] collects the transfers and reads, which are judged at the end. `asked` and `at` are the line numbers of
 //! a request and of its reply. The [`Opening`] is what the history says about the initial balances: all of them, only
 //! their total, or nothing.
+//!
+//! `requested` is called for each client op that `wants` names, and `finish` at the end. Its `Finding` has a tally of
+//! violations, and the number of reads that tested the property. `tally.add(None, Rank::First, line, ..)` adds a
+//! violation that concerns no message's sender and follows from no other one.
 
 mod record;
 mod survival;

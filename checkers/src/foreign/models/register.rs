@@ -11,6 +11,9 @@
 //! :write [7 [nil 3]], then [7 [12 3]]                    the reply adds version 12 (etcd's tests)
 //! :append "x", with :key "a" in the op                   texts by key (Porcupine)
 //! ```
+//!
+//! `Translation::of(request, f, arguments, results)` builds the JSON lines that replace the invocation (`opening`) and
+//! the completion (`closing`). `Translation::skipped` drops the request, with a phrase for the user: a read "of nil".
 
 mod initial;
 mod nil_reads;
@@ -156,6 +159,7 @@ impl Registers {
         Ok((key, rest))
     }
 
+    /// Translates a read. Its key may be in the invocation, in the reply, or in both.
     fn read(&mut self, request: &Request) -> Result<Translation, String> {
         let asked = match &request.asked {
             Value::Null => None,
@@ -201,6 +205,7 @@ impl Registers {
 }
 
 impl Model for Registers {
+    /// Collects evidence from a request. Returns whether it can be a register's.
     fn survey(&mut self, request: &Request) -> bool {
         let access = Access::of(&request.f);
 
@@ -228,6 +233,7 @@ impl Model for Registers {
         self.layout = Some(layout);
         self.is_versioned = self.shapes.is_versioned(layout);
 
+        // In a file that looks like Knossos's examples, assume its meaning of nil, unless the user named a model.
         let guesses_nil = context.is_knossos && context.settings.model.is_none();
         self.skips_nil |= guesses_nil;
         self.observes_refusals = context.is_porcupine && layout == Layout::Single;

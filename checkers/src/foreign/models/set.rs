@@ -10,6 +10,9 @@
 //! The file is read twice. `survey` says whether each request fits a set, `settle` then decides which reads are *final*
 //! (have to be complete), and `translate` turns each request into temblor's ops. A request's `asked` and `begin` are
 //! the value and position of its invocation; `answered` and `end` are those of its completion.
+//!
+//! `Translation::at(node, request, f, arguments, results)` builds the lines that replace a request's invocation and
+//! completion; `Translation::of` does so at the default node, `NODE`. `setup.assume` lists an assumption for the user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,6 +99,7 @@ impl Set {
         if self.is_broadcast && !self.has_other_elements { "messages" } else { "value" }
     }
 
+    /// Translates an add. With many sets, also notes whether the last read of its key has to return the element.
     fn add(&mut self, request: &Request) -> Translation {
         let node = self.finals.node(request.client);
         let element = request.argument();
@@ -223,6 +227,7 @@ impl Model for Set {
             self.finals.choose_round(setup);
             return Ok(());
         }
+        // Take the marked reads, or else the last one. This sets `unsettled` if they are unusable, as without a reply.
         self.finals.choose(setup);
         if setup.unsettled.is_some() {
             return Ok(());

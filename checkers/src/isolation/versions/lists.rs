@@ -8,6 +8,9 @@
 //! There are two passes, because only the first, over all keys, shows which transactions committed. `trace_list` finds
 //! the append of each element. `order_list` then gives each append its *rank* (its position in the list), and each
 //! micro-operation its *base*: the append that it follows or, for a read, ends with.
+//!
+//! `Writes` has a key's appends as `(value, has failed, micro-operation)`, sorted; `possible(value)` omits the failed
+//! ones. `self.reading` says how to treat an ambiguous history: assume nothing (`Cautious`), or guess (`Likeliest`).
 
 use super::{Reading, Versions, Writes, by_transaction};
 use crate::isolation::anomalies::Anomaly;

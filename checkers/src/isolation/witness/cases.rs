@@ -8,6 +8,10 @@
 //! An [`Edge`] is *inferred* if it assumes an order of two writes, and its `ops` are the read or write at each end, by
 //! number. A *miss* is an rw edge. The [`Narrator`] collects the transactions of the witness (`parts`), each with a
 //! sentence (`fact`).
+//!
+//! The broken rule's `Cycles` says which cycles it forbids: `Any` all, `Nonadjacent` and `Prefix` only ones without two
+//! rw edges in a row. `Timing::Free` means that neither session nor real-time edges count. The caller uses `Cases::of`
+//! first, adds the chosen cycle to the narrator, and then calls `rule_out`.
 
 use super::Narrator;
 use super::cycle::with_ops;

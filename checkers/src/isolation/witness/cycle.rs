@@ -16,6 +16,7 @@ use crate::ledger::transactions::{Access, NONE};
 
 /// The account of a cycle that breaks a rule, and no weaker one.
 pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) -> Account {
+    // A refutation has a cycle for each order of writes that it rules out. `Cases` picks the mildest one to show.
     let Cases { cycle, others, phenomenon, timing } = Cases::of(versions, rule, refutation);
     let cycle = contracted(versions, cycle);
 

@@ -3,6 +3,8 @@
 //! Each kind has a method that adds its transactions to the [`Narrator`] and returns the summary sentence. The narrator
 //! names them T1, T2 and so on in the order in which they are added, which the sentences rely on. Reads and writes are
 //! *micro-operations*, identified by number. Of a long transaction, only those in `mentioned` are shown.
+//!
+//! `Role::Misreading` marks the transaction with the wrong read, and `Role::Involved` the others.
 
 use super::{Account, Narrator, Role};
 use crate::isolation::anomalies::Anomaly;

@@ -5,6 +5,13 @@
 //! ops may be parsed from programs' logs, by patterns that the user *declares*; `ledger.logs` then knows which lines
 //! are missing or were not understood. A property is judged *by index* if deliveries carry their index in a replicated
 //! log.
+//!
+//! `Evidence::weigh` calls `doubt` for each checker, and then `unproven` if the property is not unknown yet. They use
+//! these `limits` of the history:
+//! - `doubt`, `unsettled`: why an imported history proves nothing at all, or nothing about liveness;
+//! - `is_crowded`: there are more than `MAX_NODES` nodes;
+//! - `has_overflowed`: so many deliveries preceded their broadcasts that messages were no longer followed;
+//! - `behind_us`, `unread_us`: how long replicas lagged or reads failed, if they recovered only in extra time.
 
 use super::Evidence;
 use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
@@ -151,6 +158,7 @@ impl Evidence<'_> {
             return None;
         }
 
+        // In log files from a run that temblor did not make, some delivery has no broadcast, and nothing explains that.
         if summary.of_files && summary.has_invention && !self.end.promises.contains_key("no-creation") {
             let why = "it skips deliveries whose broadcast is in no log (if logs lack lines, add --cut; if not, check no-creation)";
             return Some(why.to_owned());

@@ -8,6 +8,10 @@
 //! one index; `has_long_ones` says whether any batch has several entries. A node may crash or resume within a batch, or
 //! its printed output may have missing lines (`logs.gaps`), so a batch may lack its *head* or its *tail*. Batches
 //! conflict only if that can't explain their difference.
+//!
+//! `Batches::all` lists the batches; a batch's `entries` is a range in one shared list. While splitting steps into
+//! batches, `Batches::add` also notes each node's `jumps` over indexes, and its `reordered` and `repeated` steps.
+//! `gaps.stretch(node, line)` numbers the unbroken stretches of a node's output, and is 0 before the first gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 

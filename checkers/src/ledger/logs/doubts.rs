@@ -4,6 +4,9 @@
 //! ...). The parser lists its problems in `Logs::summary`. Each method here turns one of them into a sentence, or
 //! returns `None` if it did not occur. A `report` is the kind of event that a property needs; several keys may supply
 //! it.
+//!
+//! A *stream* is one file or pipe of a node's output. `declares(key)` says whether the user gave a pattern for a key,
+//! and `summary.of_files` that the logs are files from a run that temblor did not make.
 
 use super::{BROADCAST, DELIVER, Logs};
 use crate::text::quoted;

@@ -73,6 +73,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         if state == from.state && !is_due && !is_write {
             return;
         }
+        // `indifferent_is_worst` is false if a refused cas, which needs "any other value", can profit from that state.
         if state == INDIFFERENT && self.states.indifferent_is_worst() && !is_due && !must_be_seen {
             return;
         }
@@ -93,6 +94,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
             to.duties.subtract(&self.unconditional);
         }
         let Self { states, open, now, .. } = self;
+        // `retain` returns whether it removed a duty, that is, whether some operation has noticed the new state.
         let is_seen = to.duties.retain(|slot| !changes_nothing(states, state, open[slot].action, *now));
 
         // Drop the result if nothing has changed, or if the old state is still needed and can't come back ("Needed").

@@ -7,6 +7,9 @@
 //!
 //! The [`Record`] has the bank workload's transfers and reads. `asked` and `at` are the line numbers of a request and
 //! of its reply, so comparing them compares times.
+//!
+//! The result is a `Finding`. A reason given to `or_doubt` makes its violations inconclusive, and one given to
+//! `or_unknown` the lack of any. `end.settle_us` is the time that nodes get after the heal to agree.
 
 use std::collections::BTreeMap;
 
@@ -60,6 +63,7 @@ pub(super) fn final_balances(record: &Record, opening: &Opening, end: &Ending<'_
     let mut tally = Tally::new();
     for audit in &audits {
         if let Some(account) = audit.wrong_account() {
+            // The violation concerns no message's sender (`None`), and follows from no other one (`First`).
             tally.add(None, Rank::First, audit.read.at, || audit.proof(account, record, end));
         }
     }

@@ -69,7 +69,7 @@ pub fn paired(request: &Request, access: Access) -> Option<Request> {
 }
 
 impl Shapes {
-    /// Counts the shape of one request.
+    /// Counts the shape of one request. Its `argument()` is `asked`, or `answered` if only the reply has a value.
     pub fn record(&mut self, request: &Request, access: Access) {
         let value = request.argument();
         let keyed = pair(value).filter(|(key, _)| !key.is_null());
