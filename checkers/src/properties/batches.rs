@@ -12,6 +12,12 @@
 //!
 //! Times are line numbers of the history: a request is invoked in `asked.index` and completes in `at.index`. A batch is
 //! identified by the line of its invocation.
+//!
+//! `requested` records each invocation and completion, then `finish` judges the scans. A batch that puts `a` and
+//! deletes `b` has `"writes": [["a", 1], ["b", null]]`, and a scan returns `"entries": {"a": 1}`.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,6 +18,10 @@
 //! In crash mode `stop` a restarted node has lost its memory, so we ignore its later lives and their broadcasts. If a
 //! sender's messages are only partially ordered, frontiers can't describe their causes, and [`graph`] decides in the
 //! end. It also does if a kill may have cut causes off a log.
+//!
+//! `broadcast` and `delivered` are called in each node's own order, after the ledger has recorded the event; `finish`
+//! comes last. A node *reports* its broadcasts if they are lines of the history; otherwise only its clients' requests
+//! order them. A *real system* is an external one, such as etcd. `at()` turns a node or message id into an index.
 
 mod graph;
 mod witness;
@@ -195,6 +199,7 @@ impl Property for CausalOrder {
     fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
         let mut is_circular = ledger.circular;
+        // Counts the missing causes that only an implausible loss of log lines would excuse.
         let mut implausible = 0;
 
         // Where frontiers fall short, the graph's result replaces theirs.
@@ -202,6 +207,8 @@ impl Property for CausalOrder {
             && frontiers_are_insufficient(ledger)
             && end.deliveries > 0
         {
+            // `separate_streams` means that a node logs its broadcasts and its deliveries apart, so their order is
+            // unknown. `Graph::new` returns `None` if the causes form a cycle.
             let full_graph = if ledger.logs.summary.separate_streams || is_circular {
                 None
             } else {

@@ -6,6 +6,10 @@
 //!
 //! The checker runs at the end, on the adds and reads in the *ledger* (the facts of the history). `asked` and
 //! `acknowledged` are the line numbers of a request and of its `ok`, so comparing them compares times.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use crate::ledger::counters::{Add, Sum};
 use crate::ledger::requests::NEVER;
@@ -42,6 +46,7 @@ impl Property for CounterBounds {
         }
 
         let requested = RunningTotals::new(&counters.adds, |add| add.asked);
+        // An add without an `ok` has the line `NEVER`, which is after every read.
         let acknowledged = RunningTotals::new(&counters.adds, |add| add.acknowledged);
         for read in &counters.reads {
             let certain = acknowledged.before(read.asked);

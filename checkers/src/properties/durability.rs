@@ -9,6 +9,10 @@
 //! The checker runs at the end, on the *ledger* (the facts of the history). `asked` and `acknowledged` are line numbers
 //! there. A *final read* is a node's last one, after the *heal* has ended all faults. [`Close`] says how the wait for
 //! the system to settle ended: normally (`Drained`), on a machine that was too busy (`Late`), or not at all.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 mod transactions;
 
@@ -25,7 +29,7 @@ use crate::tally::{Rank, Tally};
 
 /// The name of the property.
 pub const NAME: &str = "acknowledged-survives";
-/// The time to settle for a history that records none, us: twice the default for a real system.
+/// The time to settle for a history that records none, us: twice the default for an external system such as etcd.
 const SETTLE_US: u64 = 30_000_000;
 /// A write is long gone after this many times the sum of the time to settle and the delay on a busy machine.
 const LONG_GONE_FACTOR: u64 = 2;
@@ -93,6 +97,7 @@ impl Property for Durability {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        // The requests in the history decide which check applies. A *topic* is one Kafka-style log.
         let has_set_or_log = end.ledger.topics.given > 0 || end.ledger.reads.elements.are_read();
         if self.queue.has_enqueues() && !has_set_or_log {
             return queue::losses(&self.queue, end);

@@ -11,6 +11,11 @@
 //! A *role* is a kind of node, such as broker or controller. A claim is reported as `Leads` (a term, in a system with
 //! one group), which the [`Ledger`] of the history's facts tracks, or as `Claims` (one of several groups, or no term),
 //! which this checker tracks. A run ends by sending SIGTERM to the programs; stepping down after that is no violation.
+//!
+//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
+//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
+//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
+//! violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -115,6 +120,7 @@ impl Property for EventualLeadership {
             self.require_leader(&candidates, &mut tally, end);
         }
 
+        // `finding_of_liveness` makes violations inconclusive if the machine was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
         self.add_doubts(finding, &correct, end.ledger)
     }

@@ -27,6 +27,9 @@
 //! One cursor per node and life of a sender marks how many of that sender's messages the node has delivered without a
 //! gap. This takes amortised O(1) per delivery. Repeated deliveries are ignored, because only the first one counts for
 //! the order.
+//!
+//! `delivered` is called in each node's own order, after the ledger has recorded the delivery. `restarted` is called
+//! when a node loses its memory, and `finish` once at the end.
 
 mod witness;
 

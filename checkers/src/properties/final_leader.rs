@@ -8,6 +8,11 @@
 //! A *claim* is a node's report that it leads, often a line of its log file. A run ends by sending SIGTERM to the
 //! programs. A line read after that is *late*: it may be an old line that was only flushed then, or a reaction to the
 //! signal, so it proves nothing. The [`Ledger`] holds the other facts of the history.
+//!
+//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
+//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
+//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
+//! violated.
 
 use std::collections::BTreeMap;
 
@@ -62,6 +67,8 @@ pub(super) fn shows_final_leaders(ledger: &Ledger) -> bool {
 
 impl Property for OneLeaderInTheEnd {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+        // `Leads` and `Claims` are two forms of a claim; only the latter may name a group or lack the term. `end_claim`
+        // takes the last term that the report ends, so stepping down without a term ends all.
         match report.what {
             ReportContent::Leads(term) => self.record_claim(ledger, report, Some(term)),
             ReportContent::Claims { term } => self.record_claim(ledger, report, term),
@@ -168,7 +175,8 @@ impl Claim {
     }
 }
 
-/// Why a claim that still stands proves nothing.
+/// Why a claim that still stands proves nothing; `None` if it is certain. The *heal* is the moment at which all faults
+/// have ended, and `settle_us` is the time that the system then had to recover.
 fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     let logs = &end.ledger.logs;
 

@@ -7,6 +7,11 @@
 //!
 //! A *claim* is a node's report that it leads. Claims are compared as the history is read. Followers are checked at the
 //! end, when all claims are known. The [`Ledger`] holds the other facts of the history, such as restarts.
+//!
+//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
+//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
+//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
+//! violated.
 
 use std::collections::BTreeMap;
 use std::fmt;

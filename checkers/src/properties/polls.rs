@@ -13,6 +13,10 @@
 //! The checkers run at the end, on each log's [`TopicHistory`] in the *ledger* (the facts of the history). A *final
 //! poll* is one after the *heal*, when all faults have ended. Fields such as `asked`, `acknowledged` and `line` are
 //! line numbers of the history, so comparing them compares times.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,7 +147,7 @@ impl Losses {
         }
 
         // If two nodes return a log, not only its leader serves it, so all should. We can expect that only of a real
-        // system, which is polled until all nodes have answered.
+        // system (not one of temblor's own algorithms), which is polled until all nodes have answered.
         let is_real_system = end.ledger.guarantees.is_some();
         let expects_all_nodes = fully_read_nodes.len() > 1 && !owed.is_empty() && is_real_system;
         if expects_all_nodes && let Some(node) = correct.iter().find(|node| !fully_read_nodes.contains(node)) {
@@ -216,7 +220,7 @@ fn is_owed(entry: &OffsetEntry, end: &Ending<'_>) -> bool {
     entry.acknowledged != NEVER && end.binds(entry.node)
 }
 
-/// The nodes whose acknowledgements count at the end, one bit each, as in the entries.
+/// The nodes whose acknowledgements count at the end, as a bit mask. Nodes from index 63 on share the last bit.
 fn trusted_nodes(end: &Ending<'_>) -> u64 {
     end.processes.iter().filter(|node| end.binds(**node)).fold(0, |bits, node| bits | 1 << node.at().min(63))
 }

@@ -22,6 +22,10 @@
 //! first request (`asked`), its first `ok` (`acknowledged`) and the first read that returned it (`shown`), each
 //! [`NEVER`] if there is none. A node's last read is *final* unless it is *overtaken* by a later one that got no reply.
 //! An acknowledgement *binds* if it still counts at the end; that of a faulty node may not.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -312,7 +316,8 @@ pub fn unread(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<Stri
     let node = correct.iter().find(|node| end.ledger.reads.last.get(node).is_none_or(|read| read.is_overtaken))?;
     let name = end.name(*node);
 
-    // A real system is reached through the user's adapter, which can be changed to make such reads succeed.
+    // A real system (not one of temblor's own algorithms) is reached through an *adapter*, a client program that the
+    // user can change to make such reads succeed.
     let is_real_system = end.ledger.guarantees.is_some();
     let all_reads_failed = end.ledger.service.read_after_heal.get(node) == Some(&false);
     Some(if is_real_system && all_reads_failed {

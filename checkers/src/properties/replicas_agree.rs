@@ -7,6 +7,11 @@
 //! In each *round* of the comparison, every node reports its *copy* of each *part* (such as a shard) that it holds: a
 //! state with named *fields*, the part's members, and a position in the part's log. The *ledger* has recorded rounds
 //! from the start of the run and from its end. This file judges the latter, and puts each [`Disagreement`] into words.
+//!
+//! The `Shape` of a disagreement is one of:
+//! - `Diverged`: two nodes have different states at the same position.
+//! - `Stuck`: their states differ, and the second node makes no progress.
+//! - `Members`: their lists of members differ, or the second node is a member and lacks the part.
 
 use std::collections::BTreeSet;
 
@@ -39,6 +44,7 @@ impl Property for ReplicasAgree {
             let why = "a line about the replicas' copies is invalid, or there are more than temblor can compare";
             return Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
         }
+        // `closed` is the line that ends the last round. Without it, a comparison that has begun is unknown.
         let Some(closed) = copies.end.closed else {
             let has_begun =
                 [&copies.start, &copies.end].iter().any(|occasion| !occasion.comparison.rounds().is_empty());
@@ -46,6 +52,7 @@ impl Property for ReplicasAgree {
             return Finding::of_safety(Tally::new(), 0).or_unknown(has_begun.then_some(why));
         };
 
+        // Leave out the answers of unknown and faulty nodes.
         let comparison =
             copies.end.comparison.without(|name| end.names.find(name).is_none_or(|node| end.ledger.faulty(node)));
         let last = comparison.rounds().last().expect("a round has closed the comparison");

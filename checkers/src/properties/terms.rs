@@ -6,6 +6,11 @@
 //!
 //! In a system with several replication groups, each group has terms of its own. A [`Moment`] is a line of the history,
 //! and a [`Proof`] explains a violation with a sentence and such lines.
+//!
+//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
+//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
+//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
+//! violated.
 
 use std::collections::BTreeMap;
 

@@ -8,6 +8,9 @@
 //! This file excuses timeouts on a busy machine, decides whether the tests met enough faults to earn an OK, and
 //! explains each failure. The *heal* is the moment at which all faults have ended. *Contacts* record when tests used
 //! which nodes.
+//!
+//! An *execution* is one run of a test command. The `Part` of a failure says whether it is about the `Whole` execution
+//! or one test `Case` in it. Moments such as `began` have a line number (`index`) and a `time` in ns.
 
 use crate::ledger::contact::Met;
 use crate::ledger::executions::{Executions, Failure, Part};
@@ -53,6 +56,7 @@ impl Property for TestsPass {
         let faults = Vec::from_iter(end.ledger.faults.all());
         let judged = count_judged_after_fault(executions, &faults);
         let mut finding = Finding::of_safety(tally, judged).or_unknown(setup_mistake).or_unknown(undecided.clone());
+        // If the property is promised and the run reached the heal or has a judging test, an OK also needs evidence.
         let needs_evidence =
             end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || executions.has_judge);
         if needs_evidence {

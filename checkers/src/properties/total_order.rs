@@ -13,6 +13,10 @@
 //! checkers run at the end. Each picks the conflicts that violate its form and turns them into [`Proof`]s: a sentence,
 //! and the lines of the history (*points*) that show it. A conflict that also violates a weaker form may be ranked as a
 //! *consequence* of that.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 mod restarts;
 
@@ -100,6 +104,8 @@ impl Property for OneOrder {
 impl Property for GapFree {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
+        // A *fork* is the first position at which nodes delivered different messages. Each side is a node, its message,
+        // and the line of that delivery, if known.
         if let Some((position, sides)) = end.orders.fork()
             && let Some((first, others)) = sides.split_first()
         {

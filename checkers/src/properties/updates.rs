@@ -6,6 +6,10 @@
 //!
 //! The checker runs at the end, on the loads and stores in the *ledger* (the facts of the history). Keys and values are
 //! interned as [`Id`]s. A request has two lines in the history: `asked`, its invocation, and `at`, its completion.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -194,6 +194,7 @@ fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof
     let entry = end.ledger.messages.get(id);
     let name = end.distinct_name(sender);
     let message = end.message(id);
+    // `except` is empty unless the node reported the message at a log position that already held another.
     let except = end.except_in_conflict(&[sender], id);
 
     let (sentence, fact) = match breach {

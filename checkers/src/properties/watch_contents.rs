@@ -9,6 +9,10 @@
 //! - A revision is higher than all that were acknowledged before its request; that of a listing is at least as high.
 //! - A listing has the latest known change of each key, unless a request with an unknown outcome explains the
 //!   difference.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,6 +121,7 @@ fn check_listing(
 /// a request is left over, with the line of the earliest one.
 fn match_requests(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<Effect, u64> {
     let changes = &end.ledger.watches.changes;
+    // By effect: the lines of the requests with an unknown outcome (`undecided`), in rising order.
     let mut left: BTreeMap<Effect, Vec<u64>> =
         changes.attempts.iter().map(|(effect, attempts)| (*effect, attempts.undecided.clone())).collect();
     let mut unacknowledged = Vec::from_iter(known_changes(end).filter(|known| known.sighting.acknowledged.is_none()));

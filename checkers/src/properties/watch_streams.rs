@@ -8,6 +8,10 @@
 //! Both are judged at the end, from the *ledger* (the facts of the history). A [`Change`] is a put or delete of a key
 //! at a revision, and its [`Sighting`] is the first reply that showed it. A [`Batch`] is one reply to a watcher, which
 //! wanted the changes from revision `from` on. The *heal* is the moment at which all faults have ended.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use std::collections::BTreeSet;
 
@@ -130,8 +134,8 @@ fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a S
     let healed = end.ledger.service.last_heal()?;
     let wanted_revision = watcher.next?;
 
-    // The wait begins once the faults are healed, the stream is open and empty (`quiet_ns`), and the change is known.
-    // It lasts until the watcher's latest reply.
+    // The wait begins once the faults are healed, the stream is open and empty (since `quiet_ns`), and the change is
+    // known. It lasts until the watcher's latest reply. The factor 500 converts us to ns and halves the result.
     let half_settle_ns = end.settle_us?.saturating_mul(500);
     let latest_start_ns = watcher.replied.time.checked_sub(half_settle_ns)?;
     let ready_ns = healed.time.max(watcher.quiet_ns);

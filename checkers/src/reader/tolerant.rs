@@ -5,6 +5,12 @@
 //! become compact [`Event`]s, and the rest keep their JSON in `Event::Other`. The [`Context`] carries the header (the
 //! nemesis's `run` op in the first line), and interns node names and message ids as numbers. If it `has_own_requests`,
 //! the user has defined the requests, so names such as `read` have no built-in meaning.
+//!
+//! `read` is the entry point. A line looks like this:
+//!
+//! ```text
+//! {"index":7,"time":1500,"process":0,"type":"ok","f":"write","value":{"node":"n1","key":1,"value":3}}
+//! ```
 
 use std::num::NonZeroU32;
 
@@ -128,7 +134,7 @@ fn is_register_op(f: &str, value: &Value) -> bool {
     value.get("key").is_some() && Access::of(f, |_| Some(0)).is_some()
 }
 
-/// The code of an error, if there is an error; 0 if it has no code.
+/// The code in an op's `error`, which is a name or `[name, text]`. 0 if it has no known code; `None` without an error.
 fn code(error: &Value) -> Option<u32> {
     let first = error.get(0).unwrap_or(error);
     (!first.is_null()).then(|| first.as_str().and_then(error_code).unwrap_or(0))
@@ -164,6 +170,7 @@ fn malformed(error: &serde_json::Error, text: &str) -> String {
 
 /// Parses the value of a client's op.
 fn request(f: &str, mut value: Value, context: &mut Context) -> Result<Event, String> {
+    // If message ids are strings, replace those in a read's `messages` with their numbers.
     context.ids.number_all(&mut value, &mut context.names);
     match f {
         _ if context.has_own_requests => Ok(other(f.to_owned(), value)),
@@ -317,6 +324,7 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
     }
 }
 
+/// Parses an op of the nemesis. The context records the header, and whether the membership ever changes.
 fn nemesis(f: String, value: Value, context: &mut Context) -> Result<Event, String> {
     context.has_changing_nodes |= value["class"] == "membership";
     if f == "run" {

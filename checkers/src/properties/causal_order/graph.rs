@@ -8,6 +8,10 @@
 //! In the *strict* form, a node must deliver every cause of a message first. In the *weak* form it may skip causes, but
 //! not deliver them late. A *position* numbers one node's deliveries from 1, a *line* is an index in the history, a
 //! *life* is one incarnation of a node, and the [`Ledger`] holds the facts of the history.
+//!
+//! The parent module fills a `Trace` while the history is read. At the end it calls `Graph::new`, then `judge`.
+//! Deliveries may come from log files, whose unflushed lines a kill can lose. `logs.lost` has an *excuse* for each
+//! delivery that may be among them, with the line of the kill.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -132,8 +136,7 @@ impl<'a> Graph<'a> {
         let ledger = self.ledger;
 
         // The prefix that ends at a rank is vertex `bases[sender] + rank`. It extends the prefix of the nearest
-        // predecessor in the same life. `nearest_predecessor` finds that, skipping broadcasts that a crash may have kept from
-        // leaving.
+        // predecessor in the same life, skipping broadcasts that a crash may have kept from leaving.
         let mut bases = Vec::new();
         for (_, stream) in ledger.streams() {
             let base = self.causes.len() as u32;

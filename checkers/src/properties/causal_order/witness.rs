@@ -2,6 +2,9 @@
 //!
 //! The checker records only an [`Inversion`]: the node, and both messages with the moments of their delivery, if known.
 //! At the end, that becomes a [`Proof`] for the user: a sentence, and the lines of the history (*points*) that show it.
+//!
+//! `Ending` has the names of nodes and messages, and the *ledger* (the facts of the history), in which `ever(id)` says
+//! whether a node delivered a message at any time.
 
 use super::Inversion;
 use crate::proof::{OpRef, Point, Proof};
@@ -23,6 +26,7 @@ impl Inversion {
     pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
         let cause = end.ledger.messages.get(self.cause.0);
         let effect = end.ledger.messages.get(self.effect.0);
+        // `may_be_direct` is false if the checker has ruled out that the sender delivered the cause before sending.
         let dependency = if cause.sender == effect.sender {
             Dependency::SameSender
         } else if self.may_be_direct && end.ledger.nodes.get(effect.sender).ever(self.cause.0) {
@@ -63,6 +67,7 @@ impl Inversion {
             format!("{} delivered {effect} before {cause}, {why}", end.name(self.node))
         } else {
             let node = end.distinct_name(self.node);
+            // `except` is empty unless the node reported the message at a log position that already held another.
             let except = end.except_in_conflict(&[self.node], self.cause.0);
             format!("{node} delivered {effect} but never {cause}{except}, {why}")
         }

@@ -8,6 +8,10 @@
 //!
 //! A *micro-operation* is one read or write of a transaction, identified by its number in the [`History`]. Times are
 //! line numbers of the history: a transaction begins in `called.index` and completes in `ended.index`.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -162,7 +166,7 @@ fn transaction_of(history: &History, op: u32) -> &Transaction {
     history.transaction(history.op(op).transaction)
 }
 
-/// What a micro-operation wrote, or read from a register. A list counts as no value.
+/// What a micro-operation wrote, or read from a register. A read of a list (`Prefix`, `Divergent`) yields null.
 fn value_of(history: &History, op: u32) -> Scalar {
     match history.op(op).access {
         Access::Write(value) | Access::Read(value) => value,

@@ -74,13 +74,15 @@ impl Inversion {
             format!("{node} skipped {late} and delivered {early}, {why}")
         } else {
             let node = end.distinct_name(self.node);
+            // `except` is empty unless the node reported the message at a log position that already held another.
             let except = end.except_in_conflict(&[self.node], self.late);
             format!("{node} delivered {early} but never {late}{except}, {why}")
         }
     }
 }
 
-/// The ops that prove that `late` comes before `early`.
+/// The ops that prove that `late` comes before `early`: the two broadcasts if the sender reports them, or else the
+/// acknowledgement of one and the client's later request for the other.
 fn order_at_the_sender(early: Message, late: Message, reporting: Reporting) -> Vec<Point> {
     let first = format!("m{late} comes before m{early}");
     let second = format!("after m{late}, so m{late} must come first everywhere");

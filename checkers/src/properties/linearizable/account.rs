@@ -7,6 +7,9 @@
 //! returns, and `call` also identifies it. Its action *needs* the value that it must find, and *makes* the value that
 //! it leaves. A *change* is any operation but a read. The *core* is a small subset of the operations that still has no
 //! valid order; a compare-and-set may be weakened to a read or a write there.
+//!
+//! `Action::Differs(v)` is a refused compare-and-set, which shows that the value was not `v`. An operation without a
+//! reply ends at `NEVER`.
 
 use super::problem::Problem;
 use crate::ledger::registers::{Access, RegisterRequest};

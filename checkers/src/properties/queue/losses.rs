@@ -6,6 +6,10 @@
 //!
 //! The *heal* is the moment at which all faults have ended. The [`Record`] has the clients' requests; `asked` and `at`
 //! are the line numbers of a request and of its reply. A *drain* is a request that dequeues everything.
+//!
+//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
+//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
+//! was *exercised*, that is, could have been violated.
 
 use super::proof;
 use super::record::{Record, Reply};
@@ -108,6 +112,8 @@ fn missing(record: &Record) -> (usize, Vec<Missing>) {
 /// The dequeues that found the queue empty for good, or why there is no such evidence.
 fn final_empty_replies(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, String> {
     let correct = end.correct();
+    // `close` says how the wait for the healed system to settle ended. `Drained` is the normal end, and is unrelated to
+    // draining the queue.
     match end.close {
         _ if correct.is_empty() || end.has_too_many_faulty() => {
             return Err("more nodes are down than the model allows".to_owned());

@@ -28,6 +28,7 @@ struct Skip {
 pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let nodes = Vec::from_iter(end.processes.iter().copied().filter(|node| is_comparable(*node, ledger)));
+    // A *cut* is a place where a kill may have lost lines. This check needs a log with deliveries after one.
     if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_cut(*node)) {
         return finding;
     }
@@ -49,6 +50,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
 /// Whether only kills have taken lines from the log of a node.
 fn is_comparable(node: Node, ledger: &Ledger) -> bool {
     let state = ledger.nodes.get(node);
+    // Lines are missing somewhere (after line 0), or a delivery was left out as ambiguous at any time.
     let has_other_holes = ledger.logs.gaps.is_after(node, 0) || ledger.logs.is_ambiguous_before(node, u64::MAX);
     // Deliveries are also unknown if the node lost its memory or installed an unknown snapshot, or joined late.
     let has_full_past = !state.gone && state.owes_from.is_none();
@@ -65,6 +67,7 @@ fn lacks_any(node: Node, other: Node, ledger: &Ledger) -> bool {
 fn find_skip(node: Node, other: Node, certainty: Certainty, end: &Ending<'_>) -> Option<Skip> {
     let ledger = end.ledger;
     let logs = &ledger.logs;
+    // A proof must survive every excuse, and a likely skip only the plausible ones.
     let is_accepted = |excuse: Excuse| excuse.is_plausible || certainty == Certainty::Proven;
 
     // Find the first delivery of `other` that `node` lacks without an excuse, and collect those up to there.

@@ -3,6 +3,10 @@
 //! Over the limit, the nodes' data directories go first, then the whole folders of runs that repeat a kept one. The
 //! first run of each distinct failure keeps all but its data, even if the limit is then exceeded. The campaign's
 //! journal records each removal before it happens, so a campaign that was killed can complete it when it is resumed.
+//!
+//! `Quota::open` replays the journal when a campaign starts or resumes. The worker pool then calls `observe` and
+//! `enforce` after each new line. A run's *mark* is its result in one word: `Held` is a pass, `Idle` tested hardly
+//! anything, `Undecided` has no verdict, and `Failed` means that the run itself broke down, unlike a `Violation`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -136,6 +140,7 @@ impl Quota {
 
         let runs: Vec<&RunLine> = self.kept.values().map(|kept| &kept.run).collect();
         let triages: Vec<Line> = self.kept.values().flat_map(|kept| kept.triages.clone()).map(Line::Triage).collect();
+        // Group the runs by distinct failure, without saved failures of earlier campaigns, and keep each example.
         protected.extend(failures(&runs, &triages, &[]).iter().filter_map(|failure| failure.runs.first()));
 
         // The reports also name a run for each process exit that a fault excuses, each reason for a missing verdict,

@@ -4,6 +4,14 @@
 //! executor, which are referred to by their position (`at`). A cell gets its plans from plain seeds, from a *search*
 //! that learns from earlier runs, or from an *exploration* of a store's crash states. A *shard* is the share of the
 //! runs that one machine makes. A resumed campaign is a new *session*, which skips the runs in the journal.
+//!
+//! `work` hands the pool to `dispatch::run`, which calls back `begin_run` for the number of each run, and then `make`
+//! on a worker thread. `make` continues in the submodules: `explore`, `search` or `attempts` runs the plan,
+//! `record_result` writes the journal, and `look_into_run` examines a failure.
+//!
+//! A *real system* is an external one such as etcd, defined by a TOML file, its *description*. A run's *mark* is its
+//! result in one word: `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no verdict, and `Failed` means
+//! that the run itself broke down, unlike a `Violation`.
 
 mod attempts;
 pub mod canary;
@@ -176,6 +184,7 @@ fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &R
         later.rotate_left((context.shard.number as usize - 1) % later.len().max(1));
     }
 
+    // Mark the cells that already have a run. Only `cells.len()` runs of each range of finished ones are visited.
     for k in done.within(0..u64::MAX, cells.len()) {
         tallies[rotation.cell(k)].has_verdict = true;
     }
@@ -395,6 +404,7 @@ impl<'a> WorkerPool<'a> {
         if line.failure.is_some() && !line.is_repeat() {
             self.record_result(line.clone())?;
             self.end_if(cell.system.fails_fast());
+            // The run is new, so there are no journal lines of an earlier examination to pass.
             self.look_into_run(&line, cell, &[])?;
         } else {
             self.record_result(line)?;
@@ -412,6 +422,7 @@ impl<'a> WorkerPool<'a> {
         for attempt in 0..SEEDS {
             let round = schedule::round(k, self.context.definition.cells.len()) + attempt;
             let seed = schedule::seed(self.context.seed, k, attempt);
+            // `attempts` repeats the plan until a run counts, and returns `None` if the user interrupts it.
             line = self.attempts(k, cell, &cell.plan(round, seed)?, None)?.map(|attempt| attempt.line);
             if !line.as_ref().is_some_and(is_replaceable) || !self.has_time(k, &self.board()) {
                 break;

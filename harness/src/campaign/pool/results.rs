@@ -1,6 +1,14 @@
 //! Records the finished runs of a campaign's worker pool, reports progress, and gives up if the system never starts.
 //!
 //! Runs are numbered (`k`), and end out of order. The *board* is the state that the pool's threads share.
+//!
+//! A worker calls `record_result` after each run. A *cell* is one combination of system, faults, size and executor. A
+//! *search* picks plans by what earlier runs have shown, and an *exploration* tests a store's crash states. A *session*
+//! is one start or resumption of the campaign.
+//!
+//! A run's *mark* is its result in one word: `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no
+//! verdict, and `Failed` means that the run itself broke down, unlike a `Violation`. Its `reached` has its coverage and
+//! other optional facts, and it has a `folder` if its files are *kept*.
 
 use std::time::{Duration, Instant};
 
@@ -147,6 +155,8 @@ impl Board {
         let finished_in_order = self.finished - self.uncounted.len() as u64;
         let never_starts =
             !searcher.has_started() && self.earlier_runs == 0 && finished_in_order >= FAILURES_MAX.into();
+        // A `group` has the cells that differ only in their workloads. `is_hopeless` means that more starts would fail
+        // too.
         let is_only_system = self.tallies[0].group.len() == self.tallies.len();
         never_starts || is_only_system && self.starts.is_hopeless()
     }

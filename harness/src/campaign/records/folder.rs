@@ -139,6 +139,7 @@ impl Invocation {
             Err(mistake) => return self.migrated(text).ok_or_else(|| usage(mistake.show("campaign.toml", text))),
         };
 
+        // `select` fails with a cell of the outline that the definition lacks. Then try the rules of earlier releases.
         match outline.select(&today).or_else(|missing| self.migrated(text).ok_or(missing)) {
             Ok(definition) => Ok(definition),
             // An equal count suffices: a real system is named by its file's path, which depends on the current folder.

@@ -7,6 +7,9 @@
 //! A night in virtual time has millions of runs. Beyond 100,000, a *countable* run, which no report needs by itself,
 //! gets no line. It is added to the *counts*, a file beside the journal. That is saved every few seconds, so the last
 //! of those runs are repeated after a kill.
+//!
+//! In memory, a line is an `Entry`: a `Line` with the typed state behind its sentences. `migration` derives that state
+//! for lines that lack it. `k` is the number of a run.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
@@ -86,6 +89,7 @@ impl Journal {
             Ok(())
         })?;
         let counts = Counts::read(path)?;
+        // The counts are this journal's own, so their session numbers need no offset.
         entries.counts_mut().add_all(&counts, 0);
 
         let length = file.metadata().with_context(failed)?.len();
@@ -189,6 +193,7 @@ impl Journal {
         }
 
         let finished = &mut self.entries.counts_mut().finished;
+        // Bound the file's size: the numbers in the oldest gaps count as finished from now on.
         finished.fill_gaps(GAPS_MAX);
         self.counts.finished = finished.clone();
         self.counts.write(&self.path)?;

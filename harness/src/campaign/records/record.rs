@@ -3,6 +3,10 @@
 //! A *cell* is one combination of system, faults, size and executor. A *promise* is a property that the system claims,
 //! and the *shape* of a violation is the way in which it broke, such as `stale`. A *cause* is one distinct failure of
 //! a run, with the error of its crash or test. A *regression* is a failure that is saved for later campaigns.
+//!
+//! A run's *mark* is its result in one word: `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no
+//! verdict, and `Failed` means that the run itself broke down, unlike a `Violation`. `Found` and `Missed` are for runs
+//! that have to find a deliberately planted bug.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
@@ -429,7 +433,8 @@ impl RunLine {
     }
 }
 
-/// Whether a cell's failures differ by cause, not only by smallest plan: true for real systems and the user's programs.
+/// Whether a cell's failures differ by cause, not only by smallest plan. That is so for external systems such as etcd
+/// (`real`), and for the user's own node programs (`foreign`).
 pub(crate) fn has_causes(cell: &Cell) -> bool {
     cell.system.real().is_some() || cell.foreign.is_some()
 }

@@ -5,6 +5,9 @@
 //!
 //! A *cell* is one combination of system, faults and executor in a campaign. A plan's `algorithm` is a bundled one, or
 //! the path of a real system's *description*. Its `over` has a *base* (a lower layer or a variant) and random choices.
+//!
+//! A *real system* is an external one such as etcd, and its description is a TOML file. `Regression::is_real` is about
+//! something else: whether the failure needs real time. Parameters named `base` are the campaign file's folder.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -179,7 +182,8 @@ impl Regression {
         self.executor == Executor::Processes.name()
     }
 
-    /// Whether an exploration of crash states has found the failure. Only those make plans with a closed loop.
+    /// Whether an *exploration*, a systematic test of a store's crash states, has found the failure. Only its plans set
+    /// `closed_loop`.
     pub(crate) fn is_explored(&self) -> bool {
         self.plan.surroundings.closed_loop
     }

@@ -3,6 +3,10 @@
 //! A *search* (`run --for`) and an *exploration* of a store's crash states (`explore`) remember their failures in one
 //! folder for each system, among the results. So that folder has failures that were found with other faults or options,
 //! which must not fail today's command. A *cell* or *combination* is a system with the faults that were asked for.
+//!
+//! Faults are named as in `--nemesis`, such as `kill:leader,partition`. `cell.under()` is such a list, and
+//! `regression.under` has each list under which the failure was seen. A *situation* is the state of the cluster in
+//! which a fault struck. A cell's `wishes` are its options for drawing random plans.
 
 use std::path::{Path, PathBuf};
 
@@ -137,6 +141,7 @@ pub(crate) fn restrict_new_plans(regression: &mut Regression, cell: &Cell) {
 /// Whether a saved plan needs more nodes than an exploration runs, or another file system profile than the cell has.
 /// The profile only matters if the cell or the plan is of an exploration.
 fn has_other_setup(plan: &Plan, cell: &Cell) -> bool {
+    // `node_names(1)` is the cluster with one node in its main role. `table.disk` is the profile that the user chose.
     let chosen_profile = match &cell.system.explore {
         Some(_) if plan.nodes.len() > cell.system.node_names(1).len() => return true,
         Some(table) => table.disk,

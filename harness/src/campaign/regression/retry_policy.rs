@@ -4,6 +4,10 @@
 //! a plan may test nothing, or its fault may wait for a *step* (a disk call, remote call or log line) that is gone. Its
 //! passes then count only once *substitutes* (new random plans) are clean, and its fault has been tried at the steps
 //! that are left. If the step still comes, the fault is also tried at its *neighbours*, the adjacent occurrences.
+//!
+//! `retry_runner.rs` calls `next` for a try, asks `wants` while it runs, and passes its result to `record` (in
+//! `results.rs`). `conclusion.rs` then gives the outcome. A `Regression` is a saved failure; it is *open* until it
+//! counts as fixed, and `is_real` if it only shows in real time, where the same plan may pass or fail.
 
 mod conclusion;
 mod results;
@@ -266,6 +270,7 @@ impl RetryPolicy {
             return;
         }
 
+        // A pass must match the failed run: only the same faults may miss, and the same extra load must succeed.
         let needed = Needed::AsBefore {
             idle_faults: self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default(),
             background: self.earlier.background.get(&plan.seed).cloned().unwrap_or_default(),

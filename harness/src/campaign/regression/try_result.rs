@@ -4,6 +4,9 @@
 //! A fault may be aimed at a *step*: a disk call, remote call or log line. The *shape* of a failure is the way in which
 //! its property broke. For the system's own tests that is `TEST: CASE`, and for its assertions the message.
 //! *Background requests* are extra load beside the workload.
+//!
+//! The entry point is `Probe::evidence`. A `Cause` identifies a failure by its property, shape and error.
+//! `RunOutcome::Held` is a pass, and `RunOutcome::Failed` is a run with a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,6 +113,7 @@ impl Probe<'_> {
     pub fn evidence(&self, run: &ExecutedRun) -> TryResult {
         let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
+        // `sort` divides the violations into those that the user's `[[expected]]` entries match, and the `others`.
         let unexpected = sort(&expected, &record.judged, record.path()).others;
         if let Some(failure) = self.find_return(&unexpected, run) {
             return TryResult::Returned(failure);
@@ -350,7 +354,8 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
         }
     }
 
-    // A run without conditions records only which behaviours it saw, for no particular node or scene.
+    // If the run recorded no steps, use its *sightings*: the log lines and disk calls that it saw, at any node or
+    // scene.
     if observed.steps.is_empty() {
         let spots = observed.sightings.iter().map(|sighting| &sighting.spot);
         events.extend(

@@ -83,6 +83,7 @@ pub(super) fn untried(explored: &Explored) -> Vec<&'static str> {
 
 /// The calls on each file pattern. A random name that looks like a word is merged into the pattern of its siblings.
 fn patterns(explored: &Explored) -> BTreeMap<String, BTreeSet<&str>> {
+    // `folded` keeps the order of the names, and puts `*` for a word that varies among otherwise equal ones.
     let names = folded(&Vec::from_iter(explored.files.keys().map(String::as_str)));
     let mut files = BTreeMap::<String, BTreeSet<&str>>::new();
     for (name, calls) in names.iter().zip(explored.files.values()) {

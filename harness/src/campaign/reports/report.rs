@@ -3,6 +3,10 @@
 //! The *matrix* has a *cell* for each system and set of faults. A *regression* is a saved failure of an earlier
 //! campaign. A *search* tries *items*: a fault in a *situation* of the cluster, perhaps aimed at a *step* such as a
 //! disk call. An *exploration* tests a store's crash states. `harmless` escapes the control characters of node output.
+//!
+//! The entry point is `text`. The type `Exploration` is, despite its name, the report of a search; explorations are in
+//! `explored`. A *triage* is the replay and shrinking of a failure. The number passed to `wrap` is the indent of
+//! continuation lines.
 
 mod markdown;
 

@@ -5,6 +5,11 @@
 //!
 //! The *matrix* has a *cell* for each *place*: a system and a set of faults. A *mark* is a result in one word. A cell's
 //! `reached` has its coverage and further details. A *regression* is a saved failure of an earlier campaign.
+//!
+//! Among the marks, `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no verdict, and `Failed` means
+//! that the run itself broke down, unlike a `Violation`. `Found` and `Missed` are for runs that have to find a
+//! deliberately planted bug. A *search* picks plans by what earlier runs have shown, and makes some runs only to record
+//! the *steps* (calls and log lines) at which faults can strike.
 
 mod cells;
 mod failed_starts;
@@ -244,6 +249,7 @@ impl Summary {
             summary.add_undecided(run, outline.place(run));
         }
 
+        // `decide` (in `verdict.rs`) also fills in `reasons`.
         let exit = summary.decide(&all, &Schedule { outline, finished: &entries.counts().finished, shards });
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();

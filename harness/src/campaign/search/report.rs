@@ -5,6 +5,10 @@
 //! alone on the files that a crash could leave, to find promising items. Random plans consist of *scenes*, whose
 //! options are covered in pairs. A *cell* is one system under one set of faults, a *shard* is one machine's share of
 //! the runs, and a *session* is one start or resumption.
+//!
+//! `Searcher::report` collects this session's facts, and `Exploration::write` completes and saves them. The campaign's
+//! reports read the file back, and call `text` or `section`. A *real system* is an external one such as etcd, defined
+//! by a TOML file, its *description*. `adapter.asks` there lists its workloads. `harmless` escapes control characters.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -101,6 +105,8 @@ impl Searcher {
 
     /// The report of this session, what is known about its systems, and the items.
     pub(super) fn explored(&self, definition: &Definition) -> Result<(Exploration, Learned, Vec<Row>)> {
+        // `known` is what the search has learned. `planned` has each (system, fault) that was in a plan, and
+        // `effective` each that had an effect.
         let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
         let mut report = Exploration { cut: cut.clone(), ..Exploration::default() };
         report.invalid_draws.extend(known.invalid_draws.iter().cloned());
@@ -257,6 +263,7 @@ impl Exploration {
             self.runs += count;
             if let Some(item) = run.item() {
                 self.item_runs += count;
+                // A run may try a chain of items; `episodes` counts those that it got to.
                 let tries = item.episodes.unwrap_or(1) as u64;
                 self.item_tries = self.item_tries.saturating_add(tries.saturating_mul(count));
             }

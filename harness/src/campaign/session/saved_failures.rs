@@ -3,6 +3,11 @@
 //! A *try* is one run of a regression, and is *clean* if it passed and could have shown the failure. A *policy* chooses
 //! the tries of one regression, whose result is called `today`. A regression is in the *scope* of a *cell* (a system
 //! under a set of faults) if the cell could have found it. *Shards* are the machines that share the campaign.
+//!
+//! A *session* (one start or resumption) calls `deadlines` and `try_regressions` before its runs, and `tidy` after
+//! them. A *search* picks plans by what earlier runs have shown. `remembered::is_used` says whether the campaign uses
+//! the folder of regressions that all searches of its system share. A regression `is_real` if it only shows in real
+//! time.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -77,7 +82,7 @@ pub(super) fn try_regressions(
         .into_iter()
         .map(|(regression, cell)| (cell, policy(context, regression, cell, retries)))
         .unzip();
-    // An error is returned only after the results so far are recorded.
+    // Run the tries; each policy records its own results. An error is returned only after those are in the journal.
     let time_needed = retries.make(&mut policies);
 
     // If a try has violated another property, report that too, unless a returned regression already does.

@@ -3,6 +3,10 @@
 //! The system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real* system such as
 //! etcd. In each *round*, every cell gets one run. A cell may be part of a *search*, which learns from earlier runs,
 //! or have a *planted* bug, which checks that temblor finds it.
+//!
+//! The *executor* runs the nodes: as processes in real time (`processes`) or virtual time (`lockstep`), or simulated
+//! (`sim`). A *plan* is the schedule of one run's requests and faults, *drawn* at random from a seed. A *scenario* is
+//! the section of the campaign file that a cell comes from.
 
 use std::ops::RangeInclusive;
 
@@ -215,6 +219,7 @@ impl Cell {
             Some(bug) if self.planted.is_none() => format!(" with {bug}"),
             _ => String::new(),
         };
+        // `served` names the workload only for a real system that has several.
         let workload = self.system.served();
         let details: Vec<&str> = workload.into_iter().chain(self.program.as_deref()).collect();
         let details = if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) };
@@ -234,6 +239,7 @@ impl Cell {
             classes.extend(named.filter_map(|entry| self.fault_class(entry)));
         }
         if self.has_upgrade() {
+            // `VERSION` is the fault class of upgrades.
             classes.push(VERSION);
         }
         classes
@@ -243,6 +249,7 @@ impl Cell {
     fn fault_class(&self, entry: &str) -> Option<&'static str> {
         // A fault may have a target: `kill:db.patroni`.
         let name = entry.split(':').next()?;
+        // An *action* is a fault that the system defines itself. Listing them needs no nodes, hence the empty list.
         let is_action = self.system.setting(Vec::new()).features.actions.iter().any(|action| action.name == name);
         let fault = faults::find(if is_action { "action" } else { name });
         fault.or_else(|| faults::FAULTS.iter().find(|fault| fault.class == name)).map(|fault| fault.class)

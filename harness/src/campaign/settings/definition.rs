@@ -3,6 +3,9 @@
 //! Each `[[scenario]]` of the file expands to *cells*: all combinations of its executors, systems, programs, cluster
 //! sizes and faults. A system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real*
 //! system such as etcd. A cell that can't run is *left out* with a reason. A *shard* is one machine's share of runs.
+//!
+//! A *search* picks plans by what earlier runs have shown, an *exploration* tests a store's crash states, and a
+//! *planted* bug is a deliberate one that temblor has to find.
 
 mod builder;
 mod checks;
@@ -79,12 +82,14 @@ impl Definition {
     }
 
     pub(crate) fn with_purpose(name: &str, text: &str, folder: &Path, purpose: Purpose) -> Result<Self, Mistake> {
+        // As the `Adapt` function, `Some` keeps every cell unchanged.
         Self::of_file(file::parse(text)?, name, text, folder, purpose, Some)
     }
 
     /// The positions of the cells that differ from the one at `at` only in their workloads, including `at`.
     pub(crate) fn workloads_beside(&self, at: usize) -> Vec<usize> {
         let cell = &self.cells[at];
+        // Only a real system with several workloads has a cell for each; `served` then names this cell's.
         let has_cell_per_workload = cell.system.served().is_some();
         if !has_cell_per_workload {
             return vec![at];

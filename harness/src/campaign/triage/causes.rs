@@ -6,6 +6,10 @@
 //!
 //! A *triage* is the result of replaying and shrinking a failure. A *repeat* is a run with a frequent failure that got
 //! none. An *exploration* tests a store's crash states, and names the causes of its failures itself.
+//!
+//! The input is the campaign's journal (`Entries`), in which runs are numbered by `k`. `groups` does the grouping, and
+//! `group.rs` summarizes each group. A regression's `today` is the result of its retry; `FailsOtherwise` means that its
+//! plan now shows another failure. A *real system* is an external one, such as etcd.
 
 mod group;
 

@@ -3,6 +3,10 @@
 //! A try runs a saved plan, a new random plan, or a saved plan whose fault is aimed at another *step* (a disk call,
 //! remote call or log line). A try is *clean* if it passed and could have shown the failure, and *untested* if it
 //! passed but could not. The failure has *returned* if a try shows it, and is *hidden* if another came in its place.
+//!
+//! `StepGone` means that the fault's step never came, and `instead` has that fault aimed at the steps that did.
+//! *Neighbours* are tries at calls next to or `similar` to a step that still comes. `steps_with` turns such faults into
+//! a queue of tries, without those that passed in earlier campaigns. `doubt` says why the latest try proved nothing.
 
 use super::{BY_CHANCE, Purpose, Retarget, RetryPolicy, Try};
 use crate::campaign::regression::state::key;
@@ -64,6 +68,7 @@ impl RetryPolicy {
 
     /// Counts a try of the saved plan at this position, and queues the tries at other steps that it calls for.
     fn count_saved(&mut self, at: usize, result: &TryResult) {
+        // `by_chance` is the number of misses that rules out luck. Only one saved plan gets tries at neighbours.
         let by_chance = self.by_chance();
         let has_neighbours = self.has_neighbours();
         let saved = &mut self.saved[at];

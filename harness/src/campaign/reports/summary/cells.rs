@@ -3,6 +3,11 @@
 //! A *mark* is the result of a run or a cell in one word. `Idle` means that hardly anything was tested. The *outline*
 //! lists the campaign's combinations, over which the run numbers rotate, and a *shard* is one machine's share of these
 //! numbers. In a *search*, the workloads of a system take turns, so one that had no turn is not missing.
+//!
+//! `Held` is a pass, and `Found` means that a deliberately planted bug was found. `Missed` means that it was not, or
+//! that a scheduled cell got no run. `combine` takes the worse of two marks, but `Held` wins over `Idle`. `Runs` is a
+//! journal line that stands for one or more runs; its `reached` is their coverage, and `bites` counts the faults that
+//! had an effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +151,7 @@ fn scheduled_places<'a>(outline: &'a Outline, shards: &[Shard]) -> BTreeSet<Plac
 fn searched_places<'a>(outline: &'a Outline, all: &[Runs<'a>]) -> BTreeSet<[&'a str; 3]> {
     let mut places = BTreeSet::new();
     for run in all.iter().map(|runs| runs.line) {
-        // Only a search counts new behaviours.
+        // Only a search sets `new_behaviours`. A system's name includes the workload only if it has several.
         let is_searched = run.reached.as_ref().is_some_and(|reached| reached.new_behaviours.is_some());
         if is_searched
             && mark_in_cell(run, true) != RunMark::Idle

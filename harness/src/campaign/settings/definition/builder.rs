@@ -3,6 +3,11 @@
 //!
 //! A system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real* system such as
 //! etcd. A wrong name is a [`Mistake`] in the file. A combination that merely can't run is *left out* with a reason.
+//!
+//! The *executor* runs the nodes: as processes in real time (`processes`) or virtual time (`lockstep`), or simulated
+//! (`sim`). A *planted* bug is a deliberate one in a bundled algorithm, which temblor has to find. A real system is
+//! defined by a TOML file, its *description*, which is bundled or the user's own (`is_own`). `adapter.asks` there lists
+//! its workloads.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -281,6 +286,7 @@ impl Builder<'_> {
         for nodes in [*cell.nodes.start(), *cell.nodes.end()] {
             cell.system.check_size(nodes.into())?;
         }
+        // Draw the plan of the first round, with seed 0.
         cell.plan(0, 0).map(drop)
     }
 }
