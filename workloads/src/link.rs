@@ -121,6 +121,7 @@ impl ActiveFault {
     /// connections.
     pub fn on_link(id: u32, kind: &Kind, (from, to): (&str, &str)) -> Option<Self> {
         let fault = Self::new(id, kind)?;
+        // A `Bites` fault lists the outcomes (fates) of single frames. Its `silent` nodes lose all their other frames.
         let Kind::Bites { frames, silent } = kind else { return Some(fault) };
 
         let mut fates: BTreeMap<(u64, u32), Vec<PlannedFate>> = BTreeMap::new();

@@ -60,9 +60,10 @@ pub const EVENTS: [&str; 3] = [READY, LEADER, WRITE];
 pub struct Plan {
     /// [`FORMAT`].
     pub format: u32,
-    /// The system: an algorithm of the table, such as `fifo`.
+    /// The system under test, such as the bundled algorithm `fifo`.
     pub algorithm: String,
-    /// The layer below, such as `best-effort`, if it is not the default. For a real system, its [`Selection`].
+    /// The protocol below the algorithm, such as `best-effort`, if it is not the default. For a real system, its
+    /// [`Selection`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub over: Option<String>,
     /// How many other nodes gossip forwards a message to, if it is not the default.
@@ -295,6 +296,7 @@ impl Fault {
     /// A copy of this fault with another id and length, changed to take the first chance to have an effect. `None` if a
     /// repetition could do no more than the original did.
     pub fn repeated(&self, id: u32, for_us: u64) -> Option<Self> {
+        // Power failures now wait for a write and keep no unsynced data. Faults at a disk call take the first write.
         let mut fault = self.fault.clone();
         match &mut fault {
             kind if kind.changes_members() || kind.changes_version() => return None,
@@ -314,6 +316,7 @@ impl Fault {
             _ => {}
         }
 
+        // All crashes count as instant. One that `leaves_down` its node does not restart it by itself.
         let for_us = if !fault.is_instant() {
             Some(for_us)
         } else if !fault.leaves_down() {

@@ -161,6 +161,7 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     for (at, operation) in plan.operations.iter().enumerate() {
         let place = Place::Operation(at);
         let name = operation.ask.name();
+        // An `ask` is a kind of request, and `setting.asks` is the main one of the system's workload.
         if !operation.ask.belongs_to(setting.asks) {
             return Err(place.flaw(format!("`{name}` is not a request for {system}; use `{}`", setting.asks.name())));
         }
@@ -169,6 +170,7 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         if is_large && !operation.ask.has_value() {
             return Err(place.flaw(format!("`sizes` lists this request, but `{name}` does not support large values")));
         }
+        // Optional requests need support from the adapter, the program that acts as the system's client.
         let lacks_sizes = (is_large && !setting.features.large_values).then_some("large-values");
         if let Some(word) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
             return Err(place.flaw(format!(

@@ -33,6 +33,9 @@
 //!
 //! This is one [`Layer`] of a node's protocol stack, and does no I/O: its [`Context`] sends downwards, delivers
 //! upwards, and stores records. `cx.bug(..)` is true if that bug was planted on purpose, for the checkers to find.
+//!
+//! The stack calls `request` for a message from above, `receive` for one from below, `timeout` when the timer fires,
+//! and `recover` with the stored records after a restart.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +50,7 @@ use crate::packet::{Key, Packet, Payload};
 
 /// The pause before an unacknowledged frame is resent.
 pub const RETRY_FIRST_NS: Nanos = 25_000_000;
-/// The longest pause between two retransmissions: a tenth of the model's bound.
+/// The longest pause between two retransmissions: a tenth of the time that deliveries may take once faults end.
 pub const RETRY_MAX_NS: Nanos = 200_000_000;
 /// The most frames per receiver to resend at a time.
 pub const WINDOW: usize = 64;
@@ -335,7 +338,7 @@ impl Frame {
     }
 }
 
-/// The wrong content of the bug `retry-changes-message`.
+/// Corrupts a resent frame for the bug `retry-changes-message`: message 17 becomes 90000017.
 fn altered(body: &Payload) -> Payload {
     let text = body.raw().get().replace("\"m\":{\"type\":\"send\",\"m\":", "\"m\":{\"type\":\"send\",\"m\":900000");
     serde_json::from_str::<&RawValue>(&text).map_or_else(|_| body.clone(), Payload::from_wire)

@@ -3,6 +3,10 @@
 //! The faults come from *scenes* (groups of overlapping faults around one node), from *stories* (scripted sequences
 //! that expose a class of bugs), or at random. A *real* system is one that a description file defines. Most steps draw
 //! from one random generator, so reordering them would change the plan of every seed.
+//!
+//! A `Draft` is the plan in the making, and its `setting` describes the system. The generator calls `draw_faults` and
+//! then `finish`. `setting.asks` is the workload's main request, such as `Acquire` for locks. `is_like_maelstrom` marks
+//! the plans of `temblor test`, which imitates Maelstrom.
 
 use super::Draft;
 use crate::chance::mix;
@@ -61,6 +65,7 @@ impl Draft<'_> {
             self.add_random_faults();
         }
 
+        // Add any background link faults, the faults that the user named, and those for the end of the run.
         self.draw_background_faults();
         self.add_requested_faults();
         self.draw_ending();
@@ -74,6 +79,7 @@ impl Draft<'_> {
 
     /// May add stories, and returns whether it did. Where leaders are elected, most are about their succession.
     fn maybe_add_stories(&mut self) -> bool {
+        // Each `add_*` returns false if its story doesn't fit. `recovers` means that crashed nodes restart.
         match self.by_odds(if self.elects() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
             Some(Source::LeadersInTurn) => self.add_in_turn() || self.add_regimes(),
             Some(Source::RotatingQuorums) if self.elects() || self.recovers() => self.add_regimes(),
@@ -103,12 +109,14 @@ impl Draft<'_> {
         self.redirect_from_dead_nodes();
         self.sort();
 
-        // Steer requests to the links that have faults, unless scenes have brought their own.
+        // Steer requests to the links that have faults, unless scenes have brought their own requests or the plan
+        // begins before the nodes are ready.
         if self.plan.scenes.is_empty() && !self.plan.surroundings.from_first_start {
             self.aim();
         }
 
-        // The last reads of the scenes need the final keys, and the bodies need all requests.
+        // Settle the keys and value sizes first. The scenes' last reads need the keys, and the bodies need all
+        // requests.
         self.shape_data();
         self.finish_scenes();
         self.add_details();
@@ -122,25 +130,28 @@ impl Draft<'_> {
         let has_overtime = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
         self.plan.surroundings.overtime_us = has_overtime.then(|| OVERTIME.saturating_mul(self.patience_us()));
 
-        // An overwrite, or a dequeue without a reply, could hide a lost write.
+        // An overwrite, or a dequeue without a reply, could hide a lost write. With `keeps_evidence`, clients read a
+        // key after a fault before they overwrite it.
         let may_hide_losses =
             setting.asks == Ask::Enqueue || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
         self.plan.surroundings.keeps_evidence = may_hide_losses && !self.is_like_maelstrom();
         self.maybe_postpone_dequeues();
 
         self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
+        // In a real system, nodes that stay faulty return once the others are checked, and are then checked too.
         self.plan.surroundings.faulty_return = setting.is_real();
         self.add_torn_writes();
         self.draw_disk();
 
         if self.has_no_requests() {
-            // Tests make the load. The requests have only given the scenes their shape.
+            // The user's own tests make the load. The requests were needed only to draw the scenes.
             self.plan.operations.clear();
             self.plan.sizes.clear();
         }
         if let Some(bodies) = self.workload.bodies {
             (bodies.draw)(&mut self.plan, setting, &mut self.chance);
         }
+        // Redirect the requests for nodes that serve no clients.
         self.send_to_adapters();
     }
 }

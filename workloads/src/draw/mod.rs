@@ -13,6 +13,9 @@
 //!
 //! A search also varies the size and length of runs ([`vary`]), and draws storms ([`draw_storm`]). Where time is
 //! virtual, crashes move into the middle of steps ([`to_points`]).
+//!
+//! Start at `draw_with`, which lists the steps. The submodules add their methods to `Draft`. Where this file counts
+//! *broadcasts*, it means client requests of any workload. A *frame* is a message between nodes.
 
 mod assembly;
 mod clients;
@@ -64,7 +67,7 @@ const CLIENTS_MAX: u32 = 60;
 /// seconds.
 const OVERDUE_US: u64 = 250_000;
 
-/// Fewer requests than this are few.
+/// A plan counts as having few requests if it has fewer than this many requests or bursts.
 const REQUESTS_FEW: u64 = 20;
 
 /// The most broadcasts that are drawn for one plan.
@@ -199,6 +202,7 @@ pub fn scenes_need_us(setting: &Setting, wishes: &Wishes) -> Option<u64> {
         return None;
     }
     let scenes = requested.iter().filter(|name| targets.iter().any(|target| target.name == **name));
+    // `SCENE_MAX` is the length of a scene in percent of the pace, which is the system's failure time-out here.
     Some((pace_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
 }
 
@@ -265,6 +269,7 @@ fn empty_plan(setting: &Setting, wishes: &Wishes, workload: &Workload, seed: u64
 /// The random generator for a seed. Each algorithm has its own plans. Real systems share theirs, so that another path,
 /// variant or version is a fair control.
 fn generator(setting: &Setting, seed: u64) -> Generator {
+    // `over` is the protocol layer below the algorithm, such as `best-effort`.
     let names = if setting.is_real() { [""; 2] } else { [&*setting.algorithm, setting.over.as_deref().unwrap_or("")] };
     Generator::new(mix(seed, &names.map(|name| of_bytes(name.as_bytes()))))
 }
@@ -281,7 +286,7 @@ fn steady(wishes: &Wishes) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX).max(1)
 }
 
-/// If an object is judged by concurrent requests, there are only as many clients as a person could follow, unless a
+/// The limit on open requests. Workloads whose clients contend for one object get only a few, unless a
 /// real system needs more to reach its rate.
 fn clients_max(pattern: Pattern, setting: &Setting, wishes: &Wishes) -> Option<u32> {
     let few = u32::try_from(CLIENTS * setting.serving().len()).unwrap_or(u32::MAX);
@@ -380,6 +385,7 @@ impl<'a> Draft<'a> {
 
     /// Adds a fault that lasts this long, unless it ends by itself or never.
     fn add_for(&mut self, when: When, lasts_us: u64, fault: Kind) -> u32 {
+        // A crash (`ends_lives`) counts as instant, but its length is the time until the restart.
         let for_us = if fault.is_instant() && !fault.ends_lives() { None } else { self.down_us(&fault, lasts_us) };
         self.add(when, for_us, fault)
     }

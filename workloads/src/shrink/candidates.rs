@@ -52,6 +52,7 @@ pub(super) fn fewer_scenes(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate
         return Vec::new();
     }
 
+    // `of_scenes` gives a part's time span. `within` keeps only that span of the plan, and `without` cuts it out.
     let times = parts.iter().rev().map(|part| of_scenes(plan, part.clone()));
     let mut candidates = Vec::new();
     for time in times.clone() {

@@ -153,11 +153,13 @@ impl<'a> Names<'a> {
     /// Checks a fault that kills nodes.
     fn check_crash(&self, fault: &Fault, place: Place) -> Result<(), Flaw> {
         let kind = &fault.fault;
+        // The length of a crash is the time until its node restarts.
         if fault.for_us.is_some() && !kind.leaves_down() {
             let name = name_of(kind);
             return Err(place.flaw(format!("{name} can't have for_us, because it restarts its nodes itself")));
         }
         kind.check_numbers().map_err(|what| place.flaw(what))?;
+        // `keep_ppm` is the share of unsynced data that survives the crash.
         if let Some(part @ 1_000_001..) = kind.keep_ppm() {
             return Err(place.flaw(format!("{part} millionths is more than 100 %")));
         }

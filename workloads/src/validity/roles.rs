@@ -95,6 +95,7 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
         check_call(kind, at)?;
     }
 
+    // `AT_FILE` faults can hit a single file. Those that corrupt it (`damages`) name it in the aim.
     match (&aim.file, aim.ports.as_slice()) {
         (None, []) => Ok(()),
         _ if !setting.is_real() => {
@@ -135,6 +136,7 @@ fn check_killed_callers(kind: &Kind, setting: &Setting) -> Result<(), String> {
     }
 
     for (caller, _) in kind.links() {
+        // `faulty_max` is how many of the role's nodes may fail.
         let never_crashes = setting.features.roles.iter().any(|role| has_node(role, caller) && role.faulty_max == 0);
         if setting.crashes != Crashes::Recover || never_crashes {
             return Err(format!(

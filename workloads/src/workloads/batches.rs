@@ -4,6 +4,10 @@
 //! In a plan, the *body* of a batch lists keys with the sizes of their values, or null for a delete: `[["k01", 500],
 //! ["k02", null]]`. A history has a unique number for each value instead: 170 is the first write of request 17. After a
 //! fault, a write may go to a *substitute* key, so that it doesn't overwrite evidence of a loss.
+//!
+//! This file is a set of callbacks. `draw` writes the bodies into a plan, and `check` validates them. In a run,
+//! `Writers` picks the request type, and `fields`, `substitute` and `size` build the request. `with(number, key)` makes
+//! a request of a type. Its key is 0 here, because the real keys are in the body.
 
 use serde_json::{Value, json};
 
@@ -54,10 +58,13 @@ pub(super) const SCAN: RequestType = RequestType {
 pub(super) const BATCHES: Workload = Workload {
     name: "batches",
     what: "clients put and delete several keys at once, with values of up to 400 kB, and scan all keys",
+    // `Own`: the body, not the operation, says what kind of request it is.
     asks: Ask::Own,
     requests: &[&BATCH, &SCAN],
+    // A run ends with a scan.
     finals: Finals::Keys(|key| SCAN.with(0, key)),
     clients: |_| Box::new(Writers),
+    // Several requests go to different nodes at once.
     pattern: Pattern::Contended,
     bodies: Some(Bodies { draw, check, keys: |_| vec![0], smaller }),
     storage: Some(Storage {
@@ -65,6 +72,7 @@ pub(super) const BATCHES: Workload = Workload {
         reads_all: true,
         substitutes_max: SUBSTITUTES_MAX,
         has_named_keys: true,
+        // Only a scan shows which of several concurrent writes came last.
         has_blind_writes: true,
         ..Storage::cumulative(|key| SCAN.with(0, key))
     }),

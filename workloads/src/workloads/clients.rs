@@ -5,6 +5,9 @@
 //! client may follow a request up, as the holder of a lock does. A *task*, such as a watcher, sends a series of
 //! requests through whichever clients are free. The *heal* is the moment at which all faults end. Nodes are identified
 //! by their index in the plan.
+//!
+//! For an ordinary operation, the harness calls `preferred`, `request` and `completed`, and `resume` after a pause. A
+//! task begins with `spawn` or `healed`, and each of its requests goes through `wake`, `assign` and `completed`.
 
 use std::fmt::Debug;
 
@@ -57,7 +60,7 @@ pub trait Clients: Debug {
     /// Records that a client is about to send a request of a task.
     fn assign(&mut self, _task: u64, _client: u32) {}
 
-    /// Records that a client is about to send a request of [`super::Finals::Series`].
+    /// Records that a client is about to send one of a series of reads that end a run ([`super::Finals::Series`]).
     fn begin_series(&mut self, _client: u32) {}
 
     /// Whether the tasks have got all that they wait for after the heal.

@@ -4,6 +4,10 @@
 //! stay short. A plan stores each transaction as the *body* of its request, such as `{"txn": [["r", 4, null],
 //! ["append", 4, 17]]}`; each operation is a verb, a key and a value. After a fault, a register may be replaced by a
 //! *substitute* key, so that no write overwrites evidence of a loss.
+//!
+//! This file is a set of callbacks. `draw` writes the bodies into a plan, and `check` validates them. In a run,
+//! `accesses` reports what a request does to its keys, and `fields` and `substitute` build it. A plan's request is an
+//! `Ask::Txn`, which may write, or an `Ask::Query`, which only reads.
 
 mod sessions;
 
@@ -53,6 +57,7 @@ pub(super) const LIST_APPEND: Workload = Workload {
     algorithm: "txn-store",
     requests: &[&TXN],
     properties: &["strict-serializable"],
+    // A run ends with a read of each key. These reads are not in the plan, and have the number 0.
     finals: Finals::Keys(|key| FINAL.with(0, key)),
     clients: |_| Box::<Sessions>::default(),
     pattern: Pattern::Contended,
@@ -73,6 +78,7 @@ pub(super) const RW_REGISTER: Workload = Workload {
     ..LIST_APPEND
 };
 
+/// Lists only grow (`cumulative`), so they need no substitutes.
 const STORAGE: Storage = Storage { accesses, ..Storage::cumulative(|key| FINAL.with(0, key)) };
 
 const BODIES: Bodies = Bodies {
@@ -101,6 +107,7 @@ fn distinct_keys(body: &Value) -> Vec<u64> {
 /// What a request does to each of its keys.
 fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     let Asked::Body(body) = asked else { return Vec::new() };
+    // `of` is the request's type: `TXN`, `QUERY` or `FINAL`.
     let body = (body.of.fields)(plan, body.number, body.key);
     distinct_keys(&body).into_iter().map(|key| (key, access_to(key, &body))).collect()
 }

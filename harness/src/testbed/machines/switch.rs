@@ -10,6 +10,10 @@
 //! ```text
 //! caller ── link ──▶ twin of the server ═ proxy ═ twin of the caller ──▶ server
 //! ```
+//!
+//! The router loops over `release` (frames that are due) and `carry` (a new frame). A fault begins with `apply` and
+//! ends with `lift`. A packet's `segment` is its TCP header, if any: `opens` is a SYN, `resets` an RST, and `expects`
+//! the acknowledged number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -191,6 +195,7 @@ impl Switch {
     /// Resets both ends of a connection that has escaped the proxy, since none of its calls would be seen.
     fn refuse(&mut self, &PacketHeaders { from, to, segment, .. }: &PacketHeaders) {
         let expects = segment.and_then(|segment| segment.expects).unwrap_or(0);
+        // The two numbers of a reset are its sequence number and the number that it acknowledges.
         self.send(from.machine, &reset(to, from, expects, 0));
         self.carry(from.machine, &reset(from, to, 0, expects));
     }
@@ -260,6 +265,7 @@ impl Switch {
         if let Some(traffic) = &mut self.traffic {
             traffic.note(&packet, in_ns);
         }
+        // `connections` also remembers lost frames, for `wake_connections` to deliver when the fault ends.
         let is_open = self.connections.note(&packet, in_ns);
 
         // Unlike messages, packets have no keys (names), so random decisions depend on how many came before.
@@ -339,6 +345,7 @@ impl Switch {
 
     /// Begins a fault on these links.
     pub fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
+        // A silent drop is one of the newer (`Added`) faults, which only `view` tells apart from a partition.
         let is_silent = matches!(kind.view(), View::Added { effect: Effect::SilentDrop(_), .. });
         for (from, to) in links {
             let fault = ActiveFault::on_link(id, kind, (&self.names[*from], &self.names[*to]));

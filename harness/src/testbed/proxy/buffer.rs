@@ -3,6 +3,9 @@
 //! Most frames wait in a FIFO queue, each with a [`Label`] that says why. A reordering fault instead *sets a frame
 //! aside*: the frame waits only for its own due time, so later frames can pass it. It counts as *overtaken* once a
 //! later frame has left, since only that is evidence of reordering. Faults are identified by `u32` ids.
+//!
+//! The connection adds frames with `push` or `set_aside`, writes the bytes from `due`, and reports with `advance` how
+//! many the socket took. It calls `reconsider` when the faults change, and `abandon` if it breaks.
 
 use std::collections::BTreeMap;
 

@@ -78,6 +78,7 @@ async fn carry(link: Rc<ProxyLink>, stream: TcpStream) {
     };
 
     let framing = registration.link.network.framing;
+    // `back`, the opposite link, is set only for HTTP.
     let reverse_link = registration.link.back.get().and_then(Weak::upgrade);
     match (dialled, reverse_link) {
         (Err(cause), _) => close_sender(registration, Inlet::new(stream, framing), cause).await,

@@ -35,6 +35,7 @@ fn turn(registration: &Registration, inlet: &mut Inlet, cx: &mut Context<'_>) ->
             return Poll::Ready(Some(cause));
         }
 
+        // All connections share this read buffer.
         let mut scratch = link.network.scratch.borrow_mut();
         let Poll::Ready(count) = inlet.poll_read(cx, link, &mut scratch) else { return Poll::Pending };
         if inlet.has_ended() {

@@ -7,6 +7,9 @@
 //!
 //! A frame's outcome is recorded in three places: the link's counters, the *trace* (a log with a line for each frame),
 //! and the *hits* of the responsible fault, which show that the fault had an effect.
+//!
+//! A connection calls `register` once. For each read it calls `arrived`, then `admit` (unless there are no faults and
+//! no waiting frames), and later `record_written` or `lose`. After a notification it calls `reconsider`.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};

@@ -4,6 +4,9 @@
 //! generates a *plan* (timed requests and faults), and runs it in virtual time against the in-memory `Store` with a
 //! named flaw. After the plan comes the *drain*, in which the system settles before the final reads. Results are
 //! temblor's exit codes: 0 for OK, 1 for a violation, 3 for inconclusive, and 4 for nothing to judge.
+//!
+//! In a description, the `adapter` is the client program and `asks` lists its workloads. `model.settle` is the time
+//! allowed for recovery, and `model.patience` the failure time-out. The file `store.rs` lists the flaws.
 
 mod executor;
 mod left_out;
@@ -24,7 +27,8 @@ use crate::runner::sources::generator::drawn;
 use crate::systems::System;
 use store::Store;
 
-/// A system of one node with these further lines, and a plan with 1.5 s of requests for that node.
+/// A one-node system whose description ends with `lines`, and a plan with 1.5 s of requests. The plan is generated for
+/// `nodes` nodes with seed 1, and then all its requests are moved to n1.
 fn described(lines: &str, nodes: u16) -> (System, Plan) {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     let head = "format = 1\nabout = 'a store'\nnodes = 1\nmodel.settle = '3s'\nmodel.patience = '100ms'";
@@ -53,6 +57,7 @@ fn described(lines: &str, nodes: u16) -> (System, Plan) {
 
 /// A system that serves this workload and promises its properties, and a plan for it.
 fn serving(workload: &str) -> (System, Plan) {
+    // A row has the workload's properties, separated by commas, and the request types that can be refused alone.
     let promises = Vec::from_iter(promises::row(workload).0.split(','));
     // Payments are drawn for a server and its client.
     described(

@@ -103,6 +103,7 @@ impl<'a> Store<'a> {
     }
 
     fn refuses(&self, kind: &str, body: &Value) -> bool {
+        // A transaction's steps look like `["r", key, null]`.
         let mut steps = body["txn"].as_array().into_iter().flatten();
         let has_first_key = body["key"] == 0
             || body["key"] == "0"
@@ -142,6 +143,7 @@ impl<'a> Store<'a> {
         Ok(json!({}))
     }
 
+    /// Serves the workloads that only collect items: broadcasts, sets, counters, queues and payments.
     fn collection(&mut self, kind: &str, body: &Value) -> Value {
         let item = match kind {
             "read" => return self.contents(),
@@ -185,6 +187,7 @@ impl<'a> Store<'a> {
         }
     }
 
+    /// Serves `kafka`. A log's entries are `[offset, message]`, and the last arm is `list_committed_offsets`.
     fn log(&mut self, kind: &str, key: String, body: &Value) -> Value {
         let message = self.real_or_invented(&body["msg"]);
         let offsets = body["offsets"].as_object().cloned().unwrap_or_default();
@@ -230,6 +233,7 @@ impl<'a> Store<'a> {
         Ok(json!({ "token": held.0 }))
     }
 
+    /// Serves `watch`. Each put, and each removal of an existing key, makes a new revision.
     fn watch(&mut self, kind: &str, body: &Value) -> Value {
         let revision = self.data.changes.len();
         let mut entries = BTreeMap::new();
@@ -292,6 +296,7 @@ impl<'a> Store<'a> {
         reply
     }
 
+    /// Serves `bank`. Each account starts with 100, and a transfer may not overdraw it.
     fn bank(&mut self, kind: &str, body: &Value) -> Served {
         let balances = self.data.transferred.map(|sum| 100 + sum);
         if kind == "balances" {
@@ -311,6 +316,7 @@ impl<'a> Store<'a> {
         Ok(json!({}))
     }
 
+    /// Serves `batches`. Each write is `[key, value]`, where null deletes the key.
     fn batch(&mut self, kind: &str, body: &Value) -> Value {
         for write in body["writes"].as_array().into_iter().flatten() {
             let value = self.real_or_invented(&write[1]);

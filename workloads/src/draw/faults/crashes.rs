@@ -6,6 +6,9 @@
 //!
 //! A node's *life* lasts from a start to the next crash. A *real* system is one that a description file defines, and
 //! *foreign* nodes are the user's own program. All times are in us.
+//!
+//! `reboot` and `reboot_at` only build a fault, which the caller adds to the plan. `reboot_surely` adds one that the
+//! user named. `setting.patience_us` is the system's failure time-out, if it is known.
 
 use std::ops::Range;
 
@@ -110,6 +113,7 @@ impl Draft<'_> {
 
     /// The node that crashes in this time: one that is up then, sometimes the leader.
     fn choose_victim(&mut self, time: Range<u64>) -> Option<String> {
+        // `at_leader` is a chance of one in three, if nodes report their leader.
         if self.setting.durable && self.at_leader() {
             return Some(LEADER.to_owned());
         }
@@ -198,8 +202,9 @@ impl Draft<'_> {
     /// anything.
     fn lose_unsynced(&mut self, node: String, lasts_us: u64) -> Kind {
         let node = if self.setting.asks == Ask::Charge { self.plan.nodes[0].clone() } else { node };
+        // The share of the unsynced data that survives, in millionths.
         let keep_ppm = if self.one_in(2) { 0 } else { self.chance.random_range(0..1_000_000) };
-        // Mostly any write will do; a compaction begins a new file.
+        // The crash usually waits for any write, and sometimes for one to a new file, as in a compaction.
         let new_file = self.one_in(3);
         Kind::LoseUnsynced { node, keep_ppm, wait_us: (lasts_us / 2).min(WRITE_US), new_file }
     }
@@ -217,6 +222,7 @@ impl Draft<'_> {
 
         let lasts = (self.plan.length_us / 8).max(4);
         // Late if possible, so that it spoils no scripted sequence of faults.
+        // The numbers are sixteenths of the run.
         let begins = [10, 12, 8, 6, 4, 2, 0].map(|part| self.plan.length_us / 16 * part);
         if begins.into_iter().any(|begin| self.reboot_within(name, begin..begin + lasts)) {
             return;
@@ -236,6 +242,7 @@ impl Draft<'_> {
         let node = self.any_node_up(0..lasts);
         self.count_as_victim(&node);
 
+        // These faults crash their node once, so they ignore `down_us` and `up_us`.
         let mut kind = self.crash(name, node.clone(), 0, 0, lasts);
         if let Kind::LoseUnsynced { new_file, .. } = &mut kind {
             *new_file = false;

@@ -5,6 +5,14 @@
 //! *kind* of call (the same roles, name and shape of payload) with its *occurrences*. Each further item repeats that
 //! run with one fault at one occurrence. Items are tried in the order of their *rank*, a sum of penalties, lowest
 //! first. Calls are *alike* if they have the same *context*, which means that they probably run the same code.
+//!
+//! The search calls `call_items` with the recordings so far, and `play_calls` to write an item's plan. Each further try
+//! of an item is a new *round*. A *role* is a kind of node, such as `app` or `db`.
+//!
+//! A `RemoteCall` is a recorded kind of call; its `during` is the type of the latest client request. A `Call` is a
+//! fault: `server` says when the server gets the call, `caller` what the caller gets, and `hold` what must happen
+//! first. An occurrence is counted among the calls of its kind (`nth`), of its name (`position`), and of a pattern for
+//! that name (`loose_position`). It `is_alone` if its server had no other client then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,7 +31,7 @@ const FIRST_SITUATION: &str = "handles its first request";
 /// The fewest requests, and the longest wait for the tests, in us.
 const REQUESTS: u64 = 10;
 const TESTS_US: u64 = 600_000_000;
-/// Tests that make random choices have to make those of the recording.
+/// A fixed seed for the user's tests, so that they repeat the random choices of the recording.
 const TEST_SEED: u64 = 1;
 /// In this round, an item goes by the position of its call alone. Its path or the shape of its payload may differ in
 /// each run.
@@ -171,6 +179,7 @@ impl ItemPlanner {
 
     /// The faults for a call, with their names, the most promising first.
     fn faults_for(&self, call: &RemoteCall, reads: bool) -> Vec<(&'static str, Call)> {
+        // A variant's name gives the fate of the request, then the response: "done, but 500", "late, and closed".
         let plain = Call::VARIANTS
             .iter()
             .filter(|(name, ..)| !reads || !name.starts_with("late") && !name.starts_with("lost, and 500"));
@@ -257,7 +266,7 @@ fn text_of(name: &str, fault: &Call, position: u32) -> String {
     text
 }
 
-/// The calls of a step. One from an earlier release has only their number.
+/// The calls of a step. A recording from an earlier release has only their count, so they are made up from that.
 fn occurrences(step: &Step, call: &RemoteCall) -> Vec<Occurrence> {
     if !step.calls.is_empty() {
         return step.calls.clone();
@@ -267,6 +276,7 @@ fn occurrences(step: &Step, call: &RemoteCall) -> Vec<Occurrence> {
     (1..=step.times.clamp(1, COUNTED_MAX)).map(counted).collect()
 }
 
+/// Builds an item. Its `Situation` is the ordinary one: a node of the main role (0) that just serves.
 fn item(situation: String, fault: &'static str, text: String, rank: u32, task: Task) -> Item {
     Item::new(situation, fault, text, rank, Situation::plain(0, State::Follows), task)
 }
@@ -296,6 +306,7 @@ impl Script<'_> {
         let nodes = self.planner.setting.serving();
         let has_requests = !self.draft.has_no_requests();
         if has_requests && requests == Requests::Later {
+            // `false`: node names keep their meaning, whichever node leads.
             self.wait_until_it_works(false);
             self.await_replies(&nodes);
         }
@@ -345,7 +356,7 @@ impl Script<'_> {
     }
 }
 
-/// Makes sure that a plan has each request of `appends` or of a description's own workload, however rare it is.
+/// Makes sure that a plan has each type of request, however rare, of `appends` or of a user-defined workload.
 pub(super) fn add_each_request(plan: &mut Plan) {
     if plan.workload == "appends"
         && plan.requests.is_empty()

@@ -10,6 +10,11 @@
 //! A state has a series of preludes, from short to long. A longer one is recorded sooner while an event that the
 //! system's description declares has not come, and gets items only if it brings an event or a call that no shorter one
 //! has brought. A *held action* is an operator's command that is stalled at a disk call during the situation.
+//!
+//! The entry point is `list`, which yields more items as recordings come in. A `Script` writes an item's plan. Here,
+//! scripts only answer what is possible, so their round and seed are 0. An injection's `Mode` is its kind of fault.
+//! `priority::of(injection, depth)` is its base rank, where depth 0 means the step's most promising occurrence.
+//! `wishes` are the user's options, and the *description* is the file that defines the system.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +28,7 @@ use crate::faults::traits::ON_ALL;
 use crate::plan::{Behaviour, Call, IoPoint, LEADER};
 use crate::setting::Role;
 
-/// This fault has items of its own.
+/// The fault of a single remote call, whose items come from `call_items`.
 const CALL: &str = crate::faults::Call::NAME;
 /// The longest time for the writes of a prelude, in seconds.
 const WRITING_MAX: u64 = 60;
@@ -43,7 +48,8 @@ const ORDINARY_IN_RARE_WORK: u32 = priority::ORDINARY / 4;
 /// A common step counts so many times for a held action, because the hold may catch other work instead.
 const HELD_STEP_WEIGHT: u32 = 3;
 
-/// The states that every role is checked for. Each of its actions adds one.
+/// The states that every role is checked for. Each of its actions adds one. A victim `IsNeeded` if it lags and there is
+/// no quorum without it, and `BacksUp` if it has writes that other followers lack.
 const STATES: [State; 12] = [
     State::Follows,
     State::IsFarBehind,
@@ -150,6 +156,7 @@ impl Listing<'_> {
                 continue;
             }
 
+            // A basic fault gives its class its name, like `kill`. `is_of_machines` marks disk and clock faults.
             let rank = if fault.name == fault.class || fault.is_of_machines() { BASIC_FAULT } else { VARIANT };
             let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { target: at });
             items.push(Item { position: script.plain_position(target), ..item });
@@ -157,6 +164,7 @@ impl Listing<'_> {
         items
     }
 
+    /// A recording of each situation, and the injections for those that have been recorded.
     fn recordings_and_injections(&self) -> Vec<Item> {
         let declared = &self.planner.roles[self.role].features.events;
         let lacks_event = declared.iter().any(|event| !self.is_recorded(event));
@@ -174,6 +182,7 @@ impl Listing<'_> {
                 items.extend(self.permitted(candidate, self.injections(situation, steps)));
             }
             items.extend(self.permitted(candidate, self.tears(candidate, &shorter)));
+            // The candidate's index selects the variant of the damage.
             items.extend(self.permitted(candidate, self.damages(candidate, &shorter, at as u32)));
         }
         items
@@ -192,6 +201,7 @@ impl Listing<'_> {
         let mut tears = Vec::new();
         for at in candidate.disk.iter().flat_map(|disk| &disk.tearable) {
             if known.clone().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
+                // Tear at the first such call, in the first (0) of the numbered ways.
                 let injection = CrashState::torn(&IoPoint { nth: 1, ..at.clone() }, 0).injection();
                 let commonness = injection.step.as_ref().map_or(0, |step| self.commonness(&candidate.situation, step));
                 tears.push(RankedInjection { rank: priority::of(&injection, 0) + commonness, injection });

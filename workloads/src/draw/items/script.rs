@@ -5,6 +5,11 @@
 //! are points where the run waits for a condition, and may *lift* (end) faults. A *target* is a fault that the user
 //! allows for the victim's *role* (kind of node), perhaps with an *aim* such as one process. The *patience* is how long
 //! a node must be silent before the others react.
+//!
+//! The caller creates a `Script`, calls `begin_episode` and then these building blocks for each item, and takes the
+//! plan from `finish`. Nothing runs here: "waits" and "crashes" mean that such an entry is added. The `draft` holds the
+//! plan and the *setting*, which describes the system. `draft.recovers()` means that crashed nodes restart,
+//! `limits_crashes()` that only some may crash, and `percent(n)` is n % of the patience.
 
 mod requests;
 
@@ -170,6 +175,7 @@ impl<'a> Script<'a> {
     /// A cut around these nodes.
     pub fn partition(&self, target: &Target, near: &[String], direction: Direction, mode: PartitionMode) -> Kind {
         let far = self.far_ends(target, near);
+        // If the system assumes reliable links, the cut holds messages instead of losing them. It has no label.
         let mode = if self.draft.may_drop_frames() { mode } else { PartitionMode::Hold };
         cut("", mode, near.iter().flat_map(|node| links(node, &far, direction)).collect())
     }
@@ -235,6 +241,7 @@ impl<'a> Script<'a> {
             "power-failure" => Kind::PowerFailure { nodes: vec![node], keep_ppm: 1_000_000, wait_us: 0 },
             _ => Kind::LoseUnsynced { node, keep_ppm: 1_000_000, wait_us: 0, new_file: false },
         };
+        // A crash that does not restart its node by itself needs a length.
         let for_us = kind.leaves_down().then_some(TICK_US / 2);
         self.add(self.now(), target.aim, kind);
         self.draft.plan.faults.last_mut().expect("it was just added").for_us = for_us;
@@ -280,6 +287,8 @@ impl<'a> Script<'a> {
 
     /// Waits until this holds, or this fault has struck, for as long as that may take on a healthy system.
     pub fn wait(&mut self, condition: Condition, or_fault: Option<u32>) {
+        // `Served`: one of the nodes has acknowledged another write. `Answered`: all requests to them have ended.
+        // `Ready`: no node is starting. `Tested`: each of the user's tests has ended once.
         let election_us = self.draft.percent(ELECTION).max(1_000_000).min(self.settle_us());
         let (condition, wait_us) = match condition {
             // If tests make the load, nothing shows which node serves them, so the wait has a fixed length.
@@ -305,7 +314,9 @@ impl<'a> Script<'a> {
         let Self { mut draft, planner, now_us, .. } = self;
         draft.setting = &planner.setting;
         draft.plan.length_us = now_us + TICK_US;
+        // All requests so far count as the background load.
         draft.steady = draft.request_count;
+        // A scene without `until` waits for the whole system to work.
         let begin_us = draft.plan.scenes.iter().find(|scene| scene.until.is_none()).map_or(0, |scene| scene.at_us);
 
         // The watch workload gets its watchers, at the nodes that serve clients.
@@ -324,6 +335,7 @@ impl<'a> Script<'a> {
         draft.sort();
         draft.enlarge_scene_values();
         draft.add_details();
+        // End the run as soon as the system has settled.
         draft.plan.surroundings.short_drain = true;
         if planner.has_disks {
             draft.plan.surroundings.disk = Some(Disk::default());

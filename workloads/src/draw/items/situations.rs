@@ -7,6 +7,16 @@
 //! Within the victim's *role* (kind of node), the first node stands for the leader. A plan's *scenes* are the points at
 //! which it waits: until nodes have `Served` a write, have `Answered` all requests, or a `Fault` has struck. The
 //! *patience* is how long a node must be silent before the others react. An *action* is an operator's command.
+//!
+//! The entry point is `play`. It calls `prepare`, arms the fault, calls `enter`, and lets `end` write the rest. Nothing
+//! runs here; these methods of `Script` only add entries to the plan:
+//!
+//! - `send(nodes, count, None, are_writes)` adds requests at the workload's rate.
+//! - `wait(condition, fault)` waits for the condition, or until that fault strikes.
+//! - `wait_for(conditions, us)` waits for at most that long, and for the whole time if there are no conditions.
+//! - `wait_until_it_works(true)` waits for the system, and then lets the first node's name stand for the leader.
+//! - `isolate_only(nodes)` takes just these nodes away. The rest are `present`, or `others` without the victim.
+//! - `add(when, aim, kind)` adds a fault until `lift`. An *aim* narrows it, for example to one process.
 
 use std::ops::Range;
 
@@ -160,6 +170,7 @@ impl Script<'_> {
         let Situation { state, prelude, .. } = self.situation;
         let nodes = self.nodes().len();
         let has_leader = self.draft.setting.leader;
+        // `isolation`, `crash` and `allowed` each return a suitable fault, if the user allows one.
         let can_isolate = self.isolation().is_some();
 
         let has_state = match state {
@@ -258,7 +269,10 @@ impl Script<'_> {
         if self.episode == 0 {
             self.hold_locks();
         } else {
+            // The run goes on only if the replicas have recovered from the previous episode.
             self.draft.plan.scenes.last_mut().expect("one has begun").check = Some(SceneCheck::Recovered);
+            // Restart all nodes if the victim is to miss many writes: a leader that has just repaired a peer often
+            // keeps its log for a while.
             if self.situation.needs_fresh_nodes() {
                 for node in self.nodes() {
                     self.restart(node);
@@ -327,6 +341,7 @@ impl Script<'_> {
         let begin_us = self.now_us;
         self.send(nodes, writes.max(FEW), None, true);
         if is_long && self.draft.setting.features.large_values {
+            // The writes in this time get large values when the plan is finished.
             self.draft.scenery.large.push(begin_us..self.now_us);
         }
     }

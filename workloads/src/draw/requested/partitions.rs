@@ -7,6 +7,9 @@
 //! For a *real* system (one that a description file defines) whose leader is known, the split *deposes* the leader: it
 //! is alone until long after the others have replaced it, and other faults are cleared out of the way. A requested
 //! pause does the same, so the old leader resumes unaware that it was replaced. All times are in us.
+//!
+//! `self.broadcast` adds a client request of any workload. `death_us` is when the plan kills a node for good, or
+//! `u64::MAX`; `is_down` also covers crashes with a restart. `plan.requested` lists the faults that the user named.
 
 use std::ops::Range;
 
@@ -33,6 +36,7 @@ impl Draft<'_> {
     /// Splits the cluster once.
     pub(in crate::draw) fn split(&mut self) {
         if self.may_depose() {
+            // The cut stays empty: the run isolates whichever node leads when the fault is due. `shape` is a label.
             let around_leader = Some(AroundLeader { with: Vec::new(), direction: Direction::Both });
             let kind =
                 Kind::Partition { shape: SPLIT.to_owned(), mode: PartitionMode::Drop, cut: Vec::new(), around_leader };
@@ -42,10 +46,10 @@ impl Draft<'_> {
         let horizon = self.horizon();
         let patience = self.patience_us();
         let lasts = self.chance.random_range(PATIENCES.0 * patience..=PATIENCES.1 * patience);
-        // Others that were asked for need a part of the run for themselves.
+        // Leave time for the other requested faults, but outlast the patience if the run is long enough.
         let part = horizon / if self.plan.requested.len() > 1 { 4 } else { 2 };
         let lasts = lasts.min(part.max(patience * 5 / 4)).min(horizon * 2 / 3).max(1);
-        // Many nodes that were written for Maelstrom wait for seconds before an election.
+        // The user's own (foreign) nodes get a longer split: many Maelstrom nodes wait for seconds before an election.
         let lasts = if self.setting.foreign { lasts.max((horizon * 9 / 20).min(FOREIGN_US)) } else { lasts };
 
         let begin = self.begin_of_split(horizon, lasts);
@@ -72,6 +76,7 @@ impl Draft<'_> {
                 cut.push((outside.clone(), inside.clone()));
             }
         }
+        // If the system assumes reliable links, messages are held instead of lost.
         let mode = if self.may_drop_frames() { PartitionMode::Drop } else { PartitionMode::Hold };
         self.add(
             When::AtUs(begin),

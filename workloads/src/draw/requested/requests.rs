@@ -4,6 +4,10 @@
 //! to hit, it is added at a time when its nodes are up and its links are free, with client requests (*broadcasts*) that
 //! cause *frames* (messages between nodes). Where possible it comes late, so that it spoils no *story* (scripted
 //! sequence of faults). All times are in us.
+//!
+//! The entry point is `add_requested_faults`. `self.add(when, length, kind)` appends a fault to the plan. `death_us` is
+//! when a node is killed for good, and `is_down` also covers crashes with a restart. `ends_lives` marks a crash,
+//! `elects` a system with elections, and `patience_us` is its failure time-out.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -86,7 +90,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether a fault finds its nodes alive, and broadcasts that [`Draft::aim`] can turn to it.
+    /// Whether a fault is sure to find its nodes alive and, on links, requests that [`Draft::aim`] can steer there.
     pub(in crate::draw) fn is_sure_to_hit(&self, fault: &plan::Fault) -> bool {
         let When::AtUs(begin) = fault.when else { return false };
         if begin > 0 && self.decides_once() && !fault.fault.links().is_empty() {
@@ -106,7 +110,7 @@ impl Draft<'_> {
             Kind::Pause { node } | Kind::Stutter { node, .. } => {
                 let seen = begin.saturating_add(SEEN_US);
                 let known = self.plan.nodes.contains(node) && !self.is_down(node, begin..seen);
-                // This node may be the leader.
+                // A pause of the leader may have stopped this node already.
                 let known = known && !self.is_paused(LEADER, begin..begin + 1);
                 known && begin < end && self.death_us(node) > seen
             }
@@ -151,6 +155,7 @@ impl Draft<'_> {
             self.broadcast(&node, When::AtUs(begin + lasts / 8));
         }
 
+        // `true` asks for parameters that are sure to have an effect.
         let kind = self.degradation(name, node, lasts, true);
         let id = self.add_for(When::AtUs(begin), lasts, kind);
         self.add_restart_for(id);
@@ -179,10 +184,12 @@ impl Draft<'_> {
             links.extend(others.map(|other| (other.clone(), from.clone())));
             overtaken_us = lasts.min(self.patience_us() / 2);
         }
+        // `Sure` replaces the fault's random parameters with fixed ones.
         let kind = self.disturbance(name, links, lasts, Some(Sure { overtaken_us }));
 
         if self.options.rate > 0 {
-            // Enough that chance misses them all in one of 3,000 plans at most, if nothing else is under way.
+            // With five requests, a random fault misses them all in at most one of 3,000 plans, even without other
+            // load.
             for step in 1..=5 {
                 self.broadcast(&from, When::AtUs(begin + lasts * step / 8));
             }
@@ -224,7 +231,7 @@ impl Draft<'_> {
         let others = self.plan.nodes.iter().filter(|node| **node != first && self.survives(node));
         let nodes: Vec<&String> = std::iter::once(&first).chain(others).take(SENDERS).collect();
 
-        // Prefer a long fault, and then a late one.
+        // Prefer a long fault, and then a late one. The starts are in sixteenths of the run.
         let begins = [10, 12, 8, 6, 4, 2, 0, 13, 11, 9, 7, 5, 3, 1, 14, 15].map(|part| length / 16 * part);
         for lasts in [4, 8, 16, 32, 64].map(|part| (length / part).max(1)) {
             for begin in begins {

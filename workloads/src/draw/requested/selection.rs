@@ -4,6 +4,10 @@
 //! have an *aim*, as in `kill:db`. A *target* is a fault with the role (kind of node) that it may hit. The *setting*
 //! describes the system and its fault model; a *real* system is one that a description file defines. The fault `bites`,
 //! which lists single messages, can't be requested.
+//!
+//! `choose` passes each name to `targets::meant`, which handles the aim and uses `meant` in this file for the faults.
+//! `Wishes` are the user's options. A fault `ends_lives` if it crashes nodes, and `damages` if it corrupts synced data.
+//! `ADMIN` is the class of operator commands, and `VERSION` that of upgrades and downgrades.
 
 use std::collections::BTreeSet;
 

@@ -4,6 +4,10 @@
 //! Times without `_us` are percentages of the *pace*, which is about the system's failure time-out. A *role* is a kind
 //! of node. A *target* is a fault that the user allows for a role, perhaps with an *aim* such as a single process. The
 //! *swarm* is the random subset of faults that this plan uses.
+//!
+//! `time_for_last_restart` runs before the scenes are drawn. `add_last_restart`, `maybe_leave_for_good` and
+//! `separate_pauses` run after them, and `empty_quiet_times` and `finish_scenes` once the plan has all its faults. A
+//! *real* system is one that a description file defines. `recovers` means that crashed nodes restart.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +42,8 @@ impl Draft<'_> {
             return;
         }
 
-        // A `Scene` entry makes the run wait until the system works again.
+        // A `Scene` entry makes the run wait until the system works again, for at most its time to recover
+        // (`bound_ms`). `None` means that no node is renamed to stand for the leader.
         let wait_us = self.setting.bound_ms.saturating_mul(1_000);
         self.plan.scenes.push(Scene::new(time.start, wait_us, None));
         self.scenery.last_reads = Some(time.start..time.start + (time.end - time.start) / 2);
@@ -60,6 +65,7 @@ impl Draft<'_> {
 
         let name = if crashes.is_empty() { "restart" } else { self.weighted_fault(&crashes).name };
         let mut nodes = self.plan.nodes.clone();
+        // Keep the nodes that the model lets crash. All times are 0, so that no crash waits for a write.
         nodes.retain(|node| self.reserve_crash(node));
         let kinds = match name {
             "power-failure" if !nodes.is_empty() => vec![self.power_failure_of(nodes, 0)],
@@ -160,6 +166,7 @@ impl Draft<'_> {
 
         for fault in &mut self.plan.faults {
             if let Some(file) = self.scenery.files.remove(&fault.id) {
+                // An aim with an empty role limits only the file.
                 fault.on.get_or_insert_with(|| Aim::at("")).file = Some(file);
             }
         }

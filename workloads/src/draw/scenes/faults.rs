@@ -5,6 +5,10 @@
 //! shape it, its *cast* the focus and its peers, and its *slot* its place in the plan. A fault that the user
 //! *requested* must be *sure* to have an effect. An *action* is an operator's command. Times without `_us` are
 //! percentages of the *pace*, which is about the system's failure time-out.
+//!
+//! A scene (`Sketch`) calls `add_main` and then `add_meanwhile`; its other parts use `add_any`. The *model* says which
+//! faults the system tolerates. `reserve_crash` counts a node against its limit on crashes, and returns false if the
+//! node may not crash. `options.interval_us` is set if the user wants one fault at a time.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -32,6 +36,7 @@ impl Draft<'_> {
             return None;
         }
         if !fault.is_of_links() {
+            // `false`: only a main fault has to be sure.
             return Some(self.fault_of_node(fault, node, lasts_us, false));
         }
 
@@ -53,6 +58,7 @@ impl Draft<'_> {
     ) -> Kind {
         let node = node.to_owned();
         match fault.name {
+            // A degradation is a lasting fault of a disk or a clock.
             name if self.degrades(name) => self.degradation(name, node, lasts_us, is_sure),
             _ if fault.has(IS_ACTION) => self.action(None, Some(&node)),
             _ if fault.has(ON_POWER) => self.power_failure_of(vec![node], lasts_us),
@@ -79,9 +85,10 @@ impl Draft<'_> {
         node: &str,
         lasts_us: u64,
     ) -> Option<Kind> {
+        // Start from the faults that may accompany a main one in this plan.
         let mut faults = self.auxiliaries(scene.swarm, scene.slot.time.start);
         faults.retain(|fault| fault.has(wanted) && !fault.has(unwanted));
-        // A requested fault needs a cluster that is as the plan has left it.
+        // Don't change members or damage files around a requested fault, which needs the cluster as planned.
         faults.retain(|fault| scene.slot.requested.is_none() || !fault.has(ON_MEMBERS.or(DAMAGES)));
         faults.retain(|fault| !scene.slot.is_first_start || !fault.has(ON_MEMBERS.or(IS_ACTION)));
 
@@ -120,6 +127,7 @@ impl Draft<'_> {
         let mut lasts_us = time.end - time.start;
         let mut kind = self.build_main(scene);
         if fault.ends_lives() && !self.recovers() {
+            // Crashed nodes of this system never restart, so the focus is dead from now on.
             self.victims.push((cast.focus.clone(), time.start));
         }
         if slot.requested.is_some() {
@@ -135,6 +143,7 @@ impl Draft<'_> {
             nodes.extend(companions.iter().filter(|node| self.reserve_crash(node)).cloned());
         }
 
+        // Choose the trigger: a time, or an event of the run.
         let TimedFault { when, kind, lasts_us } = self.at_moment(scene, kind, lasts_us);
         let id = self.add_for(when, lasts_us, kind);
         if point.is(OneFile) {
@@ -176,6 +185,7 @@ impl Draft<'_> {
         let Kind::StallAtIo { at, stall_us, crash, .. } = kind else { return 0 };
         *stall_us = lasts_us;
         *crash = None;
+        // `nth_file` picks the n-th file to get such a call. Half the time, use the first one written or synced.
         if at.nth_file.is_some() && self.one_in(2) {
             at.call = self.any_of(&[Call::Write, Call::Sync]);
             at.nth_file = Some(1);

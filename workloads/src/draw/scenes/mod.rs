@@ -13,6 +13,10 @@
 //!
 //! Times without `_us` are percentages of the *pace*. That is normally the system's *patience*: how long a node must be
 //! silent before the others react.
+//!
+//! The entry points are `draw_scenes` for real systems and `add_scenes` for the others. Both normally lead to
+//! `fill_scenes`. For each scene, `draw_scene_in_roles` (in `roles`) picks a kind of node and calls `draw_scene` here,
+//! which calls `play`. `recovers` means that crashed nodes restart, and `limits_crashes` that only some may crash.
 
 mod cast;
 mod ending;
@@ -225,6 +229,7 @@ impl<'a> Draft<'a> {
                 revisit: None,
                 is_first_start: false,
             };
+            // `for_target` picks the kind of node, and `None` excludes none.
             self.for_target(&swarm, &slot, None, |draft, slot| draft.add_single_fault_scene(&swarm, slot, time));
         }
     }
@@ -296,6 +301,7 @@ impl<'a> Draft<'a> {
 
     /// Draws the length of the main fault.
     fn lasts_us(&mut self, point: &Point) -> u64 {
+        // The match is on the point's length; `Short` only names that axis. A lease is that of the lock workload.
         let lease_us = self.setting.features.lease_ms.unwrap_or(crate::workloads::LEASE_MS) * 1_000;
         match point.value_on_axis_of(Value::Short) {
             Value::NearLease => self.chance.random_range(lease_us / 2..=lease_us * 3 / 2),

@@ -5,6 +5,11 @@
 //! `Recovering`. A search passes what earlier runs showed in the *guide*, and reads from `scenery.drawn` what was aimed
 //! at. Faults with the trait `AT_CALL` wait for a disk call themselves. Times without `_us` are percentages of the
 //! *pace*, which is about the system's failure time-out.
+//!
+//! `at_moment` and `aim_at_file` are called for the main fault, and `aim_at_spot` once the scene is complete. A spot's
+//! `stage` says whether its node was starting, recovering or in service. Its `after_us` counts from the beginning of
+//! the scene. `any_fault_for` draws a fault with one of the first traits and none of the second: `FORGETS` loses
+//! unsynced data, `DAMAGES` corrupts synced data, and `ON_ALL` hits every node.
 
 use std::ops::Range;
 
@@ -41,6 +46,7 @@ impl Draft<'_> {
             return self.at_spot(spot, kind, lasts_us, wait);
         }
 
+        // Match on the point's kind of moment; `ByClock` as the argument only names that axis.
         let when = match point.value_on_axis_of(ByClock) {
             ByClock if point.is(FirstStart) => {
                 let delay_us = if self.one_in(3) {

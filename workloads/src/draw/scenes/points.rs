@@ -5,6 +5,21 @@
 //! the scene's *slot* in the plan has time. The *swarm* skews the weights for a whole plan. A search passes a *guide*,
 //! which counts the pairs of values that it has tried, and may ask to *revisit* an earlier scene. Times are percentages
 //! of the *pace*, which is about the system's failure time-out.
+//!
+//! The entry point is `choose_point`. A *real* system is one that a description file defines. The axes are:
+//!
+//! ```text
+//! rate of requests      UsualRate LowRate SaturatingRate
+//! situation before      InService Quiet CopyLags CatchingUp Recovering Joining ActionRuns NoLeader FirstStart
+//! trigger               ByClock AtWrite AtEvent AtLogLine AtCall (a disk call)
+//! target                Follower Leader FormerLeader LaggingCopy CompleteCopy (replicas) Majority AllNodes
+//! reach                 WholeNode OneFile TwoRoles (two kinds of node) OneLink OneWay
+//! length                Short NearPatience (the time-out) Long VeryLong NearLease BeyondLease (of a lock)
+//! the target's links    WholeLinks (undisturbed) SlowBefore CutAround SlowThenCut
+//! the others meanwhile  OthersGoOn OthersRestart OthersAct (run an operator's command)
+//! what follows          NoSequel SameNodeAgain AnotherNode DuringRecovery GetsToLead AllAreAsked
+//! clients               SteadyClients Burst ManyClients LargeValues LongHolders (of locks)
+//! ```
 
 use std::collections::BTreeMap;
 
@@ -160,6 +175,7 @@ impl Draft<'_> {
         let nodes = self.plan.nodes.len();
         // Whether a fault with any of these traits is available to accompany the main one.
         let has = |traits: Traits| self.auxiliaries(swarm, slot.time.start).iter().any(|fault| fault.has(traits));
+        // `linked` is set if the scene's links may lead to other kinds of node.
         let has_links = self.linked.as_ref().map_or(nodes > 1, |linked| !linked.is_empty());
         let is_requested = slot.requested.is_some();
         // Where the user's requested faults are added afterwards, the times of all others have to be certain.
@@ -193,6 +209,7 @@ impl Draft<'_> {
             _ if is_requested => false,
             Short | NearPatience | VeryLong | Burst => true,
             NearLease | BeyondLease => is_real && self.setting.asks == Ask::Acquire,
+            // `rules` are broadcasts that deliveries trigger.
             Quiet => !needs_fixed_times && self.plan.rules.is_empty() && self.options.rate > 0,
             CatchingUp | LaggingCopy => nodes > 1 && has(ISOLATES),
             Recovering => has(CRASHES),

@@ -5,6 +5,10 @@
 //! The scene's *point* holds the choices that shape it, its *cast* the focus and its peers, and its `time` that of the
 //! main fault. The *steady* operations are the plan's background load. `setting.asks` is the workload's kind of write.
 //! Times without `_us` are percentages of the *pace*, which is about the system's failure time-out.
+//!
+//! Each scene calls `add_requests` once, after its main fault is added; its other parts use the remaining helpers. A
+//! *real* system is one that a description file defines. The first node stands for the leader, and `swarm.steady` is
+//! the number of steady operations, which come first in the plan.
 
 use std::ops::Range;
 
@@ -39,7 +43,8 @@ impl Draft<'_> {
             self.divert_from_focus(scene, away_us);
         }
 
-        // The end of a crash, or of a fault that waits for an event, is not known in advance.
+        // The end of a crash, or of a fault that waits for an event, is not known in advance, so a read waits for it.
+        // That is left out if faults that the user named are added later, since they need fixed times.
         let is_uncertain = (!point.is(ByClock) || point.fault.ends_lives()) && !self.adds_requested_later();
         let has_time = time.end + self.percent(SCENE_MIN) < self.plan.length_us;
         self.surround_with_requests(scene, slot.time.start, (is_uncertain && has_time).then_some(main));
@@ -47,6 +52,7 @@ impl Draft<'_> {
             self.add_writes_in_doubt(scene);
         }
 
+        // Add the load that the point chose; `Burst` as the argument only names that choice. Values are enlarged later.
         match point.value_on_axis_of(Burst) {
             Burst => self.add_burst(scene, time.clone()),
             ManyClients => {
@@ -206,6 +212,7 @@ impl Draft<'_> {
     /// The request that shows what a node has; a write if there is none.
     pub(in crate::draw) fn read(&self) -> Ask {
         let write = self.setting.asks;
+        // Broadcast nodes are read only if they are judged by their content, not by their reported deliveries.
         let can_read = self.setting.reads || write != Ask::Broadcast;
         if can_read { self.workload.read.unwrap_or(write) } else { write }
     }

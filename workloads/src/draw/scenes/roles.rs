@@ -4,6 +4,10 @@
 //! Role 0 is the main one, and a role without processes consists of clients. A *target* is a fault that the user allows
 //! for a role. An *aim* narrows a fault to a role, one of its processes, or its links with a peer role. The *swarm* is
 //! the random subset of faults that this plan uses, and a *slot* is a scene's place in the plan.
+//!
+//! For each scene, `draw_scene_in_roles` calls `for_target`, which picks the role and narrows the draft with `as_role`.
+//! Meanwhile `self.setting`, the system's definition, has only that role in `features.roles`. A fault's `on` is its
+//! aim.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -61,6 +65,7 @@ impl<'a> Draft<'a> {
         }
 
         let fault = self.weighted_fault(&faults);
+        // A point is the shape of a scene, here a lone fault. The cast is the node that it hits, with its peers.
         let point = plain_point(fault, if self.one_in(4) { Value::Follower } else { Value::Leader });
         if let Some(cast) = self.draw_cast(slot, &point) {
             self.add_main(&Sketch { swarm, slot, point, cast, time });
@@ -220,6 +225,7 @@ impl<'a> Draft<'a> {
 
         let servers: Vec<String> =
             others.iter().filter(|role| !role.processes.is_empty()).flat_map(|role| role.nodes.clone()).collect();
+        // Of six scenes, two use the links to one role, one those to all nodes, and three those to all servers.
         match self.chance.random_range(0..6) {
             0..=1 if !is_requested && self.setting.has_roles() && !others.is_empty() => {
                 // Roles mostly talk with the main one.

@@ -4,6 +4,10 @@
 //! A *scene* is a *main fault* with a few *auxiliary* faults around it. Its shape is one *value* on each *axis* of a
 //! grammar (target, length and so on), and its *slot* is its place in the plan. A *class* is a group of faults, such as
 //! `disk`. A search over many runs passes a *guide*, which counts what earlier scenes have tried.
+//!
+//! `draw_swarm` runs once for a plan. Each scene then picks its `main_fault` from `main_faults`, and the others from
+//! `auxiliaries`. `self.faults` are all that the user allows, and `ends_lives` marks a crash. An *action* is an
+//! operator's command, and a *real* system is one that a description file defines.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +20,7 @@ use crate::faults::{FaultEntry, find};
 use crate::plan::Aim;
 use crate::setting::{Action, Role};
 
-/// The factors for the odds of a value in one run.
+/// A plan multiplies the odds of each value by one of these: 0 switches it off, 2 is neutral, and 6 favours it.
 const FACTORS: [u32; 6] = [0, 2, 2, 2, 2, 6];
 
 /// The random choices that hold for all scenes of a plan.
@@ -153,6 +157,7 @@ impl Draft<'_> {
 
     /// The faults that can accompany a main fault at this time. Disk and clock faults must be in the swarm.
     pub(super) fn auxiliaries(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
+        // `linked` is set if the scene's links may lead to other kinds of node. `recovers`: crashed nodes restart.
         let has_peers = self.linked.as_ref().map_or(self.plan.nodes.len() > 1, |linked| !linked.is_empty());
         let may_crash = self.recovers() && !self.saves_crashes(at_us);
 

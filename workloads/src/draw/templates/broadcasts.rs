@@ -4,6 +4,10 @@
 //! run, because on loopback a timed kill never falls between two sends of one broadcast. The event is a delivery or a
 //! *frame* (a message between nodes). Waiting for a frame needs its key, such as `relay/17`, which [`steps::of`] knows
 //! only for some bundled algorithms. All times are in us.
+//!
+//! The parent module calls one method for each story, after checking that enough nodes live. `cut_off` adds a partition
+//! of directed links and returns its id, and `Seen::Fault` waits for its end. `broadcast` adds a client request and
+//! returns its message's number. `steps.data` is the key prefix of the frames that carry a message.
 
 use rand::seq::SliceRandom;
 
@@ -187,6 +191,7 @@ impl Draft<'_> {
             self.add(when, Some(down_us), Kind::Kill { node });
             return;
         }
+        // Record the earliest time of the node's death, so that later stories avoid it.
         self.victims.push((node.clone(), begin + LEAD_US + 1));
         self.add(when, None, Kind::Kill { node });
     }

@@ -5,6 +5,10 @@
 //! broadcast are short, so a plan gets several. Those about elections take the whole plan. A *frame* is a message
 //! between nodes, and the *patience* is how long a node waits before it retries or starts an election. A *real* system
 //! is one that a description file defines. All times are in us.
+//!
+//! The generator calls `add_stories`, `add_in_turn`, `add_regimes` or `add_rivals`, each of which returns whether it
+//! added anything. `recovers` means that crashed nodes restart, `may_drop_frames` that links may lose messages, and
+//! `decides_once` that the nodes agree on a single value.
 
 mod broadcasts;
 mod competing_candidates;
@@ -88,7 +92,7 @@ pub const TEMPLATES: &[Template] = &[
 
 /// How long before a story's broadcast its cut begins, us.
 const LEAD_US: u64 = 5_000;
-/// How long each of those who lead in turn has, us: a few election time-outs.
+/// How long each leader lasts in the story `in-turn`, us: a few election time-outs.
 const REIGN_US: u64 = 550_000;
 /// The shortest run that has room for a story, us.
 const RUN_MIN_US: u64 = 200_000;
@@ -140,7 +144,7 @@ impl Draft<'_> {
             Story::InTurn => self.in_turn(template, begin),
             Story::Regimes => self.regimes(template),
             Story::Rivals => {
-                // Where one value is decided, a ballot takes a moment.
+                // Single-value consensus gets a faster pace, because its ballots are short.
                 let pace_us = if self.decides_once() { self.patience_us() / 6 } else { self.patience_us() };
                 self.compete(template, begin, pace_us);
             }
@@ -153,7 +157,7 @@ impl Draft<'_> {
         let steps = steps::of(self.setting);
         let living = self.living().len();
 
-        // With a leader, only its death leaves anybody behind. It must die late, since little happens afterwards.
+        // With a leader, only its death makes nodes miss a message. It must die late, since little happens afterwards.
         let too_early =
             self.setting.leader && (begin < self.plan.length_us / 2 || self.death_us(self.leader()) < begin);
         // These kills wait for a delivery, and a real system reports none.

@@ -14,6 +14,9 @@
 //! a *stride* of 1000, generation 2 of key 7 is sent as 2007. A key is *unread* if it has data from before the latest
 //! disruption that nobody has read since. The harness calls `route`, `sent` and `ended` for each request, and sends the
 //! extra reads from `take_reads`. Requests are numbered in the order in which they are sent.
+//!
+//! An `Ask` is a kind of request, and an `Asked` a concrete one. An `Asked::Body`, such as a transaction, has its keys
+//! in a JSON body. With `has_named_keys`, keys are strings, and their hashes stand for them here.
 
 mod keys;
 
@@ -228,6 +231,7 @@ impl Evidence {
             let is_last_unread = self.keys.is_unread(*key) && self.keys.current(planned_key) == generation;
             self.keys.begin_write(*key, request);
             let state = self.keys.state(*key);
+            // `is_overwritten` means that the key's writes replace each other, as puts and deletes do, but not appends.
             state.is_overwritten = access.replaces();
             self.has_overwritten_unread |= state.is_overwritten && state.is_acknowledged && is_last_unread;
         }

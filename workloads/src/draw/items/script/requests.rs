@@ -4,6 +4,9 @@
 //! with its own registers. `setting.asks` is the workload's kind of write: `Write` for registers, `Acquire` for locks,
 //! `Put` for watched keys. `addressees` maps nodes to those that serve clients, and the first node stands for the
 //! leader.
+//!
+//! `next_key` is the first unused key, and `first_key` the first one of the episode. `wait(Answered(nodes), None)`
+//! makes the run wait until all requests to these nodes have ended; `None` means that no fault cuts the wait short.
 
 use std::collections::BTreeSet;
 
@@ -82,6 +85,7 @@ impl Script<'_> {
         }
 
         for ask in Ask::ALL.iter().filter(|ask| **ask != setting.asks) {
+            // `parts` is the weight of a kind of request in the mix.
             let is_in_mix = ask.belongs_to(setting.asks) && ask.parts() > 0;
             if !is_in_mix || ask.unsupported_by(&setting.features).is_some() {
                 continue;
@@ -111,7 +115,7 @@ impl Script<'_> {
         self.draft.setting.asks == Ask::Acquire && self.draft.setting.features.renewals
     }
 
-    /// Clients of the other nodes take locks, and renew them until the heal.
+    /// Makes clients of all nodes but the victim take locks, and renew them until all faults end.
     pub fn hold_locks(&mut self) {
         if !self.has_leases() {
             return;
@@ -158,6 +162,7 @@ impl Script<'_> {
 
         let leader = self.addressees(&self.nodes()[..1]);
         self.write(&leader, 1);
+        // Delete the key that was just written.
         self.draft.add_request(self.now(), leader[0].clone(), ask, self.next_key.saturating_sub(KEYS));
         self.wait(Condition::Answered(leader), None);
     }
