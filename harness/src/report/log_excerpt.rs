@@ -100,6 +100,7 @@ pub(crate) fn around_typed(
 ) -> Vec<Logged> {
     let RunFile { run: Some(facts), system, .. } = RunFile::read(run) else { return Vec::new() };
     let Some(began) = facts.began_unix_ms else { return Vec::new() };
+    // The main phase, with the workload and the faults, begins once the cluster has started.
     let started_ms = (facts.main_phase_ns.unwrap_or(0) / 1_000_000) as i64;
     let folder = run.join("nodes");
     let names = logs::names(&folder);
@@ -116,7 +117,7 @@ pub(crate) fn around_typed(
             if rest == "replicas.log" {
                 continue;
             }
-            // The system's description may list texts that make a line worth showing.
+            // The file that describes the system under test may list texts that make a line worth showing.
             let notable = system.notable(rest.trim_end_matches(".log"));
             read(&folder, name, clock, |time_ms, text, line| {
                 let weight = if logs::is_error(line) {
@@ -139,6 +140,7 @@ pub(crate) fn around_typed(
 /// Calls `visit` for the lines of a log, with the time in ms since the run began, the text without it, and the line.
 fn read(folder: &Path, name: &str, mut clock: Clock, mut visit: impl FnMut(i64, String, &str)) {
     let Ok(file) = open_within(folder, name) else { return };
+    // Each sample is `(ms since the run began, length of the log in bytes)`.
     let samples = logs::growth(folder, name);
 
     let mut length = 0;

@@ -39,7 +39,7 @@ pub fn verdict(verdict: &Verdict) -> String {
     verdict_with(verdict, None)
 }
 
-/// Like [`verdict`], with the times during which a real system did not serve.
+/// Like [`verdict`], with the times during which a *real system* (third-party servers) did not serve.
 pub(crate) fn verdict_with(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
     with_properties(verdict, outages, None, |_| true)
 }
@@ -254,6 +254,7 @@ fn meaningful_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdi
     promised.filter(|property| match property.property.as_str() {
         // This needs a fault to count. Without one, any first election gives a leader in the end.
         "eventual-leadership" => !verdict.counts.bites.is_empty(),
+        // Every system implicitly promises not to crash (`survives`) and to serve again after faults (`recovers`).
         name => !IMPLIED.contains(&name),
     })
 }

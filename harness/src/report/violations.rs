@@ -3,6 +3,9 @@
 //! A violation is a property with a *witness*: the few ops, called *steps*, that prove it. Its diagram also needs the
 //! *evidence* (related ops and faults from the history), and the *frames* (network messages) from the *trace*. A
 //! *diagnosis* ranks the faults as suspects. The property `survives` says that no node crashes by itself.
+//!
+//! *Shrinking* reruns a failure with fewer faults, to find those that it needs. A *real system* consists of third-party
+//! server processes (*daemons*). Untrusted text is escaped (`harmless`), cut (`clipped`) and wrapped (`folded`).
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -85,6 +88,7 @@ pub(crate) fn selected_lines(
     // Don't search the logs for temblor's numbers of messages if the system has ids of its own for them.
     let has_numbers = steps.message_ids().is_empty();
     let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
+    // `opening` is the diagnosis with which the explanation begins. It has the interval of the likeliest fault.
     let fault_ns = diagram.cluster.opening.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
     let focus = Focus { begin_ns: diagram.begin_ns(), fault_ns };
     Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, focus))
@@ -102,6 +106,7 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
     let history = History::open(run)?;
     // The types of the steps would cost a second judgement, and faults need none.
     let evidence = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
+    // With an empty list of blamed faults, only those that are steps of the witness are described.
     Ok(calls::sentences(&calls::shown(witness, &evidence, &[])))
 }
 

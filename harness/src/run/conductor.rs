@@ -6,6 +6,10 @@
 //!
 //! Each event is handled completely: it is recorded, and its consequences (a request, a signal) become orders, which
 //! the executor gets once the record is written. So an `invoke` is always in the history before its request leaves.
+//!
+//! The executor's inputs arrive through `inputs.rs`. That calls `begin_run` once, and then `handle_event` for each
+//! event, `handle_due` when the time of `next_ns` has come, and `advance_phase` to move between the phases.
+//! `into_parts` ends the run. Nodes are identified by their positions in the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +52,7 @@ pub struct Task<'a> {
     pub bound_ms: u64,
     /// How long a node may take to answer `init`, its first request, in us.
     pub init_timeout_us: u64,
-    /// Whether the nodes are a real system, which does not report what its replicas hold.
+    /// Whether the nodes are a *real system*: third-party servers, which don't report what their replicas hold.
     pub is_real: bool,
 }
 
@@ -160,6 +164,7 @@ impl<'a> Conductor<'a> {
             Event::Ready { node, reports_syncs } => {
                 self.nodes[node].stage = Stage::Ready;
                 self.nodes[node].reports_syncs = reports_syncs;
+                // A node may have lost data in a restart, so earlier reads no longer show what it has.
                 self.note_possible_data_loss();
                 self.with_nemesis(|nemesis, cx| nemesis.on_node_ready(node, cx));
             }
@@ -313,6 +318,7 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Probe(node) => self.probe(node),
             ScheduleEntry::Read(node, asked) => self.read(node, asked),
             ScheduleEntry::Release(client) => self.resume_client(client),
+            // A long-running client, such as a watcher, takes its next step.
             ScheduleEntry::Watch(task) => self.wake_task(task),
             // A client that backed off because its node was down may send again.
             ScheduleEntry::Rested => self.requests.end_backoff(),

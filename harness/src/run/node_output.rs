@@ -4,6 +4,9 @@
 //!
 //! A history must not contain anything that the checker can't parse, or anything that a node wrote in the harness's
 //! name: by reporting its own `start`, a node could hide a duplicate. Refused lines are recorded as invalid.
+//!
+//! An indication looks like `{"type":"deliver","message":17,"pos":3}`, where the optional `pos` counts the node's
+//! deliveries. A node with a replicated log may instead give the `index` of an entry, a snapshot or a state hash.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;

@@ -149,6 +149,7 @@ impl Evidence {
     pub fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
         let broadcast = |message: u64| self.seen.iter().any(|seen| seen.what == OpMeaning::Broadcast(message));
         let steps = self.seen.iter().filter(|seen| witness.steps.iter().any(|step| step.index == seen.index));
+        // The `shape` is the kind of violation; `creation` is the delivery of a message that was never sent.
         let puzzling = steps.filter(|seen| match &seen.what {
             OpMeaning::Deliver(message) => witness.shape == "creation" && !broadcast(*message),
             OpMeaning::Exits(_) => true,
@@ -271,6 +272,8 @@ impl Collector {
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
                 self.reset_tracks_on_join(op, other, names);
+                // Both ops end a time to settle: `drained` at the end of the run, and `return` just before nodes that
+                // were kept down or cut off come back.
                 let drained = matches!(&*other.f, "drained" | "return") && self.steps.contains(&op.index);
                 if drained {
                     self.keep(op, None, OpMeaning::Drained);
@@ -414,7 +417,7 @@ impl Collector {
         }
     }
 
-    /// Adds a message to one of a node's orders, if that order is tracked.
+    /// Adds a message to one of a node's orders, if that is tracked. `position` is the one that the node reported.
     fn track(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
         if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
             return;

@@ -39,7 +39,8 @@ pub struct FaultSpan {
     pub node: Option<usize>,
     /// The directed links that the fault hit.
     pub links: Vec<(usize, usize)>,
-    /// What a partition does to frames, or when the server gets the call of a `call`.
+    /// For a partition: what it does to frames, such as `hold`. For a `call` fault, which hits one remote call: when
+    /// the server gets that call.
     pub mode: String,
     /// The number of frames that the fault hit, as far as known.
     pub struck: u64,
@@ -53,9 +54,9 @@ pub struct FaultSpan {
     pub(crate) nodes: Vec<usize>,
     /// The completion of a fault that had an effect on a served disk or on a clock.
     pub(crate) evidence: Option<Value>,
-    /// The daemon that the fault hit, if it left the rest of the node alone.
+    /// The server process that the fault hit, if it left the rest of the node alone.
     pub(crate) process: Option<String>,
-    /// The roles of the nodes that the fault was aimed at, such as `db/dcs`; may be empty.
+    /// The roles (groups of like nodes) that the fault was restricted to, such as `db/dcs`; may be empty.
     pub(crate) on: String,
     /// Whether the fault changed the members or a version.
     pub(crate) is_change: bool,
@@ -101,6 +102,7 @@ impl Faults {
 
         let Other { f, value } = &**other;
         let fault = FaultOp::read(f, value);
+        // `run` is the history's first line, with the run's settings.
         if f == "run" {
             self.has_disks = value["disk"].is_string();
         }
@@ -133,6 +135,7 @@ impl Faults {
         (self.all, self.kills)
     }
 
+    /// The kill at line `index`. `op.of` is the id of its larger fault; `None` if that or the node is unknown.
     fn kill(&self, index: u64, op: &FaultOp, names: &Names) -> Option<Kill> {
         let node = names.find(op.node.as_ref()?)?.at();
         let of = self.all.iter().rfind(|fault| Some(fault.id) == op.of)?.name();
@@ -364,6 +367,7 @@ fn damage(files: &[Value]) -> String {
     if changes.is_empty() { "left its files intact".to_owned() } else { changes.join(", ") }
 }
 
+/// Describes an entry such as `{"file":"1.wal","bytes":[90,40]}`, which has the lengths before and after the fault.
 fn file_change(file: &Value) -> Option<String> {
     let name = file["file"].as_str()?;
     let before = file["bytes"][0].as_u64()?;

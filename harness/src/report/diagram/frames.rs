@@ -4,6 +4,9 @@
 //! A sender names each frame with a *key*. A frame belongs to a message if its key ends with the message's number
 //! (`relay/17`) and it is not an acknowledgement (`ack/relay/17`). If no frame has such a key, the diagram shows the
 //! [traffic](super::traffic) instead.
+//!
+//! The trace has a line of JSON for each frame, with the times at which it entered and left the proxy:
+//! `{"in":3,"out":4,"from":"a","to":"b","key":"send/1","bytes":9,"what":"passed"}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -81,7 +84,7 @@ pub struct Frames {
     pub last_before: Vec<Option<TracedFrame>>,
 }
 
-/// The steps whose one number is a term, a ballot, a view or an epoch, and not a message.
+/// The protocol steps (a key's text before its number) whose number is a term, ballot, view or epoch, not a message.
 const TERM_STEPS: &[&str] = &[
     "request-vote",
     "vote",

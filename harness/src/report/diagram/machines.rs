@@ -122,7 +122,7 @@ fn losses(value: &Value) -> Vec<Loss<'_>> {
         .collect()
 }
 
-/// The largest loss of each node, as a further sentence. Nodes that lost the same kind of thing share their words.
+/// The first listed loss of each node, as a further sentence. Nodes that lost the same kind of thing share a clause.
 fn unsynced(files: &[Loss<'_>]) -> String {
     let mut seen = BTreeSet::new();
     let mut groups: Vec<Vec<&Loss<'_>>> = Vec::new();
@@ -133,6 +133,7 @@ fn unsynced(files: &[Loss<'_>]) -> String {
         if is_old_name || !seen.insert(loss.node) {
             continue;
         }
+        // Two losses are of the same kind if they read the same without their amounts.
         match groups.iter_mut().find(|group| group[0].words("") == loss.words("")) {
             Some(group) => group.push(loss),
             None => groups.push(vec![loss]),

@@ -4,6 +4,9 @@
 //! A broadcast message travels in many frames. The diagram needs the one that led to each delivery, the first that
 //! reached a node that never delivered it, and those that were lost. [`Frames`] has the candidates from the proxy's
 //! trace, and [`Evidence`] the relevant ops (`seen`) and faults from the history.
+//!
+//! A frame's `key` is its sender's name for it: `relay/17` carries message 17, and `ack/relay/17` acknowledges that.
+//! Its `arrived` is a time, or `None` if it was lost, and its `fate` is a word such as `passed`, `held` or `dropped`.
 
 use super::evidence::{Evidence, OpMeaning};
 use super::frames::{Frames, Lost, TracedFrame};

@@ -7,6 +7,9 @@
 //!
 //! The best explanation is a *carrier*: a frame that contains a value from the witness. Failing that, it is the first
 //! frame that each likely fault hit. This file finds both, and `wording` turns them into sentences and a table.
+//!
+//! The caller creates a `Traffic` with `of` and `with_backends`, and fills it with `read`. Once the *diagnosis* has
+//! ranked the faults as suspects, it passes the likeliest to `blame`. The diagram then takes the `passages` (arrows).
 
 mod wording;
 
@@ -190,6 +193,7 @@ impl Traffic {
 
     /// Adds a frame to the totals of its link, and records it as a carrier if it is one.
     fn count(&mut self, frame: TracedFrame, evidence: &Evidence) {
+        // A value may be the number in the frame's key, or occur in its body.
         for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
             if frame.arrived.is_none() {
                 *self.losses.entry((value, frame.from, frame.to)).or_default() += 1;

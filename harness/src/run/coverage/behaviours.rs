@@ -6,6 +6,10 @@
 //!
 //! A *sighting* is the first occurrence of a behaviour in a run, and its *spot* says where and when that was. A *step*
 //! counts one behaviour or named event at one node within one *scene* (section of the plan).
+//!
+//! A *search* runs many plans, and derives new ones from what earlier runs showed. During a run, the conductor (its
+//! state machine) passes log lines to `wrote_line`, disk calls to `called` and packets to `had_packets`; `observed`
+//! returns the result. A *template* is a line or path with its variable parts masked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -192,7 +196,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Notes who leads the main role of a real system as this fault begins.
+    /// Records which node leads the first role (group of like nodes) of a real system as this fault begins.
     pub(in crate::run) fn note_leader_at(&mut self, fault: u32) {
         if self.task.is_real
             && let Some(leader) = self.cluster().leader_of(0)
@@ -208,7 +212,8 @@ impl Conductor<'_> {
 
     /// Records a step.
     pub(in crate::run) fn record_step(&mut self, node: usize, event: &str, times: u64) {
-        // A talkative log must leave room for the calls, and those for the events that prove a situation.
+        // Log lines get the lowest limit and named events (`None`) the highest, so that a verbose log can't crowd out
+        // the other steps.
         let most = match Behaviour::parse(event) {
             Some(Behaviour::Logs(_)) => STEPS_MAX / 2,
             Some(_) => STEPS_MAX,

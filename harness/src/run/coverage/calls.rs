@@ -4,6 +4,11 @@
 //! caller and server, the port, a name or a pattern for names, and optionally the shape of the payload. This file
 //! groups the calls into *steps*, one for each kind, and numbers their occurrences exactly as such a fault would count
 //! them.
+//!
+//! During a run, the conductor (its state machine) stores each call with `record_call`, and its reply with `answer`.
+//! The search, which derives new plans from that run, then calls `steps`. A *shape* is a hash of a payload without its
+//! values. Each occurrence has three numbers, from 1: `nth` among the calls with its name and shape, `position` among
+//! those with its name, and `loose_position` among those with its loose name (see `Numbering`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -85,7 +90,8 @@ impl RemoteCalls {
         self.0.len() == CALLS_MAX
     }
 
-    /// Records the reply to a call. `access` is what the call may have done to the server's data.
+    /// Records the reply to a call. `likeness` is a hash of what the call looked like, `latest` the id of the newest
+    /// call so far, and `access` what the call may have done to the server's data.
     pub(in crate::run) fn answer(&mut self, id: u64, likeness: u64, latest: u64, access: Access) {
         if let Some(call) = self.0.get_mut(&id) {
             call.answer = Some((likeness, latest));
@@ -168,6 +174,7 @@ impl<'a> Numbering<'a> {
 
         let mut chosen = count_occurrence(&mut self.counts, call, exact);
         for pattern in &self.distinct_patterns {
+            // `false`, here and for `kind`, means that the name is a pattern and not exact.
             let is_match = identity.name_for(Some(pattern), false).is_some();
             if !is_match {
                 continue;
@@ -184,7 +191,8 @@ impl<'a> Numbering<'a> {
         (kind, occurrence)
     }
 
-    /// Counts a call under the other identity that its first bytes alone give it, as a fault for that one would.
+    /// Also counts a call under the name and shape that its first bytes alone give it, if those differ. Faults in plans
+    /// from before version 0.6 identify calls that way.
     fn count_by_first_bytes(&mut self, call: &Recorded) {
         let identity = &call.seen.identity;
         let Some(other) = &identity.by_first_bytes else { return };
@@ -207,6 +215,7 @@ impl Recorded {
         let mut kind = RemoteCall::default();
         kind.roles = self.circumstances.roles.clone();
         kind.port = self.seen.route.port;
+        // This is the type of the workload's latest request at the time of the call.
         kind.during = self.seen.during.clone();
         kind.name = name.to_owned();
         kind.exact = exact;

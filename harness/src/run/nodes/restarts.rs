@@ -3,6 +3,10 @@
 //! The node's supervisor restarts them. This file records that in the history, and looks for crash loops: it keeps the
 //! *drain* (the time to settle after all faults are healed) open until it is clear whether a daemon keeps exiting. A
 //! *life* is the time from one start of a daemon to its exit.
+//!
+//! The conductor (the run's state machine) calls `daemon_exited` and `daemon_restarted` as those happen,
+//! `watches_restarts` whenever the drain could end, and `note_restarts` at the end. `task.bound_ms` is the time to
+//! settle, and `task.ready_ns()` the time that a node gets to start.
 
 use serde_json::json;
 use temblor_checkers::faults::RecoveryStep;
@@ -170,6 +174,7 @@ impl Conductor<'_> {
         let has_time = self.now_ns
             < (last.started_ns + self.required_uptime_ns(last)).max(healed_ns + settle_ns) + self.task.ready_ns();
         let reason = format!("not all nodes got ready after {daemon} on {} was restarted", self.name(*node));
+        // This call also starts the readiness checks that are due.
         let is_ready = self.are_all_ready();
         if !is_ready && !has_time {
             self.phases.note_unready_daemon(reason);
@@ -184,6 +189,7 @@ impl Conductor<'_> {
 
     /// How long a restarted daemon must run to count as stable, in ns.
     fn required_uptime_ns(&self, daemon: &Supervised) -> u64 {
+        // A run that is set to end as soon as possible watches only for the minimum.
         if self.phases.ends_early() {
             return WATCH_NS;
         }

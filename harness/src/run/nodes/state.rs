@@ -3,6 +3,9 @@
 //! A *life* lasts from a start of the node to its exit, and begins with the request `init`. A node of a real system
 //! runs one or more *daemons* (server processes). Faults are given by their ids, and requests by their numbers, which
 //! rise in the order of sending. A disk fault *impairs* a node: until it has recovered, it is *excused* if it stops.
+//!
+//! The *heal* ends all faults at the end of the plan. A `ready` command is the user's check that a node is up, and a
+//! *forbidden line* is a log line that counts as a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,7 +166,8 @@ impl ClusterNode {
 
     /// Records a step of the node's recovery from disk faults. After the last one, they excuse nothing.
     pub(in crate::run) fn recover(&mut self, step: RecoveryStep, header: &Header) {
-        // Without a time to settle, the checker does not follow the requests, and so does not see the recovery.
+        // `advance` returns whether the recovery is complete. It is tracked only if the history states a time to settle
+        // (`settle_us`): otherwise the checker does not follow the requests, and would not see it.
         if header.settle_us.is_some() && self.disk_excuse.advance(step) {
             self.impaired_by = None;
             self.restored_ns = None;

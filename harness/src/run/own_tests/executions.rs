@@ -5,6 +5,10 @@
 //! meant to run until the faults have been *healed* (lifted at the end of the plan).
 //!
 //! The outcome is unknown if the test could not do its work: its own machine was hit, or temblor ended it early.
+//!
+//! `execute` orders the machine to run the command, and the outcome comes back to `executed`. Meanwhile the scheduler
+//! of tests polls `limit_executions`. Every execution ends in `conclude_execution`. `task.bound_ms` is the system's
+//! time to settle after the heal. A *script* is a user's program that requests faults and commands during the run.
 
 use std::collections::BTreeMap;
 
@@ -248,6 +252,7 @@ impl Conductor<'_> {
             && self.own_tests.executions.disturbed_ns.is_some_and(|ns| ns + settle_ns >= execution.begun_ns);
 
         // Faults may hold a test up. So one that judges gets the time to settle and its whole limit from the heal.
+        // Closed-loop plans, whose operations follow each other regardless of their times, get no such extension.
         if is_disturbed && judges && !self.task.plan.surroundings.closed_loop {
             let healed_ns = self.own_tests.executions.healed_ns;
             let until_ns = healed_ns.map_or(self.now_ns + HEAL_POLL_NS, |ns| ns + settle_ns + limit_ns);
@@ -272,6 +277,7 @@ impl Conductor<'_> {
         }
     }
 
+    /// Cancels an execution. With `None` for the reason, that counts as a failure of the test.
     pub(super) fn cancel(&mut self, id: u32, why: Option<&str>) {
         self.with_own_tests(|tests, cx| tests.cancel(cx, id, why));
     }
@@ -288,6 +294,7 @@ impl Conductor<'_> {
             if let Some(execution) = self.own_tests.executions.running.get_mut(&id) {
                 execution.excuse.get_or_insert_with(|| why.to_owned());
             }
+            // There is neither an exit status nor any output.
             self.conclude_execution(id, "", "");
         }
     }
@@ -301,6 +308,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn executed(&mut self, id: u32, outcome: &Outcome) {
         let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
         let (status, output, excuse) = match outcome {
+            // The command wrote too much output.
             Outcome::Ran { status, output } if status == FLOODED => {
                 (&**status, &**output, Some(format!("it wrote {status}")))
             }
@@ -343,6 +351,7 @@ impl Conductor<'_> {
         let kind = self.own_tests.executions.results.decide(&execution, status, output, &mut value);
         value["status"] = json!(status);
         value["output"] = json!(tail(output, if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE }));
+        // A cleanup after failed load is retried, so only the failure of its last attempt casts doubt on the run.
         if execution.test.when == When::Cleanup && kind != Type::Ok && self.own_tests.turns.is_last_attempt {
             value["doubt"] = "did not succeed within its limit after the heal".into();
         }

@@ -5,6 +5,10 @@
 //!
 //! A test that *judges* must not fail. *Load*, which only exercises the system under faults, may. A failure of load
 //! still *counts* as a violation if it is a crash, or matches one of the test's `fail-on` patterns.
+//!
+//! `Results::decide` is called once as each execution ends. Its `status` is an exit status such as `code 1`, or a word
+//! such as `timeout` or `running`. A test's `when` says whether it runs before, during or after the faults.
+//! `contains(text, pattern)` matches with wildcards, and a failure without a JUnit case has `""` as its case name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -232,6 +236,7 @@ impl Results {
         }
         let last = texts.last().map_or("", String::as_str);
         let cause = first_line(last);
+        // Only the text can classify this failure: there is no type name (`""`), and no runner's verdict (`false`).
         let kind = kind_with_causes(FailureKind::of(last, "", false), output);
         let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
 

@@ -6,6 +6,13 @@
 //!   The others are Antithesis *drivers*, which are drawn at random, and whose `Manner` limits what may run with them.
 //!
 //! A test that *judges* causes a violation if it fails. One with `until_end` is not meant to finish.
+//!
+//! The conductor (the run's state machine) calls `begin_tests`, polls `poll_preparation` and then `advance_tests`,
+//! calls `stop_tests_at_heal`, and polls `poll_final_tests`. Each execution that `execute` starts comes back to
+//! `end_turn`. Entering a phase sets the time of its next poll; `Phase::Main(t)` lets the main phase end at `t`.
+//!
+//! A `Script` test runs once in place of a plan, and requests its own faults. `Eventually` and `Finally` are
+//! Antithesis's kinds of final test. `bound_ms` is the system's time to settle after the heal.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,9 +36,9 @@ const PAUSE_AFTER_SUCCESS_NS: u64 = 50_000_000;
 /// The pause before a test runs again after any other outcome, in ns.
 const PAUSE_AFTER_FAILURE_NS: u64 = 200_000_000;
 
-/// Load may take so many times as long as it has taken to pass, and the time to settle.
+/// The time limit of load is at most this multiple of its longest successful execution, plus the time to settle.
 const SLOWDOWN: u64 = 3;
-/// After this time, load without an end has shown what it does, in ns.
+/// After this much of the main phase, endless tests and drivers count as having run, in ns.
 const ENDLESS_NS: u64 = 5_000_000_000;
 
 /// One copy of a test on one node.
@@ -130,6 +137,7 @@ impl Conductor<'_> {
         }
 
         if self.own_tests.turns.has_mistake {
+            // End the run without any fault. `drained` is the last line of a complete history.
             self.recorder.nemesis(Type::Ok, "drained", &json!({}));
             self.phases.enter(Phase::Over);
         } else if !self.run_next_in_turn() {
@@ -264,7 +272,7 @@ impl Conductor<'_> {
 
     /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.
     pub(in crate::run) fn resume_load(&mut self) {
-        // A closed-loop plan keeps its pauses, because it replays a run that had no such fault.
+        // A closed-loop plan (operations back to back) keeps its pauses: it replays a run that had no such fault.
         if self.layout.tests.is_empty() || self.task.plan.surroundings.closed_loop {
             return;
         }
@@ -364,7 +372,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Lets no more tests begin, if they ask for faults. Returns whether the main phase goes on for one that still may.
+    /// At the end of the plan, if tests have requested faults of their own: lets no more tests begin, and extends the
+    /// main phase while one is still due to finish. Returns whether it was extended.
     pub(in crate::run) fn extend_for_scripted_tests(&mut self) -> bool {
         self.own_tests.turns.is_closed |= self.scripts.has_faults();
         let is_running =

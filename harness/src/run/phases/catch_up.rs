@@ -3,6 +3,9 @@
 //! After the faults are healed, a system has a promised time to settle (the *drain*). If the host was busy, the drain
 //! gets *extra time*, in which a replica that stays behind can still prove a violation. One that catches up only then
 //! has not shown that it keeps the promise, so `drained`, the last line of the history, says how long it was behind.
+//!
+//! `begin_extra_time` is called when the drain is repeated, `update_overdue` at each of its polls, and `record_overdue`
+//! after the final reads. `task.bound_ms` is the time to settle, which first began at `readiness.drain_ns`.
 
 use serde_json::Value;
 
@@ -37,7 +40,7 @@ struct Shortfall {
 }
 
 impl Conductor<'_> {
-    /// Begins the extra time of a system that has a time to settle.
+    /// Begins to track the shortfalls, once, if the system must serve again within its time to settle (`must_recover`).
     pub(super) fn begin_extra_time(&mut self) {
         if self.must_recover() && self.phases.recovery.overdue.is_none() {
             self.phases.recovery.overdue = Some(Overdue {
@@ -70,6 +73,7 @@ impl Conductor<'_> {
 
     /// Adds to the value of `drained` how long each resolved shortfall lasted. The checker sees the others by itself.
     pub(super) fn record_overdue(&mut self, value: &mut Value) {
+        // The caller has already timed out all open requests.
         self.update_overdue(true);
         let Some(overdue) = &self.phases.recovery.overdue else { return };
 

@@ -5,6 +5,11 @@
 //! host) or an overloaded node explains them. `drained` is then `info` instead of `ok`.
 //!
 //! The remaining steps are the final writes (the *rewrite*), the user's final tests and a comparison of the replicas.
+//!
+//! Those steps are optional and live in other files, so control returns here in this order: `close` after the final
+//! reads, `enter_rewrite` before the writes, `conclude_run` after them, `end_checks` after the tests and the
+//! comparison, and then `drained`. `task.bound_ms` is the time to settle; `plan.settle_us` is set only if the plan
+//! overrides the system's default for it. A *real system* (`is_real`) consists of third-party servers.
 
 use serde_json::{Map, Value, json};
 use temblor_workloads::plan::Plan;
@@ -70,6 +75,7 @@ impl Conductor<'_> {
         } else {
             self.report_silence();
         }
+        // End the open requests to all nodes (`None`) as `info`, with this error.
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
 
         // A run may have several rounds of final reads, but gets these notes once.
@@ -80,6 +86,7 @@ impl Conductor<'_> {
         }
 
         let unmet = self.obligations.unmet();
+        // `ok` means that the run can be judged, not that it passed.
         let (kind, mut value) = if met && maybe_silent.is_empty() {
             (Type::Ok, json!({}))
         } else if !is_late {
@@ -94,6 +101,7 @@ impl Conductor<'_> {
             (Type::Info, value)
         };
 
+        // Add how long replicas were behind, if they caught up only in the extra time for a busy host.
         self.record_overdue(&mut value);
         if !maybe_silent.is_empty() {
             value["maybe_silent"] = maybe_silent.into_iter().map(|node| self.name(node)).collect();
@@ -108,6 +116,7 @@ impl Conductor<'_> {
 
     /// Whether a node has requests that timed out without a reply, or are still open.
     fn owes_replies(&self, node: usize) -> bool {
+        // Requests are numbered, so "since 0" means any open request.
         !self.nodes[node].ignored.is_empty() || self.requests.clients().is_asked_since(node, 0)
     }
 
@@ -140,6 +149,7 @@ impl Conductor<'_> {
         if self.obligations.take_unexpected_delivery() && !self.obligations.met() {
             // A message has reached its first node since the drain, and may be on its way to the others.
             self.start_measuring_lag();
+            // `false`: this drain is not a repetition for a busy host.
             self.phases.current = Phase::Draining(Drain::begin(self.now_ns, false));
         } else if self.will_faulty_nodes_return() {
             self.bring_back_faulty_nodes(conclusion);
@@ -231,6 +241,7 @@ impl Conductor<'_> {
     /// heal.
     pub(in crate::run) fn is_missed(&self, pending: &Pending) -> bool {
         let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
+        // `recovery.since` is the number of the last request before the heal.
         let is_real_before_heal =
             self.task.is_real && (!self.phases.has_heal_begun || pending.msg_id <= self.phases.recovery.since);
         let may_lose = *maelstrom || (settle_us.is_some() || is_real_before_heal) && !faults.is_empty();

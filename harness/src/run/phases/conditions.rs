@@ -2,6 +2,9 @@
 //!
 //! A *scene* is a section of a plan. The plan's clock stops before it until one of the conditions in its `until` list
 //! holds, so that the plan keeps its order on a system of any speed. Requests are numbered in the order of sending.
+//!
+//! While a scene waits, `holds` is polled and `probe_for` sends *probes*: writes that are not in the plan. `addressee`
+//! maps a name in the plan to the node that now gets its requests.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +28,7 @@ impl Conductor<'_> {
         match condition {
             Condition::Served(names) => names.iter().any(|name| self.has_served_write_since(name, since)),
             Condition::Answered(names) => names.iter().all(|name| self.has_answered_scene(name)),
+            // The fault is over, or has taken effect. One that waits for a disk call must have met that call.
             Condition::Fault(id) => {
                 self.phases.scenes.faults.lifted.contains(id)
                     || self.phases.scenes.faults.begun.contains(id) && self.nemesis.has_struck(*id)
@@ -60,6 +64,7 @@ impl Conductor<'_> {
             let Condition::Fault(id) = condition else { return false };
             let is_aimed =
                 self.planned(*id).is_some_and(|fault| fault.fault.needs_disk() || fault.when.event().is_some());
+            // A fault's condition ignores the request number.
             is_aimed && self.holds(condition, 0)
         })
     }
@@ -78,6 +83,7 @@ impl Conductor<'_> {
                 self.probe(node);
             }
         }
+        // The next round of probes writes different values.
         self.phases.probe_rounds += 1;
     }
 

@@ -4,6 +4,11 @@
 //! *obligations*: the messages or writes that each node has yet to show. The drain ends once nothing has been owed for
 //! a short *calm* period, or at the *bound*, the time that the system may take to settle. The executor then measures
 //! the lag (time spent waiting for a CPU), because a drain on an overloaded host may have to be repeated.
+//!
+//! The conductor (the run's state machine) calls `begin_drain` when the heal ends, and then `poll_drain` at each
+//! `poll_ns`. The bound is `task.bound_ms`: the plan's `settle_us` if it has one, or else the system's default. A *real
+//! system* (`is_real`) consists of third-party servers, and a *daemon* is one of their processes. *Polls of logs* are
+//! the reads of the Kafka-style workload.
 
 use serde_json::{Value, json};
 use temblor_workloads::faults::class_of;
@@ -107,6 +112,7 @@ impl Conductor<'_> {
         if self.needs_an_effect() && !self.recorder.has_effect {
             value["planned_faults"] = json!(self.task.plan.faults.len());
         }
+        // The user's own test commands are the only load, so temblor has sent no requests.
         if self.has_only_tests() {
             value["unasked"] = true.into();
         }
@@ -119,7 +125,7 @@ impl Conductor<'_> {
             return false;
         }
 
-        // The nodes of its first exercises send nothing that a network fault could hit.
+        // In the echo and unique-id workloads, nodes send nothing that a network fault could hit.
         let sends_nothing = !self.task.is_real && matches!(self.workload.asks, Ask::Echo | Ask::Generate);
         let mut faults = self.task.plan.faults.iter();
         faults.any(|planned| !sends_nothing || !matches!(class_of(&planned.fault), "partition" | "connection" | "link"))
@@ -132,7 +138,9 @@ impl Conductor<'_> {
         let calm_ns = self.required_calm_ns(bound_ns);
 
         let is_answered = self.requests.clients().awaited().next().is_none();
+        // In extra time (a drain that is repeated for a busy host), track how long replicas stay behind.
         self.update_overdue(is_answered);
+        // Recovered means that the writes and reads owed after the heal were served, and restarted nodes are ready.
         let is_met = is_answered && self.obligations.met() && self.has_recovered();
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
         self.extend_drain(&mut drain, bound_ns);
@@ -178,9 +186,11 @@ impl Conductor<'_> {
         if self.phases.ends_early {
             return 0;
         }
+        // No reply shows when the system has settled, as when its deliveries are only in its log files.
         if self.settles_unseen() {
             return bound_ns;
         }
+        // The user's tests are the only load, and no final test depends on the whole time having passed.
         if self.has_only_tests() && !self.awaits_settling() {
             return CALM_NS.min(bound_ns);
         }
@@ -208,6 +218,7 @@ impl Conductor<'_> {
         if self.obligations.take_unexpected_delivery() {
             self.phases.restart_settling(self.now_ns);
         }
+        // `written_ns` is the time of the latest progress: the restart above, a served write, or a smaller backlog.
         drain.begun_ns = drain.begun_ns.max(self.phases.recovery.written_ns);
 
         // Long logs take time to read, and the write that follows needs its own. A slow replica gets no extra time.

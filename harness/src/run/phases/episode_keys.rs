@@ -6,6 +6,10 @@
 //! The check cannot wait for the end of the run: a key may refuse writes only until the next restart. A write repairs a
 //! wrong copy, so each node has to serve the old value first. A few keys are only read, because a later restart may
 //! still lose their values.
+//!
+//! The wait before a scene calls `begin_key_check`, and then polls `advance_key_check` until it passes or fails. The
+//! writes are an *early rewrite*: `rewrite.rs` sends them, and `is_rewriting` holds until all have succeeded. Only
+//! third-party servers (`is_real`) are checked. `task.bound_ms` is their time to recover.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +21,7 @@ use crate::run::conductor::Conductor;
 use crate::run::requests::clients::Pending;
 use crate::store::event_logs::judges;
 
-/// The longest wait for the reads, and then for the writes, in ns. A new cluster is cheaper than a longer one.
+/// The longest wait for the reads, and then for the writes, in ns. A new cluster costs less than waiting longer.
 const WAIT_NS: u64 = 10_000_000_000;
 /// The interval between two attempts to read, in ns.
 const RETRY_NS: u64 = 250_000_000;
@@ -66,13 +70,14 @@ impl Conductor<'_> {
     pub(super) fn begin_key_check(&mut self) -> bool {
         let begun = self.phases.scenes.begun;
         let ends_episode = begun > 0 && self.task.plan.scenes[begun].check == Some(SceneCheck::Recovered);
-        // If only the final reads are judged, the old values have to stay.
+        // Overwrite registers only if linearizability is checked. Otherwise the final reads need the old values.
         let may_overwrite = self.workload.asks == Ask::Write && judges(self.task.header, "linearizable");
         if !ends_episode || !may_overwrite || !self.task.is_real {
             return false;
         }
 
-        // One key stands for those of earlier episodes. The others keep their old values, which a later fault may lose.
+        // Check this episode's keys, and the plan's first key as a sample of earlier episodes. The others keep their
+        // old values, which a later fault may lose.
         let mut keys = self.keys_written_since(self.phases.scenes.keys.begun_after);
         keys.extend(self.phases.extent.keys.first());
         self.phases.scenes.keys.keys = keys;

@@ -6,6 +6,9 @@
 //! If the plan has `faulty_return`, they come back once the others have been read and compared. The system is then
 //! healed, given time to settle, and read a second time. The final writes wait until then, because they would repair a
 //! damaged copy.
+//!
+//! The conductor (the run's state machine) calls `leave_faulty_nodes_out` as the heal begins, `forget_faulty` as it
+//! ends, `decide_return` after the final reads, `bring_back_faulty_nodes` if they return, and `note_faulty` at the end.
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
@@ -62,6 +65,7 @@ impl Conductor<'_> {
             } else {
                 self.obligations.crashed(node);
             }
+            // End the node's open requests as `info`, with this error.
             self.abandon(Some(node), ("cut-off", "the node is down or cut off for good"));
         }
         if absent.is_empty() { json!({}) } else { json!({ "faulty": self.task.plan.faulty }) }
@@ -162,7 +166,7 @@ impl Conductor<'_> {
         self.phases.faulty.have_returned() && self.awaits_restart()
     }
 
-    /// Tells the user what became of the faulty nodes of a real system.
+    /// Adds a note on what became of the faulty nodes, if they are third-party servers (`is_real`).
     pub(super) fn note_faulty(&mut self) {
         if !self.task.is_real {
             return;

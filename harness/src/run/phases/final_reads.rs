@@ -7,6 +7,14 @@
 //! - `Keys`: each key is read.
 //! - `Series`: each key is a log, which a series of polls reads from beginning to end.
 //! - `Once`: a fixed list of requests. One may read a *part* of the data, which no other request makes up for.
+//!
+//! The drain calls `read_contents`. After it, the conductor (the run's state machine) calls `send_final_reads` once.
+//! Whenever those are answered or time out, it tries `read_next_finals` and `repeat_refused_reads`, until neither has
+//! more to do. Replies come back through `FinalReads::answer` and `note_refusal`.
+//!
+//! `task.bound_ms` is the time to settle; `plan.settle_us` is set only if the plan overrides the system's default for
+//! it. `must_recover()` means that the system has to serve again within that time, as every *real system* (third-party
+//! servers, `is_real`) does. An `Asked` is a request with its arguments.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -28,7 +36,7 @@ const FIRST_NS: u64 = 100_000_000;
 /// A series of final reads may take so many times the time to settle, in case a log has no end.
 const SERIES_MAX: u64 = 10;
 
-/// The most final requests of a description's own workload that a node gets at a time.
+/// The most final requests of a user-defined workload that a node gets at a time.
 const FINALS_AT_ONCE: usize = 32;
 
 /// The pause before a refused final read is repeated, in ns.
@@ -243,6 +251,8 @@ impl Conductor<'_> {
 
     /// Reads each key once more, the latest ones on every node, because a fault may have destroyed earlier writes.
     fn read_keys(&mut self, read: fn(u64) -> Asked) {
+        // Besides the plan's keys, read that of the test writes after the heal, and the substitutes: the keys that were
+        // written in place of held-back ones.
         let probed = self.is_probed_at_heal().then(|| self.probed_key());
         let serving = self.serving();
         let planned = Vec::from_iter(self.planned_keys().into_iter().chain(probed).rev());
@@ -284,6 +294,7 @@ impl Conductor<'_> {
 
     /// The keys of the plan, and that of the probes (test writes) between its scenes (sections).
     fn planned_keys(&self) -> BTreeSet<u64> {
+        // The probes after the heal write `probed_key()`, and those between scenes the key before it.
         let scene_probe_key =
             (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
         self.phases.extent.keys.iter().copied().chain(scene_probe_key).collect()

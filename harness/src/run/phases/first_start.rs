@@ -3,6 +3,10 @@
 //! Usually the *main phase*, which plays the plan, waits for the cluster. Here it begins at once, and the start goes on
 //! within it. The history says when the start is complete: all nodes are ready and set up, and a write has succeeded. A
 //! failure before that point is classified separately.
+//!
+//! `begin_with_faults` begins such a run. After each event, `advance_start` starts the nodes and set-up *steps*
+//! (commands) that are due, and calls `record_first_start_progress`. `give_up_first_start` is called after the *heal*,
+//! which ends all faults. `is_in_first_start()` means `FirstStart::Open`.
 
 use serde_json::json;
 
@@ -62,6 +66,7 @@ impl Conductor<'_> {
     /// nothing.
     pub(super) fn give_up_first_start(&mut self) {
         if self.phases.is_in_first_start() {
+            // Name the pending set-up step, if any. The 1 says that it was given its time limit once.
             let step = self.failed_step(1).map(|(node, what)| format!(": {} {what}", self.name(node)));
             let reason = format!("the first start was not complete after its faults{}", step.unwrap_or_default());
             self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));

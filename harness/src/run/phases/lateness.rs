@@ -3,6 +3,9 @@
 //! The executor, which runs the nodes, begins a measurement on `Order::Watch` and reports it on `Order::Weigh`. If time
 //! limits apply during the faults, the lag is *sampled* periodically until they are healed. Enough lag becomes a `late`
 //! line in the history, so that the checker does not blame the system for that time.
+//!
+//! Reports arrive later, as events. The conductor (the run's state machine) offers each to `record_sample` first, and
+//! otherwise gives it to the phase that `await_lag_report` has entered.
 
 use serde_json::json;
 
@@ -107,6 +110,7 @@ impl Conductor<'_> {
     /// serve, or else a fixed one for the user's tests.
     fn sample_ns(&self) -> Option<u64> {
         if let Some(within_us) = self.guarantees.serves_within_us {
+            // 1,000 ns per us, divided by 4.
             return Some(within_us.saturating_mul(250));
         }
         (!self.layout.tests.is_empty() && !self.is_scripted()).then_some(TEST_SAMPLE_NS)

@@ -9,6 +9,10 @@
 //! A missed time limit proves nothing if the host was too busy. So a timed phase asks the executor, which runs the
 //! nodes, to start measuring *lag*, the time spent waiting for a CPU (`Order::Watch`). At its end it requests the
 //! result (`Order::Weigh`), and waits for it in a `LagAfter*` phase. Enough lag earns the nodes more time.
+//!
+//! After `begin_run`, the executor triggers `advance_phase` whenever the time of `look_ns` has come, and
+//! `handle_lag_report` with each result. `task.bound_ms` is the time to settle. `must_recover()` means that the system
+//! has to serve again within it, as every *real system* (third-party servers, `is_real`) does.
 
 pub(crate) mod awaited;
 mod catch_up;
@@ -153,6 +157,7 @@ impl Conductor<'_> {
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
             self.begin_with_faults()
         } else {
+            // The usual case: the nodes get their time to start before any fault.
             self.prolong_start()
         }
         self.start_measuring_lag();
@@ -185,7 +190,7 @@ impl Conductor<'_> {
             // Logs that are being read again, and the pause before a refused read is retried, hold the phase open.
             Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
             Phase::Reading(until_ns, _) if self.phases.finals.repeat_ns.is_some() => return *until_ns,
-            // The last attempt to be served gets its time too.
+            // Such a system may still owe a write, so wait for all open requests, not only for reads.
             Phase::Reading(until_ns, _) if self.must_recover() => {
                 (self.requests.clients().unanswered(None).is_empty(), *until_ns)
             }
@@ -294,7 +299,7 @@ impl Conductor<'_> {
     }
 
     /// Whether the heal must wait for a first start that faults have delayed. It need not if a scene has already waited
-    /// in vain, or if a node of a closed-loop plan is down.
+    /// in vain, or if a node is down in a closed-loop plan (back-to-back operations, immediate restarts).
     fn awaits_first_start(&self) -> bool {
         let has_ended =
             self.task.plan.surroundings.closed_loop && self.nodes.iter().any(|node| node.stage == Stage::Down);
@@ -443,6 +448,7 @@ impl Conductor<'_> {
         }
 
         self.begin_samples();
+        // Enter `Phase::Main`, from time 0 of the plan until its first scene or its end.
         self.play_from(0);
         self.advance_background();
     }

@@ -27,6 +27,7 @@ pub struct Obligations {
     suspended: NodeSet,
     /// The messages that some node lacks, by their numbers.
     open: BTreeMap<u64, Open>,
+    /// The numbers of the messages that every correct node has.
     closed: RunSet,
     /// Whether a node must deliver what it broadcast, also if no client got a reply.
     owes_own: bool,
@@ -34,10 +35,10 @@ pub struct Obligations {
     owes_acknowledged: bool,
     /// Whether some node must lead.
     owes_leader: bool,
-    /// For each role that elects: the last node that claimed to lead, with its term, unless something contradicts that.
+    /// For each role (group of like nodes) that elects: the latest `(node, term)` to lead; `None` once that has ended.
     leaders: BTreeMap<usize, Option<(usize, u64)>>,
     counter: Counter,
-    /// If every node must decide on a value.
+    /// The progress of consensus, if every node must decide on a value.
     decision: Option<Decision>,
     /// The index of a replicated log that every node must reach.
     owed_index: Option<u64>,
@@ -90,6 +91,8 @@ impl Obligations {
         let requires = |property: &str| header.require.iter().flatten().any(|name| name == property);
         let promises = |property: &str| header.promises.contains_key(property) || requires(property);
         let decision = promises("termination").then(Decision::default);
+        // An acknowledgement outlives its node if that is required, or if `ok` means "delivered" and the system must
+        // recover within a set time (`settle_us`).
         let owes_acknowledged =
             requires("acknowledged-survives") || header.ok == Acknowledges::Delivered && header.settle_us.is_some();
         Self {
@@ -293,7 +296,8 @@ impl Obligations {
         self.live.insert(node);
     }
 
-    /// The number of missing (message, node) pairs, of nodes without a decision, and one for a missing leader.
+    /// The number of open obligations: one for each missing delivery, for a missing leader, and for each node whose
+    /// counter, decision or log index is behind.
     pub fn unmet(&self) -> usize {
         let deliveries: usize = self.open.values().map(|open| open.owed(&self.live)).sum();
         deliveries + usize::from(self.lacks_leader()) + self.miscounting() + self.undecided() + self.behind()

@@ -6,6 +6,9 @@
 //!    repeated under writes, for twice as long each time.
 //!
 //! Each call extends the phase by a few milliseconds, after which the conductor (the run's state machine) asks again.
+//!
+//! The entry points are `cover_long_test` and `repeat_ineffective_faults`. `Phase::Main(t)` schedules their next call
+//! for time `t`; once both return false, the faults are healed. A *real system* consists of third-party servers.
 
 use std::collections::BTreeMap;
 
@@ -108,6 +111,7 @@ impl<'a> Conductor<'a> {
     fn repeat_after_pause(&mut self, at: usize) {
         let plan = self.task.plan;
         let count = self.phases.overtime.covering;
+        // `are_all_ready` also starts the nodes' readiness checks. Their successes count until they are reset.
         let is_ready = self.is_between_faults() && self.are_all_ready();
 
         match self.phases.overtime.cover_ns {
@@ -130,7 +134,7 @@ impl<'a> Conductor<'a> {
 
     /// Injects the fault at this position of the plan once more.
     fn repeat(&mut self, at: usize, for_us: u64) {
-        // The first id after the plan's is reserved for the permanent partition.
+        // The first id after the plan's is reserved for the partition that cuts off the nodes that stay faulty.
         let id = fault_ids::unused(self.task.plan, 1 + self.phases.overtime.repeated.len());
         self.phases.overtime.repeated.insert(id, at);
         let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
@@ -178,7 +182,8 @@ impl<'a> Conductor<'a> {
             self.repeat(at, for_us);
         }
 
-        // Keep writes going at every node, so that the fault has something to hit.
+        // Send a write (probe) to each ready node that has no open request, so that the fault has something to hit.
+        // Each round of probes writes new values.
         for node in 0..self.nodes.len() {
             if !self.is_busy_since(node, 0) && self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
@@ -212,5 +217,6 @@ impl<'a> Conductor<'a> {
 
 /// Whether repeating a fault could achieve more than its first injection did.
 fn is_repeatable(fault: &Fault) -> bool {
+    // The id and the duration are dummies: only whether a repetition exists matters.
     fault.repeated(0, DURATION_MIN_US).is_some()
 }

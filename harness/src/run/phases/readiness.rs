@@ -3,6 +3,10 @@
 //! This happens before a *scene* (a section of the plan) and during the *drain*, the time to settle after all faults
 //! are healed. It matters for nodes without an *adapter*, the client program through which temblor sends requests. A
 //! command is retried until it succeeds, and its success counts until the checks are reset.
+//!
+//! Callers poll `are_all_ready`, and each command's result comes back to `handle_readiness_outcome`. The drain calls
+//! `poll_ready_commands` from half time on, and `awaits_readiness` before it ends. A node's *role* (kind of node) says
+//! whether it has a command (`has_ready`) and an adapter (`serves`).
 
 use std::collections::BTreeMap;
 
@@ -84,7 +88,8 @@ impl Conductor<'_> {
             return false;
         }
 
-        // What arrives during the drain is in time, so a long wait would hide a violation of liveness.
+        // Wait for a node's start-up time plus the time to settle, but only briefly if liveness may be unmet: whatever
+        // arrives during the drain counts as in time, so a long wait would hide that violation.
         let timeout_ns =
             if self.may_owe_liveness() { SHORT_WAIT_NS } else { self.task.ready_ns() + self.task.bound_ms * 1_000_000 };
         let readiness = &mut self.phases.readiness;

@@ -4,6 +4,10 @@
 //! delivery that it caused. An arrow stays within one row if nothing else happened while the frame travelled. It ends
 //! at its delivery, unless something happened in between. So the drawing distinguishes a delay on the link from a delay
 //! at the node. Times within [`LAG_NS`] count as simultaneous, and an [`Origin`] identifies a row while rows move.
+//!
+//! The `Draft` is the diagram under construction, and its `entries` are the rows. Its `witness` has the ops (*steps*)
+//! that prove the violation, and `evidence.seen` all relevant ops; an `op` here is an index into the latter. The parent
+//! module calls `drop_irrelevant_passages`, then `add_arrows` once the other rows exist, and `drawn_arrows` at the end.
 
 use super::super::evidence::OpMeaning;
 use super::super::passage::{LAG_NS, Passage};
@@ -50,6 +54,7 @@ impl Draft<'_> {
     /// Whether a frame arrived at a node that never delivers its message: the node that skipped it or, if the violation
     /// is that a message is missing at the end of the run, any running node without it.
     fn is_never_delivered(&self, passage: &Passage) -> bool {
+        // The witness's `node` is the one that broke the property, and its `shape` is the kind of violation.
         let guilty = Some(&self.evidence.nodes[passage.to]) == self.witness.node.as_ref();
         let never = match self.witness.shape.as_str() {
             "gap" => guilty && self.property != "gap-free-order",
@@ -66,7 +71,7 @@ impl Draft<'_> {
         append_note(&mut self.entries[row].row.note, &note);
     }
 
-    /// The row where a frame arrives: the delivery that it caused, unless something else happened in between.
+    /// The row where passage number `at` arrives: the delivery that it caused, unless something happened in between.
     fn arrival(&mut self, at: usize, passage: &Passage) -> Origin {
         if let Some(origin) = passage.delivery.map(Origin::Op)
             && let Some(row) = self.find(origin)
@@ -161,6 +166,7 @@ impl Draft<'_> {
         let Some(arrived) = seen[op].node.and_then(|node| self.frames.arrived.get(&(message, node))) else {
             return false;
         };
+        // A frame that a fault has duplicated does not count as a single one.
         if !matches!(arrived.as_slice(), [only] if only.fate != "doubled") {
             return false;
         }

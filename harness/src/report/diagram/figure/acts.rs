@@ -32,7 +32,7 @@ const VALUE_MAX: usize = 24;
 pub struct Acts {
     /// The nodes, in the order of the history's first line.
     pub nodes: Vec<String>,
-    /// The roles of the nodes, and which of them are spares.
+    /// The kind of each node: a *backend* gets no client requests, and a *spare* begins outside the cluster.
     pub roster: Roster,
     /// The nodes that only send.
     publishers: Vec<usize>,
@@ -312,6 +312,7 @@ impl Acts {
                 let was_killed = ProcessStatus::parse(status) == ProcessStatus::KILLED;
                 Some(ActKind::Crashes(if was_killed { String::new() } else { status.to_owned() }))
             }
+            // One process of the node has exited. `steps_down` means that it was the one that claimed to lead.
             "process-exit" if op.value["steps_down"] == true => {
                 self.remove_leader(node);
                 None

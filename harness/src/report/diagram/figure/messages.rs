@@ -9,6 +9,10 @@
 //! - registers: `put` sends a value, `stored` acknowledges it, and `have` answers a query for the latest value;
 //! - total order: `stamp` announces a Lamport timestamp, and `submit` and `propose` ask to have a message ordered;
 //! - consensus: `vote` and `appended` are Raft's replies, and `1b` and `2a` are Paxos's promise and proposal.
+//!
+//! A frame that caused no act is drawn according to its prominence: never (`Silently`, `AsCause`), if it was lost
+//! (`IfLost`), until one copy has arrived (`Once`), or each time (`Always`). A frame's `arrived` is `None` if it was
+//! lost, and its `fate` is `down` if its receiver was down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +39,7 @@ pub struct DrawnMessage {
     pub note: String,
 }
 
-/// Frames with what they are about.
+/// A frame with its parsed key: the `phrase`, the broadcast `message`, the `term`, and a log entry's index (`last`).
 pub type DescribedFrame = (TracedFrame, FrameSubject);
 /// What a frame shares with its retransmissions: key, sender and receiver.
 type Identity = (String, usize, usize);
@@ -189,7 +193,7 @@ fn first_seen(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<(usize, u64), 
 struct Choice<'a> {
     acts: &'a Acts,
     frames: &'a [DescribedFrame],
-    /// The logical timestamp that each frame `carried`, and the one that it `met` at its receiver.
+    /// The logical timestamp, `(time, node)`, that each frame `carried`, and the one that it `met` at its receiver.
     stamps: &'a Stamps,
     wanted: &'a [&'a str],
     /// When each node first had each message, in ns.

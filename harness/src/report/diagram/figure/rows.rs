@@ -98,6 +98,7 @@ fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
 fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessage]) -> Option<String> {
     let act = &acts.all[at];
     let more = &act.more;
+    // A reply has two texts. `alone` is the one for when its request has no row.
     let own = match &act.what {
         ActKind::Asked(_) if replied_at_once(acts, at, sent) => return None,
         ActKind::Replied(_, alone) if asked_for(acts, at).is_none_or(|asked| replied_at_once(acts, asked, sent)) => {
@@ -201,10 +202,12 @@ fn fault_entry(origin: Origin, (index, time): (u64, u64), note: String) -> Entry
 
 /// The notes for the beginning and the end of a fault.
 fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
+    // Faults of one process, and changes of members or versions, have their own text: `n2 leaves the cluster`.
     if let Some(effect) = fault.effect(nodes) {
         return (effect, "it runs again");
     }
 
+    // The links, and any groups of nodes that the fault was restricted to: `n1 | n2, between db and dcs`.
     let place = fault.place(nodes, &[]) + &fault.aim();
     match (fault.f.as_str(), fault.mode.as_str()) {
         ("partition", "hold") => (format!("messages are held back: {place}"), "and arrive now"),

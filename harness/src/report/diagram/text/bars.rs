@@ -63,7 +63,8 @@ fn label_column(labels: impl Iterator<Item = String>, style: Style) -> LabelColu
     LabelColumn { cells, width }
 }
 
-/// One bar: `├───┤`, or a dashed line to the right edge for an operation without a reply.
+/// One bar: `├───┤`, or a dashed line to the right edge for an operation without a reply. `placed.from` and `placed.to`
+/// are the moments of its request and reply, and `moments` is the number of all moments.
 fn picture(placed: &Placed<'_>, slot: usize, moments: usize, charset: Charset) -> String {
     let solid = charset.line(LEFT | RIGHT, false);
     let dashed = charset.line(LEFT | RIGHT, true);

@@ -3,6 +3,10 @@
 //! Each *row* is an event, and takes as many lines as its note needs. From left to right, a line has the number of the
 //! *step* (if the event is part of the violation's proof), the time, a vertical *lane* for each node, a bracket or
 //! *band* for each link fault in force, and the note. *Marks* are the symbols on lanes, and arrows are messages.
+//!
+//! A `Span` is a link fault or a node's state (its `lasts`) over a range of rows. Canvas positions are
+//! `(column, line)`. `UP`, `DOWN`, `LEFT` and `RIGHT` are bits for the neighbours that a cell's box-drawing character
+//! connects to.
 
 use super::super::{Arrow, Diagram, Fate, Lasts, Row, Sort, Span};
 use super::canvas::Canvas;
@@ -197,6 +201,7 @@ fn draw_arrow(diagram: &Diagram, at: usize, layout: &Layout, canvas: &mut Canvas
     let (ahead, back) = if rightward { (RIGHT, LEFT) } else { (LEFT, RIGHT) };
     let before_target = |distance: usize| if rightward { x_to - distance } else { x_to + distance };
 
+    // `turn` is the column in which the arrow goes down. The column next to the target is kept for the head.
     let turn = if y_from == y_to { x_to } else { before_target(2 + channel(diagram, at)) };
     draw_shaft((x_from, y_from), ahead, outcome, canvas);
     for x in between(x_from, turn) {

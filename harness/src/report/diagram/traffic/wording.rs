@@ -4,6 +4,10 @@
 //! by a partition. For a real system it has counted the bytes of *flows* of packets instead. A *carrier* is a frame with
 //! a value from the violation's proof, and a *culprit* if it was late, lost or hit by a fault. The *target* is the node
 //! of the proof's last *step*, which usually lacks such a value.
+//!
+//! `Naming` says what is known of each frame: a name from its sender (`Keys`), the start of its body (`Bodies`), or
+//! only packets (`Flows`). A link's `disturbed` maps each outcome, such as `dropped by partition #1`, to its amount and
+//! first frame. `first_hits` returns the outcome and first frame for each of the likeliest faults.
 
 use std::collections::BTreeSet;
 
