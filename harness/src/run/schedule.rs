@@ -4,6 +4,9 @@
 //! *frame* (a message between nodes) or a node's nth *input* (any event that it handles). An anchor fires only once. A
 //! plan may be divided into *scenes*, whose entries are queued only when their scene begins. A *rule* of the plan makes
 //! a node broadcast when it delivers a certain message.
+//!
+//! The run's event loop takes due entries with `pop`, and reports events through `delivered`, `led`, `fault_ended`,
+//! `frame_seen` and `within_input`. `drop_plan` ends the *main phase*, in which the plan is played.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, VecDeque};
@@ -49,7 +52,7 @@ pub struct FrameAnchor {
     pub from: usize,
     /// The receiver's position.
     pub to: usize,
-    /// The frame key.
+    /// The name of the frame, such as `relay/17`.
     pub key: String,
     /// The occurrence, from 1.
     pub nth: u64,
@@ -84,7 +87,8 @@ pub struct Schedule {
     inputs: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
     /// Anchors for inputs that are counted from some time on.
     later_inputs: Vec<LaterInput>,
-    /// The entries that have begun to wait for their next event. They come due a second time when that is over.
+    /// The entries with a `Seen::Next` anchor that have come due once, and so begun to wait for their event. They come
+    /// due again after that wait. The caller maintains this set.
     pub(super) waited: BTreeSet<ScheduleEntry>,
 }
 
@@ -238,7 +242,7 @@ impl Schedule {
     /// Records that the frame for the anchor at this position was seen.
     pub fn frame_seen(&mut self, now_ns: u64, at: usize) {
         if let Some((anchor, delay, due)) = self.frames.get_mut(at) {
-            // The anchor is removed, but its position stays, because others depend on it.
+            // Mark the anchor as fired. It stays in the list, because the proxy refers to anchors by position.
             anchor.nth = 0;
             let at_ns = now_ns + *delay;
             let due = *due;

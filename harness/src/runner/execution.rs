@@ -4,6 +4,9 @@
 //! The *executor* runs the nodes as processes in real time, or in virtual time: as processes in *lockstep*, or
 //! simulated. A *real* system consists of daemons from a description file. A *machine* is a node's own sandbox, with a
 //! network and perhaps a disk that temblor controls. A plan's *surroundings* are such settings, saved with it.
+//!
+//! A command calls `open` and then `execute`. That completes the specification in `execute_capturing`, and runs and
+//! judges it in `execute_as_is`. `bound_ms` is the time that the system has to settle after its faults.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -207,12 +210,13 @@ pub(crate) async fn execute_continued(
     let bound_ms = system.bound_ms(plan);
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let earlier_oom_kills = info::oom_kills();
+    // The two `None`s: tests can't request faults, and no disk is copied.
     let mut ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
 
     ending.facts.find_errors_of_exits(folder.path());
     add_host_troubles(&mut ending, Some(earlier_oom_kills), None);
     if ending.facts.oom_kills > 0 {
-        // The cause of a crash is read from the folder.
+        // Write `run.json` after all: the analysis of a crash looks there for out-of-memory kills.
         RunFile { run: Some(ending.facts.clone()), ..run_file(spec)? }.write(&folder)?;
     }
 
@@ -286,6 +290,7 @@ async fn execute_as_is(
 
     let ended = match executor {
         Executor::Processes => {
+            // `setting` lists the faults that a real system's tests may request. `None`: no crash points are used.
             let setting = system.real().map(|_| system.setting(plan.nodes.clone()));
             executor::processes::run_in(&setup, setting, None, capture).await
         }
@@ -313,8 +318,8 @@ async fn execute_as_is(
         free_space.check_logs();
         free_space.error().map_or(Ok(()), Err)?;
     }
-    // Update `run.json` with the checker's results. The note that most requests failed goes if the verdict disagrees:
-    // the note also counts the requests by which temblor waits for a node.
+    // Update `run.json` with the checker's results. Drop the note that most requests failed if the checker counts at
+    // least half as acknowledged: the note also counts the requests by which temblor waits for a node.
     let refuted_note = ended.error_note.take_if(|_| 2 * verdict.counts.acknowledged >= verdict.counts.invoked);
     if refuted_note.is_some() || judged.outages.is_some() || !judged.reasons().is_empty() {
         ended.notes.retain(|note| Some(note) != refuted_note.as_ref());

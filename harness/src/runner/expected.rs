@@ -71,8 +71,8 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
     // The history is only read if the details of a crash are needed.
     let events = LazyCell::new(|| events::read(&History::open(run).ok()?).ok());
     let crash = |violation: Violation<'_>| crash_behind(violation, run, || events.as_ref());
-    // Without a plan in the folder, all entries apply. That is so while a crash state is being explored, and its
-    // system has already left out the entries of other variants.
+    // Without a plan in the folder, all entries apply. A run that resumes from a crashed disk has none, but its caller
+    // has already left out the entries of other variants.
     let selection = if expected.iter().any(|entry| entry.variant.is_some()) { selection_in(run) } else { None };
 
     let mut outage = ExpectedOutage::new(judged);
@@ -86,7 +86,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
 
         for (property, witness) in violations(verdict).into_iter().filter(is_match) {
             sorted.met.insert(entry.label(), 1);
-            // A node that has only logged a forbidden line is still up.
+            // An expected crash begins an outage. A node that has only logged a line that the user forbids is still up.
             if ["survives", "recovers"].contains(&&*property.property)
                 && !crash((property, witness)).is_some_and(|crash| crash.is_only_logged)
             {
@@ -106,6 +106,7 @@ fn undecided_reason(judged: &TypedVerdict) -> Option<&str> {
     judged.checker_error.as_deref().or_else(|| open.find_map(|property| property.reason.as_deref()))
 }
 
+/// Whether this is the verdict on the user's tests or assertions, and its `reason` may name unfinished checks.
 fn may_be_undecided(property: &PropertyVerdict) -> bool {
     // An assertion that fails also keeps its test from passing.
     match &*property.property {
@@ -145,6 +146,7 @@ struct ExpectedOutage<'v> {
 
 impl<'v> ExpectedOutage<'v> {
     fn new(judged: &'v TypedVerdict) -> Self {
+        // `last_starts` has the nodes that are down or not ready at the end, and that no fault excuses.
         let unexplained = judged.down.last_starts.clone();
         Self { judged, down_ns: u64::MAX, back_ns: 0, crashed: BTreeSet::new(), unexplained }
     }

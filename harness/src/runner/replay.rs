@@ -4,6 +4,9 @@
 //! algorithm, the user's own (*foreign*) program, or daemons from a *description* file. A run may come from a stranger,
 //! so its programs must be *admitted* first: the user has started them before, or consents now. A [`Launch`] is the
 //! command that starts a node, with a second version if the run upgrades its nodes.
+//!
+//! In a plan, `algorithm` is a bundled name or the path of a description, and `over` is the system's variant or the
+//! algorithm that it runs on. To *shrink* a run is to find a smaller plan that still fails.
 
 mod archive;
 pub(crate) mod returns;
@@ -73,7 +76,7 @@ pub struct PastRun {
     pub(crate) init_timeout_us: Option<u64>,
     /// The user's command that requested the faults, in a run of `temblor up`.
     pub(crate) script: Option<Script>,
-    /// What `run.json` says of the images of each version.
+    /// What `run.json` says of the container images, before and after an upgrade.
     images: [Value; 2],
     /// What the system said of its version.
     system_version: Option<String>,
@@ -109,6 +112,7 @@ impl PastRun {
             return Ok(Self { origin: folder.to_owned(), _unpacked: Some(unpacked), ..inside });
         }
         if !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
+            // The folder of a campaign, which holds many runs, gets a more specific error.
             refuse_campaign(folder)?;
             return Err(usage(format!(
                 "{} is not a run directory: it needs the plan.json and run.json that `temblor run` writes",
@@ -207,6 +211,7 @@ impl PastRun {
     /// # Errors
     /// This temblor does not have it.
     pub fn system(&self) -> Result<System> {
+        // Look up the system, then apply the run's workload and the user's own node program, if any.
         let found = System::find(&self.system_args(), self.bug.as_deref());
         let found = found.and_then(|system| system.serving(&self.plan.workload));
         let found = found.map(|system| system.played_by(self.foreign.as_ref()));
@@ -233,6 +238,7 @@ impl PastRun {
     /// The command that runs another plan of the same system.
     pub fn command(&self, plan: &Path, executor: Executor) -> String {
         let SystemArgs { algorithm, over, fanout, http } = self.system_args();
+        // Here, "real" means in real time.
         let is_real = executor == Executor::Processes;
         let node = self.foreign.clone().unwrap_or_default();
         let bin = node.named_bin();
@@ -280,6 +286,7 @@ impl PastRun {
     /// # Errors
     /// The program is gone, or it is not temblor's own and the user has not agreed to start it.
     pub fn launch(&self, system: &System, consent: Consent) -> Result<Launch> {
+        // This command is only for asking consent. Building it runs none of the user's programs.
         let launch = system.untrusted_launch(self.foreign.as_ref())?;
         // Report changed images first, because they explain why consent is needed again.
         for text in self.changed_images(&launch) {
@@ -372,6 +379,7 @@ impl PastRun {
     /// It counts only once it has failed again.
     pub(crate) fn shrunk_plan(&self, system: &System) -> Option<Plan> {
         let plan = read_plan(&self.folder.join(SHRUNK)).ok()?;
+        // `base` is the variant. `choices` are configuration values, which may differ if the system accepts them.
         let is_alike = (&plan.algorithm, &plan.workload) == (&self.plan.algorithm, &self.plan.workload)
             && selection_of(&plan).base == selection_of(&self.plan).base
             && system.with_choices(selection_of(&plan).choices).is_ok();

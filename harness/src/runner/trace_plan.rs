@@ -9,6 +9,9 @@
 //! Some details are in neither file: the order in which a node's threads read two connections, and the input that a
 //! node had read but not yet answered when it was killed. So a concrete plan is only an attempt, and `replay` reports
 //! its result.
+//!
+//! `concrete` is the entry point for that. `bitten` and `came_about` read the same files for a run that was already in
+//! virtual time. A request is identified by the number of its message, and the *heal* ends all faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -156,6 +159,7 @@ pub fn came_about(history: impl Read) -> Result<Timetable, HistoryError> {
 /// Gives a kill or pause the times that it had in the run. Returns false for other faults, and if it never began.
 fn pin_process_fault(fault: &mut Fault, moments: &Moments, frames: &[Frame], us: impl Fn(u64) -> u64) -> bool {
     let Some((began_ns, ended_ns)) = moments.faults.get(&fault.id.into()) else { return false };
+    // A kill with a duration restarts its node afterwards.
     let comes_back = fault.for_us.is_some();
 
     match &mut fault.fault {
@@ -287,7 +291,7 @@ impl Moments {
             }
             (Event::Other(other), Some(node)) if other.f == "exit" => {
                 self.exited.insert(node.clone());
-                // Faults that end after the heal end with the run.
+                // Only an exit before the heal counts as a kill. `healed_ns` is `u64::MAX` until then.
                 if self.healed_ns == u64::MAX {
                     self.deaths.insert(node, op.time);
                 }

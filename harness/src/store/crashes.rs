@@ -6,6 +6,9 @@
 //! A *life* of a program lasts from a start to its exit. Each daemon logs to `nodes/NODE.DAEMON.log`, and the
 //! *adapter*, the program that answers temblor's requests, to `nodes/NODE.stderr`. A *forbidden line* is one whose text
 //! the user has declared a failure.
+//!
+//! A *daemon* is a server process of a node. An `Event` is an op of the history, such as a start or an exit. The
+//! `Severity` of a log line rises from `Info` over `Plain` (no level), `Mention`, `Error` and `Fatal` to `Panic`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -123,6 +126,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
             None => None,
         }
     } else {
+        // The first forbidden line is the error.
         Some(error_line::read(&forbidden_lines, 0).message)
     };
     // A backtrace may follow, and locate an error whose message is generic.
@@ -252,6 +256,7 @@ fn logs_between(run: &Path, prefix: &str, begin_ns: u64, end_ns: u64) -> Vec<Str
 
 /// What was added to a log between two times. Its length was only sampled, so both ends are rounded outwards.
 fn log_between(folder: &Path, name: &str, begin_ns: u64, end_ns: u64) -> String {
+    // Each sample is a time of the run in ms, and the log's length in bytes by then.
     let samples = logs::growth(folder, name);
     let first_after = |ns: u64| samples.partition_point(|(ms, _)| ms.unsigned_abs() <= ns / 1_000_000);
     let begin = samples[..first_after(begin_ns)].last().map_or(0, |(_, length)| *length as u64);

@@ -84,10 +84,12 @@ pub(crate) fn read(lines: &[&str], at: usize) -> ErrorLine {
     if let Some((severity, message)) = structured(line) {
         return ErrorLine::new(severity, line, &message);
     }
+    // `CRASH_TEXTS` lists known signs of a crash. `is_message` marks a runtime's own message, such as `panic: ...`.
     if CRASH_TEXTS.iter().any(|known| known.is_message && known.matches(line)) {
         return read_panic(line, lines.get(at + 1).copied());
     }
-    // A signal handler's report follows this text. As a last line it is a shell's, and says less than those before it.
+    // This text is fatal only if more lines follow, as in a signal handler's report. As a last line it comes from a
+    // shell, and says less than the lines before it.
     if line == SEGFAULT && at + 1 < lines.len() {
         return ErrorLine::new(Severity::Fatal, line, line);
     }
@@ -229,7 +231,7 @@ fn levelled(line: &str) -> Option<(Severity, &str)> {
     let mut rest = line;
     for _ in 0..8 {
         let (before, text) = rest.split_at(rest.find(char::is_alphabetic)?);
-        // The `m` ends a colour.
+        // Skip the `m` that ends an ANSI colour code, as in `ESC[31mERROR`.
         let text = if before.contains('\x1b') { text.strip_prefix('m').unwrap_or(text) } else { text };
         let (word, after) = text.split_at(text.find(|c: char| !c.is_alphanumeric()).unwrap_or(text.len()));
         // A level must stand out from the prose: `E | `, `ERROR`, `[error]`, or `error: ` at the start.
@@ -283,7 +285,7 @@ fn is_after_traceback(lines: &[&str], at: usize) -> bool {
     lines[..at].iter().rfind(|line| !line.starts_with(' ')).is_some_and(|line| line.starts_with("Traceback ("))
 }
 
-/// The last of the causes that a Rust program lists below its error, behind a colon.
+/// The last cause that a Rust program lists under `Caused by:`, as `: CAUSE`; empty if there is none.
 fn root_cause(below: &[&str]) -> String {
     let ["", "Caused by:", causes @ ..] = below else { return String::new() };
     let last = causes.iter().take_while(|line| line.starts_with(' ')).last();

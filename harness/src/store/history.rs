@@ -107,6 +107,7 @@ impl History {
 
         let path = locate(path);
         let name = path.display().to_string();
+        // Another tool may have left its log and its results beside the history.
         foreign::add_run(&mut settings, &path);
         let file = open_regular(&path).with_context(|| format!("failed to open {name}"))?;
         let history = Self {
@@ -165,6 +166,7 @@ impl History {
         let run_checker = |checker: &OwnChecker, ops| {
             Some(Program::of(&self.checker_to_run(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
         };
+        // For log files, show a progress message until this function returns.
         let _ticker = self.source.as_ref().map(|_| Ticker::start("checking the events"));
         let checked = check_with(|| self.text(), options, run_checker);
         let mut typed = checked.map_err(|error| self.with_original_line(error)).with_context(|| self.failed())?;
@@ -229,7 +231,7 @@ impl History {
         self.latest_verdict().as_ref().map(|typed| typed.effects.clone()).unwrap_or_default()
     }
 
-    /// The outages that the latest verdict has found, the longest first; `None` unless a real system was tested.
+    /// The outages that the latest verdict has found, the longest first; `None` unless third-party servers were tested.
     pub(crate) fn outages(&self) -> Option<Vec<Outage>> {
         self.latest_verdict().as_ref()?.outages.clone()
     }

@@ -261,6 +261,7 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     let is_generic = message.contains(" panicked at ")
         || ["", "failed", "test failure", "collection failure"].contains(&&*message.to_lowercase());
     let whole = without_frames(&whole_attribute(tag, "message"));
+    // `messages` finds the failure messages in the body, without stack traces. The last one has the cause.
     let mut texts = messages(body);
     let main = if is_generic {
         texts.last().unwrap_or(&whole)
@@ -272,12 +273,14 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     };
 
     let cause = first_line(main);
+    // Classify the failure, for example as an assertion or a connection error.
     let kind = FailureKind::of(main, &type_name, tag.local_name().as_ref() == b"failure");
     texts.push(whole);
 
     // Only a crash that the runner itself reports counts. A case may assert something about a crash of its own child.
     let is_from_runner = type_name == "test abort" || message == "test failed";
     if is_from_runner {
+        // No signal is known (`None`), so only the text can name the crash.
         let crash = crash(None, &format!("{message} {body}"));
         return CaseFailure { message, cause, texts, kind: FailureKind::Error, crash };
     }

@@ -6,6 +6,10 @@
 //! must have (their *obligations*), unless the plan allows a probe right after the heal.
 //!
 //! Requests are numbered in the order of sending, so a number also marks a point in time.
+//!
+//! The `Conductor` is the run's state machine. It calls `begin_recovery` after the heal, and then `retry_owed_requests`
+//! until `has_recovered` holds or the time to settle (`bound_ms`) is up. Each successful reply reaches
+//! `Recovery::served`. A *real* system (`is_real`) consists of third-party servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,6 +91,7 @@ impl Recovery {
             return;
         }
         let effect = pending.asked.request_type().effect;
+        // A watcher's request (`Stream`) is always open, and does not count as service.
         self.is_served |= effect != Effect::Stream;
 
         if let Some(key) = pending.asked.key_read() {
@@ -116,7 +121,7 @@ impl Recovery {
 }
 
 impl Conductor<'_> {
-    /// Whether clients keep asking after the heal.
+    /// Whether clients keep asking after the heal. Only then does the history's header state the time to settle.
     pub(super) fn must_recover(&self) -> bool {
         self.task.header.settle_us.is_some()
     }
@@ -151,6 +156,8 @@ impl Conductor<'_> {
         } else {
             self.serving().iter().all(|node| self.phases.recovery.readers.contains(node))
         };
+        // `key_read()` is `Some` if the workload ends by reading each key. A run that `ends_early` stops as soon as
+        // nothing is outstanding, and has no minimum pause.
         self.phases.recovery = Recovery {
             since: self.requests.clients().latest(),
             owes_write: self.is_probed_at_heal() || are_writes_in_doubt && self.may_read_in_drain(),
@@ -186,9 +193,10 @@ impl Conductor<'_> {
         self.must_recover() && self.nodes[node].stage == Stage::Starting && self.nodes[node].incarnation > 1
     }
 
-    /// Whether nodes get one more request right after the heal.
+    /// Whether nodes get a probe right after the heal. They do if the system's `ok` means "delivered", not just
+    /// "taken".
     pub(super) fn is_probed_at_heal(&self) -> bool {
-        // With `test --rate 0`, that request alone must not earn an OK.
+        // `temblor test --rate 0` gives a `strict` plan without operations. A probe alone must not earn it an OK.
         let is_idle = self.task.plan.surroundings.strict && self.task.plan.operations.is_empty();
         self.task.header.ok == Acknowledges::Delivered && !is_idle
     }
@@ -203,7 +211,8 @@ impl Conductor<'_> {
         self.phases.probe_rounds += 1;
         self.phases.recovery.next_ns = self.now_ns + self.pause_ns();
 
-        // A write can hide nothing once all data has been shown. If some node serves no reads, it waits only half time.
+        // A write can hide nothing once all data has been shown. If some node serves no reads, the write goes out after
+        // half the time to settle.
         let hides_nothing = self.obligations.met() || (!self.is_every_node_read() && waited_ns > bound_ns / 2);
 
         // The batch of keys wraps around. It goes to each node that has no open request from after the heal.
@@ -294,7 +303,7 @@ impl Conductor<'_> {
     /// (sections of the plan) share a key of their own, and those after the heal another.
     pub(super) fn probed_key(&self) -> u64 {
         let last = self.phases.extent.keys.last().copied().unwrap_or(0);
-        // A lock of the plan, or of an earlier probe, may be taken for longer than the time to settle.
+        // In a lock workload, each round takes a fresh key: an earlier lock may be held beyond the time to settle.
         if self.must_recover() && self.lease_ns() > 0 {
             return last.saturating_add(1 + self.phases.probe_rounds);
         }

@@ -8,6 +8,13 @@
 //! - `Scene`: between two sections of the plan.
 //! - `Faults`: just before the faults are healed, to see whether the command can show a difference at all.
 //! - `End`: before and after the final writes (the *rewrite*). These carry the `Conclusion` of the final reads along.
+//!
+//! The run's state machine, the `Conductor`, calls `compare_at_start`, `compare_and_heal`, `compare_and_rewrite` and
+//! `compare_at_end`, in that order. Answers arrive at `handle_copy_outcome`, and a timer in `Phase::Comparing` calls
+//! `poll_replicas`. A `conclusion` of `None` always means `Start`.
+//!
+//! At the end, control leaves through `enter_rewrite` (the final writes), `conclude_run` (the user's final tests, then
+//! `compare_at_end` again) or `end_checks` (which ends the run, unless the system has to settle once more).
 
 mod answers;
 mod exact;
@@ -227,7 +234,7 @@ impl Conductor<'_> {
                         return self.end_checks(conclusion);
                     }
                     _ if has_agreed => return self.end_comparison(conclusion, None),
-                    // A busy host may explain the difference.
+                    // A busy host may explain the difference. Its lag is reported to `extend_or_end_comparison`.
                     _ if !has_extra_time => return self.await_lag_report(Phase::LagAfterComparison(conclusion)),
                     _ => {}
                 }
@@ -239,6 +246,7 @@ impl Conductor<'_> {
 
     /// Ends a comparison without agreement, unless a busy host earns the replicas their time once more.
     pub(super) fn extend_or_end_comparison(&mut self, conclusion: Option<Conclusion>, lateness: Lateness) {
+        // `within_us` is the time that replicas have to agree, and `lateness` is how long processes waited for a CPU.
         let within_ns = self.layout.replicas.within_us * 1_000;
         let lateness = lateness.of_settled_nodes();
         let is_late = lateness.excuses(within_ns);
@@ -277,7 +285,7 @@ impl Conductor<'_> {
             (None, None) => self.phases.replicas.has_mistake = true,
         }
 
-        // Replicas that differ before any load end the run.
+        // Replicas that differ before any load end the run. `drained` marks that end in the history.
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phases.current = Phase::Over;
     }
@@ -297,7 +305,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Whether a node can be asked for its copy now.
+    /// Whether a node can be asked for its copy now: it is a reachable member, ready, and not paused.
     fn has_copy(&self, node: usize) -> bool {
         self.cluster().is_reachable_member(node)
             && self.nodes[node].stage == Stage::Ready

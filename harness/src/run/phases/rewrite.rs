@@ -6,6 +6,10 @@
 //! Each key has one request at a time, which goes to node after node until one serves it. A *round* ends when all nodes
 //! have failed. Rounds are repeated for as long as the system may take to settle. Written values must be unique, also
 //! among *probes*, the other writes that are not in the plan.
+//!
+//! The run's state machine, the `Conductor`, calls `begin_rewrite` and then `poll_rewrite` until that returns true.
+//! Replies arrive at `record_rewrite_outcome`. Logs are Kafka-style (`Finals::Series`), and a *poll* of one reads its
+//! next entries. `Ask::Acquire` marks the lock workload.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -103,7 +107,8 @@ impl Conductor<'_> {
         is_done
     }
 
-    /// No operation or probe so far has a greater number than this.
+    /// An upper bound on the values written so far. Probes count on from the plan's highest value (`last_number`), and
+    /// each of their rounds uses one value per node.
     fn last_probe_number(&self) -> u64 {
         self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
     }
@@ -241,7 +246,7 @@ impl Conductor<'_> {
     }
 }
 
-/// The largest number in a body that leaves room for more.
+/// The largest integer in a request's JSON body. Those beyond 32 bits are ignored, to leave room for higher values.
 fn largest(body: &Value) -> u64 {
     match body {
         Value::Array(items) => items.iter().map(largest).max().unwrap_or(0),

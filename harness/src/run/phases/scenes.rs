@@ -7,6 +7,11 @@
 //!
 //! A plan cannot know who will lead, so a scene may also swap one node name with that of the current leader of its
 //! *role* (group of like nodes).
+//!
+//! When `Phase::Main` runs out, the run's state machine (the `Conductor`) takes a `Wait` from `next_scene`, and calls
+//! `poll_scene` for as long as the phase is `Waiting`. That ends in `begin_scene` or `cut_short`. A *real* system
+//! consists of third-party servers, and `bound_ms` is its time to recover. Requests are numbered in the order of
+//! sending. `sightings` collects what the run has covered.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -252,7 +257,8 @@ impl Conductor<'_> {
         if self.task.is_real {
             let scene = &self.task.plan.scenes[self.phases.scenes.begun];
 
-            // A handwritten plan may wait for less than the system may take, or be about one that never serves.
+            // A wait counts against the system only if it allowed the full time to recover, and was not the first. A
+            // handwritten plan may wait for less, or be about a system that never serves.
             let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
             let had_enough_time =
                 (is_fair && (wait.was_ready || self.phases.scenes.was_forced)) || self.phases.is_in_first_start();
@@ -275,6 +281,7 @@ impl Conductor<'_> {
         let is_expired = self.now_ns >= wait.until_ns;
 
         if until.iter().any(|condition| self.holds(condition, wait.since)) || self.awaits_only_removed_faults(until) {
+            // This scene ends (`lifts`) a fault once the user's tests have run under it. Report a test that hung.
             if until.contains(&Condition::Tested)
                 && !scene.lifts.is_empty()
                 && let Some(test) = self.overdue_test()
@@ -287,7 +294,8 @@ impl Conductor<'_> {
             return self.end_wait(wait);
         }
 
-        // The heal gives a node that hangs the rest of its time, once.
+        // Skip the rest if a node has had the full time to get ready, without faults. The final heal waits for it
+        // again.
         if is_expired
             && self.task.is_real
             && until.contains(&Condition::Ready)

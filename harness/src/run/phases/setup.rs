@@ -4,6 +4,10 @@
 //! set up, and those in `after-start` have had a head start. Its *set-up steps* are commands that then run one at a
 //! time on a node's *machine* (its sandbox). A step is retried until it succeeds or reaches its time limit, because the
 //! system may not serve yet. Roles and steps are identified by their index in the layout, which describes the system.
+//!
+//! The run's state machine, the `Conductor`, calls `advance_start` after each event and when a timer of this file
+//! fires. `order_job` starts a step's command, whose result comes back to `handle_step_outcome`. A *member* is a node
+//! that currently belongs to the cluster, and its *daemons* are its server processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,6 +3,10 @@
 //! A node is ready once it has answered `init` or passed its `ready` command. A *real* system (third-party servers)
 //! that never starts is probably set up wrongly, so its run is interrupted; any other node is recorded as silent. If
 //! *lateness* (waiting for a CPU on a busy host) explains the delay, the nodes first get more time.
+//!
+//! The run's state machine, the `Conductor`, calls `end_start`. If that requests the lateness, the answer arrives at
+//! `extend_or_fail_start`. In this file, `heal()` skips the plan and goes to the run's closing phases, and `explain`
+//! shows the user a node's first problem.
 
 use serde_json::json;
 
@@ -26,6 +30,7 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         let name = self.name(node);
         let state = &mut self.nodes[node];
+        // The incarnation counts the starts of a node.
         let is_slow = state.incarnation == 1 && now_ns.saturating_sub(state.started_ns) >= SHOW_FAILURE_AFTER_NS;
 
         // The failure is shown once, and again when ports open: they may show that the check has the wrong one.
@@ -144,11 +149,13 @@ impl Conductor<'_> {
         // A real node may count as ready, because its client program is, before its server has failed.
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
 
-        // If the plan has faults during the first start, any of them may be the cause, except a crash still to come.
+        // If the plan began during the first start, no fault may have taken effect or killed this node. A crash that
+        // still waits for its moment doesn't count.
         let is_untouched = self.phases.is_in_first_start()
             && !self.recorder.has_effect
             && self.nemesis.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
+        // The user's tests before the faults are running, and none has passed yet.
         let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.own_tests.has_any_passed();
 
         // An expelled node was ended by the harness, for misbehaving.
@@ -172,6 +179,7 @@ impl Conductor<'_> {
             return self.begin_main_phase();
         }
 
+        // End the user's tests on all nodes (`None`). `drained` marks the end of the run in the history.
         self.end_executions(None, "the system never started");
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phases.current = Phase::Over;

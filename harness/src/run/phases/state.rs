@@ -37,6 +37,7 @@ pub(in crate::run) struct Phases {
     pub(super) extensions_left: u32,
     /// Whether the report has its notes about the requests. A run may have several rounds of final reads.
     pub(super) has_request_notes: bool,
+    /// Which nodes have been started, and which set-up commands have succeeded.
     pub(super) startup: Startup,
     pub(super) first_start: FirstStart,
     pub(super) scenes: Scenes,
@@ -49,13 +50,15 @@ pub(in crate::run) struct Phases {
     pub(super) extent: Extent,
     /// The rounds of probes so far. Each round writes values of its own.
     pub(super) probe_rounds: u64,
+    /// The reads and writes that the system still has to serve after the heal.
     pub(super) recovery: Recovery,
     pub(super) faulty: FaultyNodes,
     pub(super) finals: FinalReads,
     /// The final writes.
     pub(super) rewrite: Rewrite,
+    /// The comparisons of the replicas' copies of the data.
     pub(super) replicas: Replicas,
-    /// The lateness that excuses a restarted node that is not ready, if any does.
+    /// The waits for a CPU that excuse a restarted node that is not ready, if any do.
     pub(super) restart_lateness: Option<Lateness>,
     /// The deadline for daemons (a node's server processes) that were restarted without their node, in ns.
     pub(super) daemons_ready_ns: u64,
@@ -99,7 +102,8 @@ impl Phases {
         self.current = phase;
     }
 
-    /// Whether the run still waits for its nodes to start.
+    /// Whether the run still waits for its nodes to start. Each `LagAfter...` phase awaits a measurement of how busy
+    /// the host was, which may extend the phase before it.
     pub fn is_starting(&self) -> bool {
         matches!(self.current, Phase::Starting(_) | Phase::LagAfterStart)
     }
@@ -193,6 +197,7 @@ impl Phases {
         self.replicas.has_mistake
     }
 
+    /// The statistics of the replica comparisons.
     pub fn copy_facts(&self) -> CopyFacts {
         self.replicas.facts
     }
@@ -254,7 +259,7 @@ impl Phases {
         self.unready_daemon.get_or_insert(reason);
     }
 
-    /// When the executor is next asked how late it is.
+    /// When the host's load is next measured, in ns.
     pub fn next_sample_ns(&self) -> Option<u64> {
         self.samples.next_ns
     }

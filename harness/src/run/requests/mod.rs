@@ -5,6 +5,9 @@
 //! what the client does next. Error codes are Maelstrom's, and a *strict* plan follows Maelstrom's rules for clients.
 //!
 //! A *real* system consists of third-party servers, reached through an *adapter*. A *role* is a group of like nodes.
+//!
+//! The run's state machine, the `Conductor`, calls `operate` when an operation is due. `ask_as` queues the request for
+//! sending, and it usually ends in `answered` or `timed_out`. The `layout` may set a role and a time-out per type.
 
 pub(super) mod clients;
 mod closed_loop;
@@ -169,6 +172,7 @@ impl Conductor<'_> {
             Some(most) if plan.surroundings.strict => {
                 self.requests.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len()))
             }
+            // In a Maelstrom test, the client is tied to this node.
             _ => self.requests.clients.take(plan.maelstrom.then_some(node), best),
         }
     }
@@ -246,6 +250,7 @@ impl Conductor<'_> {
     /// Handles a reply to a client. A duplicate is ignored.
     pub(super) fn answered(&mut self, node: usize, answer: Answer) {
         let Answer { client, in_reply_to, reply } = answer;
+        // `Told` is a reply with a type and a body, which may name the node that served it. `of` recognizes errors.
         let (server, reply) = match reply {
             Reply::Told(kind, body) => (server(&body, &self.task.plan.nodes), Reply::of(kind, body)),
             reply => (None, reply),
@@ -270,6 +275,7 @@ impl Conductor<'_> {
         let request_type = pending.asked.request_type();
         match reply {
             Reply::Done => self.complete_without_value(client, pending),
+            // The reply has the expected type, and the history needs neither a result field nor its whole body.
             Reply::Told(kind, _)
                 if kind == request_type.reply
                     && request_type.result.is_none()
@@ -396,8 +402,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Notes about requests that nodes never support, and about the most frequent error, if most requests had no
-    /// success: probably the adapter or the rate is wrong.
+    /// Adds notes to the report: about unsupported requests and, if most requests failed, the most frequent error.
     pub(super) fn note_errors(&mut self) {
         // An election serves no clients.
         if self.task.plan.algorithm == "election" {
@@ -457,6 +462,7 @@ impl Conductor<'_> {
         if is_answer {
             self.phases.note_answer(node, asked);
         }
+        // Track the latest write that each node served (`written`), and the latest that it failed to serve.
         if asked.request_type().effect == Effect::Write {
             let state = &mut self.nodes[node];
             if error.is_none() {

@@ -4,6 +4,10 @@
 //! Each request is a line of JSON. Its reply may have to wait, for example until a fault is in force. Scripted faults
 //! are collected in a plan of their own, so that they are validated like planned ones, and the same nemesis injects
 //! them. They are possible only in the *main phase*, between the start of the cluster and the final heal.
+//!
+//! The run's state machine, the `Conductor`, passes each line to `requested`, and polls the pending replies with
+//! `advance_scripts`. For example, `{"op":"lift","id":3}` gets `{"ok":true,"lifted":[3]}`. A *role* is a group of like
+//! nodes; a plain `leader` is that of role 0. A *machine* is a node's sandbox.
 
 mod recording;
 mod reports;
@@ -148,8 +152,8 @@ impl Conductor<'_> {
     pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
 
-        // A test that uses the socket can reach a server without packets, so a lack of packets no longer shows
-        // anything.
+        // Packets normally show whether the user's tests have used the system. Over this socket, a test can reach a
+        // server without any.
         self.own_tests.note_bypass();
 
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"));
@@ -200,6 +204,7 @@ impl Conductor<'_> {
     fn ask_for_fault(&mut self, injection: Injection) -> Result<u32, String> {
         if !self.is_in_main_phase() {
             let why = "faults are possible only between the tests before them and the heal";
+            // A test that fails because of this refusal must not count against the system.
             self.own_tests.excuse_load(why);
             return Err(why.to_owned());
         }
@@ -240,6 +245,7 @@ impl Conductor<'_> {
         Err(format!("{} needs {lacks}", name_of(fault)))
     }
 
+    /// The current time on the plan's clock, which starts with the main phase.
     fn plan_time_us(&self) -> u64 {
         self.now_ns.saturating_sub(self.due_ns(0)) / 1_000
     }
@@ -260,6 +266,7 @@ impl Conductor<'_> {
             }
         }
 
+        // Allow twice the time that a node may take to start and the system to recover.
         let until_ns = self.now_ns + 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
         Wait::Lifted(ids, until_ns)
     }
@@ -294,6 +301,7 @@ impl Conductor<'_> {
             Wait::InForce(id) if self.nemesis.is_in_force(id) => Response::Reply(json!({ "id": id })),
             Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
                 let mut fields = json!({ "lifted": ids });
+                // For a single `call` fault, the reply also says which remote call it hit.
                 if let [id] = ids[..]
                     && let Some(hit) = self.nemesis.hit_of(id)
                 {
@@ -308,7 +316,7 @@ impl Conductor<'_> {
         })
     }
 
-    /// Whether these faults are over. If they were the last ones, so is the command of an upgrade.
+    /// Whether these faults are over. If no other fault is running, the command of an upgrade must have ended too.
     fn are_lifted(&self, ids: &[u32]) -> bool {
         ids.iter().all(|id| !self.nemesis.is_running(*id))
             && (self.nemesis.running_ids().next().is_some() || self.nemesis.is_idle())
@@ -394,6 +402,7 @@ impl Conductor<'_> {
         }
 
         let limit_us = limit_us.unwrap_or(TIME_MAX_US).min(TIME_MAX_US);
+        // The command runs once, regardless of other tests (`Free`), and need not send packets (`is_unseen`).
         let test = TestLayout {
             kinds: Vec::new(),
             name: "exec".to_owned(),

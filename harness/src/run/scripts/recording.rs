@@ -3,6 +3,9 @@
 //! The program acts as a Jepsen client: it reports an `invoke`, calls the system, and reports `ok`, `fail` or `info`.
 //! Each `invoke` is in the history before the program gets its reply. An operation that the checker would skip or
 //! misread is rejected, so that a run cannot pass on unchecked operations.
+//!
+//! For example, `{"op":"invoke","f":"read","value":{"key":1}}` goes to `record_invocation`, and a later
+//! `{"op":"ok","value":{"value":7}}` to `record_completion`.
 
 use std::collections::BTreeMap;
 
@@ -93,10 +96,11 @@ impl Conductor<'_> {
         let Invocation { f, mut value, process } = invocation;
         self.check_invocation(&f, &value)?;
 
-        // The node defaults to the first one, and `leader` is replaced by the leader's name.
+        // The node defaults to the first one. `leader` is replaced by the leader of role 0, the first group of nodes.
         let node = value.entry("node").or_insert_with(|| self.name(self.layout.roles[0].nodes[0]).into());
         *node = self.name(self.node_named(node.as_str().unwrap_or_default(), 0)?).into();
         if f == "broadcast" {
+            // `true`: the node sends this message, as opposed to delivering it.
             self.check_message(value["node"].as_str().unwrap_or_default(), &value["message"], true)?;
         }
 
@@ -133,7 +137,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Checks that an op with this `f` would be judged.
+    /// Checks that an op with this `f` would be judged. This also serves *reports*: events that a program records for a
+    /// node, such as `deliver` or `leader`.
     pub(super) fn check_recordable(&self, f: &str) -> Result<(), String> {
         let header = self.task.header;
 
@@ -148,6 +153,7 @@ impl Conductor<'_> {
             }
             _ => ("linearizable", &[]),
         };
+        // `--require` replaces the properties that the system promises.
         let is_checked = match &header.require {
             Some(required) => required.iter().any(|name| name == example || also_checks(name, f, reports)),
             None => header.promises.keys().any(|name| name == example || also_checks(name, f, reports)),
@@ -158,6 +164,8 @@ impl Conductor<'_> {
             ));
         }
 
+        // A program's operations can't be mixed with those that temblor sends through the system's client (the
+        // adapter).
         if !self.task.plan.operations.is_empty() {
             return Err(
                 "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()

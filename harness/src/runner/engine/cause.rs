@@ -6,6 +6,9 @@
 //!
 //! Some properties have rules of their own: `survives` (no node crashes or logs a forbidden line), [`copies::PROPERTY`]
 //! (replicas end up equal), and those in [`OF_SERVICE`] (the system keeps serving).
+//!
+//! For example, a panic may have the property `survives`, the shape `exit` and the error `MESSAGE, raised in PLACE`. A
+//! *regression* is a failure that was saved to be tested again, perhaps by an earlier release of temblor.
 
 mod masking;
 
@@ -101,7 +104,8 @@ impl Signature {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Likeness {
     Different,
-    /// The same property broke in another way, and no error tells the two apart. In real time the way is up to chance.
+    /// The same property broke in another shape, and no error tells the two apart. On real processes, the shape depends
+    /// on timing.
     Similar,
     Same,
 }
@@ -122,6 +126,7 @@ impl Cause {
         let details = run.details(witness);
         let signature = Signature::of(&details);
 
+        // `without_data` masks numbers, ids, folders, and whatever stands between the given brackets.
         let error = match crash {
             Some(Crash { error: Some(error), place: Some(place), .. }) => {
                 Some(format!("{}{PLACE}{place}", without_data(error, "[", "]")))
@@ -252,6 +257,7 @@ fn fields_without_data(fields: &str) -> String {
     Vec::from_iter(names).join(" ")
 }
 
+/// The crash behind a violation, if any, with the error from its node's logs.
 fn crash(violation: Violation<'_>, run: &RunRecord) -> Option<Crash> {
     crash_behind(violation, run.path(), || run.events().ok())
 }

@@ -4,6 +4,10 @@
 //! (how to start it), in the folder [`SYSTEM`], listed in a *manifest*. This module points the run at those, and finds
 //! local stand-ins for the programs that were not packed. In a [`PastRun`], the paths are in `plan.algorithm` (the
 //! description), `foreign` (the programs of `--bin`) and `script` (the user's command that injected faults).
+//!
+//! `open_to_repeat` is the entry point. The parent module calls `relocate` whenever it opens a run, and
+//! `start_of_packed` when it enters the run's working directory. The user gives *consent* to start a stranger's
+//! programs with `--trust`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -94,6 +98,7 @@ impl PastRun {
 
     /// The working directory for a replay of packed files. Adjusts the run's paths so that they work from there.
     pub(super) fn start_of_packed(&mut self) -> Result<Option<PathBuf>> {
+        // `start` is where the replay starts. It and `description` are relative to the packed folder.
         let Some(Manifest { start, description, .. }) = &self.manifest else { return Ok(None) };
         if let Some(description) = description {
             self.plan.algorithm = relative(start, description).to_string_lossy().into_owned();

@@ -7,6 +7,10 @@
 //!
 //! A run is inconclusive if a fault that the user requested has no effect. So a short plan for a bundled algorithm is
 //! simulated first, and replaced if that would happen.
+//!
+//! `drawn` (from the command line), `varied` (for searches) and `read` (from a file) are the main entry points.
+//! `Executor::Processes` runs in real time, and the other executors in virtual time. A plan's `requested` lists the
+//! faults that must have an effect, and its `surroundings` are settings such as the nodes' disks.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -133,6 +137,7 @@ fn adapt_to_system(mut plan: Plan, executor: Executor, system: &System) -> Plan 
         to_points(&mut plan);
     }
 
+    // The user's own nodes get a default time to agree after the heal. With `None`, the system's fault model decides.
     plan.settle_us = system.settle_us();
     if let Some(real) = system.real() {
         // For a real system, `over` holds the variant and the configuration values that the seed selects.
@@ -248,6 +253,7 @@ fn misses_a_fault(system: &System, plan: &Plan) -> Result<bool> {
 /// Whether a requested fault or class is one that Maelstrom lacks. `temblor test` requires an effect only of these,
 /// because no command line that was written for Maelstrom asks for one.
 pub(crate) fn is_beyond_maelstrom(requested: &str) -> bool {
+    // Drop the aim, the part of the request that says where the fault should strike.
     let (name, _) = Aim::split(requested);
     // Opt-in faults are those that `all` leaves out. A class counts if its name selects one: `disk` also has ordinary
     // faults, and no class includes the faults that were added to it after its release.

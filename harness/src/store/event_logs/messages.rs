@@ -8,6 +8,9 @@
 //! There are three passes: name all broadcasts, match the deliveries with them, and assemble each node's ops
 //! (`assembly`). A delivery without a logged broadcast is handled in `unlogged`. What stays uncertain goes into the
 //! logs' `summary`, which the checker reads.
+//!
+//! For example, if n2 logs the broadcasts 1, 2, restarts, and logs 1 again, it has two epochs, and a later delivery of
+//! "1 from n2" fits both. `naming` says what the user's patterns capture: numbers, senders, or *groups* (topics).
 
 mod assembly;
 mod unlogged;
@@ -138,6 +141,7 @@ impl EventLogs {
                 for (key, quote) in segment.choose_streams(&mut self.summary) {
                     self.stray_lines.entry(key).or_insert_with(|| (node.name.clone(), quote));
                 }
+                // The history has all claims to lead, except those read after the final SIGTERM (`AFTER_STOP`).
                 if records_leaders {
                     segment.events.retain(|event| {
                         let is_claim = matches!(&event.what, What::Election(fact) if fact.key == Key::Leader);
@@ -256,6 +260,7 @@ impl Resolver<'_> {
         let mut drafts = Vec::new();
         let mut has_ambiguous_op = false;
         for (nth, segment) in segments.iter_mut().enumerate() {
+            // Only in a first segment without missing lines are all of the node's deliveries so far known.
             let is_whole = nth == 0 && !self.senders[node].has_gaps();
             let mut refuted = self.refutations(segment, is_whole);
             let mut ops = Vec::with_capacity(segment.events.len());
@@ -271,12 +276,15 @@ impl Resolver<'_> {
                 let op = match what {
                     What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
                     What::Start => Some(Op::other(START, json!({}))),
+                    // The node subscribes anew, or enters a new view.
                     What::Session => {
                         let value =
                             group.map_or(json!({}), |word| json!({ "group": self.logs.words.texts[word as usize] }));
                         Some(Op::other(SESSION, value))
                     }
+                    // Lines are missing here or, in a sparse log, anywhere.
                     What::Gap => Some(Op::Gap { is_anywhere: self.logs.nodes[node].is_sparse }),
+                    // An entry, a snapshot or a state at an index of a replicated log.
                     What::Applied(applied) => {
                         let name =
                             applied.id.and_then(|id| self.delivered_name(applied.sender, id.into(), at, &mut refuted));

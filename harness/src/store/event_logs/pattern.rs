@@ -29,7 +29,8 @@ pub(super) struct Pattern {
     begins_word: bool,
     /// Whether no digit may follow a match: `n1` is not in `n10`.
     ends_number: bool,
-    /// A group's name between two texts may have spaces. The match then begins as late as it can, after any timestamp.
+    /// Whether the last possible start of a match is preferred. That is so if `<group>` is enclosed by other parts, and
+    /// may therefore contain spaces: from an earlier start, it could swallow a timestamp.
     begins_late: bool,
 }
 
@@ -67,6 +68,7 @@ impl Pattern {
     /// Compiles a pattern. `written` is the user's version, and `text` has variables such as `{name}` filled in.
     pub fn new(key: Key, written: &str, text: &str) -> Self {
         let mut parts = parse(text, key);
+        // `<group>` may contain spaces if the pattern begins with plain text, and goes on after it.
         let group = parts.iter().position(|part| *part == Part::Word("<group>"));
         let enclosed = group.filter(|at| matches!(parts[0], Part::Literal(_) | Part::Space) && at + 1 < parts.len());
         if let Some(at) = enclosed {
@@ -78,6 +80,7 @@ impl Pattern {
         Self {
             finder: Finder::new(&keyword).into_owned(),
             keyword,
+            // A `leader` pattern may match in the middle of a word, unless it begins with a variable.
             begins_word: (written.starts_with('{') || key != Key::Leader)
                 && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
             ends_number: written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()),
@@ -93,6 +96,7 @@ impl Pattern {
     /// Looks for the pattern anywhere in a line, and puts its placeholders into `fact`.
     pub fn find(&self, line: &str, fact: &mut Fact) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
+        // `false`: the match need not cover the whole line.
         let mut search = Search::new(self, line, false, fact);
         // The keyword's first occurrence is the earliest start, if the pattern begins with it.
         let begins_with_keyword = matches!(self.parts.first(), Some(Part::Literal(text)) if *text == self.keyword);
@@ -247,7 +251,8 @@ impl<'a> Search<'a> {
         }
 
         let next = if let Some(Part::Literal(text)) = parts.get(part + 1) { text.as_str() } else { "" };
-        // In `1,001, done`, the comma of the pattern `<term>, done` is the second one.
+        // First let the pattern's next text end the number, then read as far as possible. In `1,001, done`, the comma
+        // of the pattern `<term>, done` is the second one.
         for next in [next, ""] {
             let mut number = numbers::read(self.line, at, is_hex, next);
             if number.is_none() && has_fixed_start && placeholder != "<number>" {

@@ -3,6 +3,9 @@
 //! Each of the user's patterns has a `Key`, the kind of event that it stands for. A match gives a `Fact` with the
 //! values of the placeholders; its `owner` is the node that wrote the line. A doubtful match gets a `flaw` instead of
 //! being dropped, so that the checker knows that it lacks an event.
+//!
+//! For example, `became leader at term <term>` has the key `Leader`, and puts the election term into `number`. A
+//! *group* is a shard or a topic. A fact is *open-ended* if a value reaches the end of the line, and so may be cut off.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -129,7 +132,7 @@ impl LineReader {
         facts
     }
 
-    /// Remembers the term of a `term` line, and gives it to a claim or a vote that names none.
+    /// Remembers the term of a `term` line, and gives it to a later `leader` or `vote` line that names none.
     fn follow_terms(&mut self, fact: &mut Fact) {
         let scope = || (fact.owner.clone(), fact.group.clone());
         match (fact.key, fact.number) {
@@ -139,7 +142,7 @@ impl LineReader {
             (Key::Leader | Key::Vote, None)
                 if fact.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
             {
-                // Groups may share their terms.
+                // Without a term for this group, use the node's term that names no group.
                 fact.number = self.terms.get(&scope()).or(self.terms.get(&(fact.owner.clone(), None))).copied();
                 fact.has_earlier_term = true;
                 if fact.number.is_none() {
@@ -163,8 +166,8 @@ impl Rule {
         Fact { key: self.key, pattern: self.position, ..Fact::default() }
     }
 
-    /// Another event in the same line, as when two threads print at once. It may just be mentioned there, so it is not
-    /// used.
+    /// A second, different match in the same line, as when two threads print at once. It gets a flaw, because the line
+    /// may only mention that event.
     fn second_in(&self, line: &str, first: &Fact) -> Option<Fact> {
         if !self.key.is_of_messages() && self.key != Key::Leader {
             return None;

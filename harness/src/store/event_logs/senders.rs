@@ -4,6 +4,9 @@
 //! that n2 never logged. A *segment* is what the node logged from one start to the next. Lines can be missing at its
 //! end, after a kill, or in a *gap* in its middle. An *epoch* is a range of segments that share one series of numbers.
 //! A message's `key` is its number or id, and an `Arrival` says when a line was read.
+//!
+//! For example, the segments `1 2 3` and `4 5` are one epoch, while `1 2 3` and `1 2` are two. An `Arrival` has a time
+//! (`ns`), and the length of the history by then (`ops`).
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -97,6 +100,7 @@ impl Sender {
             return true;
         }
 
+        // Otherwise they begin anew if a later segment starts no higher than the first did, or none has any numbers.
         let base = self.spans.first().and_then(|span| span.numbers).map_or(1, |(first, _)| first.max(1));
         let mut later = self.spans.iter().skip(1).filter_map(|span| span.numbers).peekable();
         later.peek().is_none() || later.any(|(first, _)| first <= base)
@@ -159,7 +163,7 @@ impl Sender {
 
         possible.filter(move |at| match self.spans[*at].ending {
             Ending::Complete => false,
-            // Such a program can only have lost the line of a message that it sent just before its end.
+            // A program that flushes each line can only have lost that of a message sent just before its end.
             Ending::Flushed => delivered.ns + LOGGING_NS > self.spans[*at].ended.ns,
             Ending::Unflushed | Ending::Killed => true,
         })
@@ -183,6 +187,8 @@ impl Sender {
             *counts.entry(*number).or_default() += 1;
         }
 
+        // Assign greedily. `highest` is each epoch's highest number so far, and `taken` has the used (epoch, number)
+        // pairs.
         let mut highest = vec![None; self.epochs.len()];
         let mut taken = HashSet::new();
         let mut epochs = Vec::new();

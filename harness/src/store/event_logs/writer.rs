@@ -5,6 +5,8 @@
 //! op's log line is kept for reports, and a *word* is an index into the interned strings of the logs.
 //!
 //! There can be millions of events, so their JSON is put together from pieces that are serialized once.
+//!
+//! A line looks like `{"index":4,"time":900,"process":"n1","type":"info","f":"deliver","value":"n2:7"}`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write};
@@ -85,7 +87,7 @@ impl EventLogs {
         quotes: &Quotes,
     ) -> io::Result<Vec<u32>> {
         let RecordedMessages { has_requests, has_numbers } = self.scan_history(path, header)?;
-        // Decide which message each log line means.
+        // Decide which message each log line means. `true`: the run has already recorded the nodes' claims to lead.
         let resolved = self.resolve(Promised::of(header), has_requests, true);
         let mut draft = Draft::of(path)?;
 
@@ -146,6 +148,7 @@ impl EventLogs {
 
             // If nodes both report and log a kind of event, the two sources have no common order.
             let is_logged = if op.f == "broadcast" { self.naming.has_broadcasts } else { self.naming.has_deliveries };
+            // A node's process is its name, while a client's is a number.
             let is_from_node = op.process.get().starts_with('"');
             if is_logged && is_from_node {
                 self.summary.unordered.insert(op.f);
@@ -253,7 +256,7 @@ impl<'a> Writer<'a> {
         self.end("}")
     }
 
-    /// The value for the first op of a message that has a group.
+    /// The value for the first op of a message that has a group (a topic); `None` for any other op.
     fn with_group(&mut self, message: u32) -> Option<String> {
         let group = json!(self.words[self.groups.remove(&message)? as usize]);
         Some(format!(r#"{{"message":{},"group":{group}}}"#, self.ids[message as usize]))

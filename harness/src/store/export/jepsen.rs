@@ -7,6 +7,9 @@
 //!
 //! Keys of registers are those of `jepsen.independent`. In temblor's JSON history, a `process` is a client's number,
 //! `nemesis`, or a node's name. The ops of nodes have no place in Jepsen's, and are left out.
+//!
+//! The input for the line above has `"f":"cas"` and `"value":{"node":"n1","key":7,"from":1,"to":2}`. The first op,
+//! `run`, lists the promised properties, and the nemesis's `heal` ends all faults.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -151,7 +154,7 @@ impl<W: Write> Export<'_, W> {
                     self.invocations.insert(fault.id, text_of(&op["value"]));
                     ("start", fault, text_of(&op["value"]))
                 }
-                // The stop was written when the node was told to continue.
+                // A pause has had its stop already, at `Resuming`, when its node was told to continue.
                 FaultChange::Ended(fault, _) if fault.resumed.is_some() => continue,
                 FaultChange::Resuming(fault)
                 | FaultChange::NotApplied(fault)

@@ -3,6 +3,10 @@
 //!
 //! The results are lines of the *description*, the TOML file that defines a system under test. A *role* is a group of
 //! nodes that run the same software. *Remarks* list for the user what was guessed, dropped or left to do (`Open`).
+//!
+//! The importer calls `Checks::new` for each role, and `stand_ins` if it needs tests. A typical result is
+//! `ready = { port = 5432, limit = "90s" }`. A check is *awaited* if another service depends on `service_healthy`. A
+//! *sidecar* is a further service on the same node.
 
 use super::life::Health;
 use super::ports;
@@ -102,7 +106,8 @@ fn commands_as_toml(commands: &[Option<Vec<String>>], replacements: &[Replacemen
     replacements.iter().zip(commands).map(|(texts, words)| Some(texts.list(words.as_ref()?))).collect()
 }
 
-/// The keys of `ready` that configure a service's health check, or `None` if no health check is used.
+/// The keys of `ready` that configure a service's health check, each after a comma, as in
+/// `, shell = "pg_isready", retries = 0`. Returns `None` if no health check is used.
 fn health_keys(project: &Project, service: &Service, texts: &Replacements, port: Option<u16>) -> Option<String> {
     let is_awaited = project.awaits_health(service);
     let image_defaults = Health::default();

@@ -5,6 +5,10 @@
 //! Each *job* (a service that runs once) is either a *preparation*, which fills a node's volume before its first start,
 //! or a *set-up step*, which runs against started nodes. *Remarks* list for the user what was guessed, dropped or left
 //! to do (`Open`).
+//!
+//! `written` is the entry point. A `Container` prints as the TOML keys that run one service. A service's `needs` is its
+//! `depends_on`, with conditions ordered `Started < Healthy < Completed`. `on = "db.first"` means the first node of the
+//! role `db`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -99,6 +103,7 @@ impl Outline<'_> {
     fn volume_entry(&self, Borrowed { owner, from, path }: &Borrowed) -> Option<String> {
         let role = self.roles.iter().find(|role| role.has(owner))?;
         let index = role.nodes.iter().position(|node| node.services().any(|service| service.name == *owner))?;
+        // Without replacements, `text` only quotes and escapes a string for the description.
         let from = Replacements::default().text(from);
         let path = Replacements::default().text(path);
         Some(format!("{{ node = \"{}\", from = {from}, path = {path} }}", node_name(&role.name, index + 1)))
@@ -169,6 +174,7 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Writes a process of a role. `forbidden` makes a crash message in its log a violation.
     fn write_process(&mut self, role: &str, name: &str, container: &Container) {
         let _ =
             write!(self.text, "\n[[role.{role}.process]]\nname = \"{name}\"\n{container}forbidden = [\"<crashes>\"]\n");

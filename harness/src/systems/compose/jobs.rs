@@ -5,6 +5,9 @@
 //! identified by their index. temblor orders whole roles, so a `depends_on` that would make them wait for each other is
 //! dropped, with a *remark* to the user. A job that uses a daemon becomes a *set-up step*. One that only fills a volume
 //! becomes a *preparation* of each node that mounts the volume.
+//!
+//! `placed` is the entry point. A service's `needs` is its `depends_on`: a condition for each name. A role's `after`
+//! has the roles that start before it, and `awaited` those of them that must also be ready.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -55,6 +58,7 @@ pub(super) fn placed<'a>(project: &'a Project, roles: &mut [Role<'a>], remarks: 
 
     let mut jobs: Vec<Job> = Vec::new();
     while !waiting.is_empty() {
+        // Take a job that depends on no waiting job or, in a cycle, the first one.
         let is_free = |job: &&Service| waiting.iter().all(|other| !job.needs.contains_key(&other.name));
         let service = waiting.remove(waiting.iter().position(is_free).unwrap_or(0));
         let place = place(project, service, roles, &jobs);
@@ -173,7 +177,7 @@ fn needs_cluster_init(role: &Role) -> bool {
     awaits_command && !role.services().any(|service| has(service, "initiate"))
 }
 
-/// Turns `depends_on` between daemons into `after` and `after-start`.
+/// Turns `depends_on` between daemons into the start order of their roles.
 fn order_roles(roles: &mut [Role], remarks: &mut Remarks) {
     let mut edges = BTreeSet::new();
     for (later, role) in roles.iter().enumerate() {

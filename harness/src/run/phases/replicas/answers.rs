@@ -3,6 +3,8 @@
 //! The user's command in a `[replicas]` table prints one line of JSON for each *part* of the data, such as a shard. A
 //! line has the part's `state`, and may have its name, its `position` in the log and the `members` that should hold it.
 //! Anything that the history could not store exactly is rejected, because it could hide a difference.
+//!
+//! For example: `{"part":"shard-1","position":7,"members":["n1","n2"],"state":{"sum":42}}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +25,7 @@ const ERROR_MAX: usize = 300;
 /// What a line may leave out.
 pub(super) struct Defaults<'a> {
     pub members: BTreeSet<String>,
-    /// Starts the names of the parts that belong to one table.
+    /// The prefix for the names of parts, such as `db/`. It keeps the parts of different `[replicas]` tables apart.
     pub prefix: &'a str,
     /// The names of the nodes, by their addresses and host names.
     pub aliases: &'a BTreeMap<String, String>,

@@ -6,6 +6,9 @@
 //! A *scene* is a section of the plan. In a *round*, every node prints its copy of the data and its log position. A
 //! `Recovered` check requires the copies to agree. `NoDivergence` accepts lag, but not different states at one
 //! position.
+//!
+//! The wait before a scene asks `is_check_due`, calls `begin_scene_check`, and then polls `advance_scene_check`.
+//! `within_us` is the time that the system's replicas have to agree.
 
 use temblor_checkers::copies::Occasion;
 use temblor_workloads::plan::SceneCheck;
@@ -41,7 +44,7 @@ impl Conductor<'_> {
     }
 
     pub(in crate::run::phases) fn begin_scene_check(&mut self) {
-        // Under load, no two copies are ever read at the same position.
+        // Pause the background requests: under load, no two copies are ever read at the same position.
         self.interrupt_background();
         self.begin_comparison(Occasion::Scene);
     }

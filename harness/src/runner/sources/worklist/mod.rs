@@ -210,6 +210,7 @@ impl Results {
         let is_weaker = outcome < Outcome::Held && outcome < tried.outcome && tried.build == context.build;
         let tries = if outcome == Outcome::NotTried { tried.tries } else { tried.tries.saturating_add(1) };
         let cut = is_weaker && outcome == Outcome::NotTried;
+        // Choose the outcome to store, and count the blocked tries in a row. `Blocked` is stored as `NotMet`.
         let (outcome, blocked) = match outcome {
             Outcome::NotTried if is_weaker => (tried.outcome, tried.blocked),
             _ if is_weaker => (tried.outcome, 0),

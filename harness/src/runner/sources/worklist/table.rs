@@ -188,6 +188,7 @@ impl Table {
             }
 
             text += &format!("\n{}\n", wrap(&format!("worklist of {}:", harmless(system)), 2));
+            // Remote calls get a block of their own. They are recognized by the arrow in their names.
             let (calls, situations) = situations.into_iter().partition(|(name, _)| name.contains(RemoteCall::ARROW));
             for (title, rows) in [("the node", situations), ("the call", calls), ("the fault", faults)] {
                 if !rows.is_empty() {

@@ -6,6 +6,9 @@
 //!
 //! `texts` are the user's patterns, each with the `Key` of its event. A file is *shared* if it has lines of several
 //! nodes. The *members* are those of the names in the logs that count as nodes of the system.
+//!
+//! For example, `--text 'deliver=got <id>'` has the key `Deliver`. After all files are read, the parent module calls
+//! `sentences` once, and `write` for each test run.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -133,6 +136,7 @@ impl Conversion<'_> {
     pub(super) fn write(&self, run: TestRun, out: &mut dyn Write) -> io::Result<Vec<u32>> {
         let TestRun { mut events, present, may_have_restarted, .. } = run;
         self.finish(&mut events);
+        // The summary tells the checker what the logs leave open; here, a restart that missing lines may hide.
         events.summary.unseen_restart =
             events.restarted_sender(&may_have_restarted).map(|node| events.nodes[node].name.clone());
         // The header says which nodes log each kind of event. In shared files, a node may sit out a test run.
@@ -149,8 +153,11 @@ impl Conversion<'_> {
         }
         let header = self.header(&names, events.naming);
 
-        // Match deliveries with broadcasts. Log files have no times, so all their events are due at once.
+        // Match deliveries with broadcasts. Both flags are false, because there is no recorded history with requests or
+        // leaders.
         let resolved = events.resolve(Promised::of(&header), false, false);
+        // `false` writes the ids of messages as strings. Log files have no times, so all events are due at op 0 and
+        // time 0.
         let mut writer = Writer::new(out, &events, resolved, false);
         writer.op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
         writer.events_until(0, 0)?;
@@ -237,6 +244,7 @@ impl Conversion<'_> {
 
         let promises: Map<String, Value> =
             promised.into_iter().map(|name| (name.to_owned(), "always".into())).collect();
+        // Assume the least: all nodes may crash and recover, and an `ok` only means that a request was accepted.
         let header = json!({ "format": FORMAT, "system": "", "nodes": names, "crashes": "recover", "faulty_max": names.len(),
             "ok": "taken", "promises": promises });
         serde_json::from_value::<Header>(header).expect("it has all keys").judged_by(&self.settings.options)

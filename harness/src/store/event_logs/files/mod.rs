@@ -7,6 +7,9 @@
 //!
 //! The files may hold several *test runs*, which are checked separately. A *cut* is a place where a log lacks lines,
 //! and a *quote* is the line from which an op was made.
+//!
+//! `convert` is the entry point. A pattern looks like `--text 'deliver=got <id>'`. A file is *shared* if it has the
+//! lines of several nodes; `<self>` in a pattern then matches the writer's name.
 
 mod clues;
 mod conversion;
@@ -151,6 +154,7 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
     let texts = if own.is_empty() { &COURSE[..] } else { &own };
     settings.check_owners()?;
     let inputs = Inputs::from_arguments(paths)?;
+    // `false`: don't trust a last line that has no newline.
     let reading = Reading::read(&inputs, texts, settings, false)?;
 
     // A last line without a newline was skipped, though it is usually whole. Read again with such lines, and use that
@@ -176,7 +180,8 @@ fn history_of(
     settings: &Settings,
 ) -> Result<(File, Source)> {
     let is_truncated = reading.is_full();
-    // Run 0 has the events before the first separator. Without any, no test run can have lost its beginning.
+    // Run 0 has the events before the first line that matches the `run` pattern. If there are none, no test run can
+    // have lost its beginning.
     let has_beginning = !reading.runs.contains_key(&0);
     let mut runs: Vec<TestRun> = std::mem::take(&mut reading.runs).into_values().collect();
     for run in &mut runs {
@@ -210,6 +215,7 @@ fn history_of(
     let mut sentences = conversion.sentences(inputs);
     let count = runs.len();
     for (nth, run) in runs.iter_mut().enumerate() {
+        // The flags say whether this is the first test run, and whether it is the last.
         conversion.apply_cuts(run, nth == 0, nth + 1 == count);
     }
 
@@ -303,6 +309,7 @@ fn node_called(flag: &str, name: &str, nodes: &[LogNode], inputs: &Inputs) -> Re
 /// The nodes that `name` covers: `node` alone, or all members in its file if `name` is that of the file.
 fn with_neighbours(node: usize, name: &str, reading: &Reading<'_>, members: &BTreeSet<usize>) -> Vec<usize> {
     let nodes = &reading.nodes;
+    // With an empty path, only the node's own names can match.
     if nodes[node].is_called(name, Path::new("")) {
         return vec![node];
     }

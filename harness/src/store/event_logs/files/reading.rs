@@ -146,6 +146,7 @@ impl<'a> Reading<'a> {
             by_name: BTreeMap::new(),
             runs: BTreeMap::new(),
             prefix_reader: LineReader::new(texts, str::to_owned).only(|key| Key::OF_FILES.contains(&key)),
+            // The node's name and number are unknown, so any text (`<*>`) matches in their place.
             shared_reader: reader_for(texts, "<*>", None),
             matches: Matches::new(texts),
             quotes: Quotes::default(),
@@ -217,7 +218,8 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Marks the `follows` lines as unusable if only one of `leader` and `follows` names the group of the election.
+    /// Marks the `follows` lines (a node names its leader) as unusable if only one of `leader` and `follows` names the
+    /// group of the election, such as a shard.
     fn check_groups(&mut self) {
         let has_group = |wanted| self.texts.iter().any(|(key, text)| *key == wanted && text.contains("<group>"));
         let have_both_matched = self.matches.has(Key::Leader) && self.matches.has(Key::Follows);
@@ -359,7 +361,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Looks for events in a file that was left out. If it has any, or is an unreadable log, the history is incomplete.
+    /// Looks for events in a file that was in the user's directory, but not chosen as a log. If it has any, or is an
+    /// unreadable log, the history is incomplete.
     fn check_left_out(&mut self, path: &Path) {
         if self.is_full() || !path.is_file() {
             return;
@@ -402,6 +405,7 @@ impl TestRun {
     pub fn add_nodes(&mut self, nodes: &[LogNode]) {
         for (at, node) in nodes.iter().enumerate().skip(self.events.nodes.len()) {
             self.events.add_node(&node.name);
+            // Record the node's first start. Log files have no times, so its `Arrival` is zero.
             self.events.begin(at, Arrival::default());
         }
     }

@@ -5,6 +5,9 @@
 //! missing at the end of a segment. `NEW_SEQUENCE` says that later broadcasts owe no order to earlier ones.
 //!
 //! A *position* identifies a message. An `Arrival` says when a line was read, and which line it was (its `quote`).
+//!
+//! `Arrival::ops` is the length of the history by then. A *gap* stands for missing lines within a segment. An *epoch*
+//! is a range of segments that share one series of message numbers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,8 +25,8 @@ impl Resolver<'_> {
         Some(self.messages[*position as usize].key)
     }
 
-    /// Puts each missing broadcast into the first gap that its number allows, or else at the end. A later place would
-    /// give it false causes. `unlogged` has their positions by number.
+    /// Puts each missing broadcast into the first gap that its number allows, or else at the end. In a later place, it
+    /// would seem to depend causally on deliveries that came after it. `unlogged` has their positions by number.
     fn with_unlogged(
         &self,
         draft: Vec<(Arrival, Op)>,
@@ -74,6 +77,7 @@ impl Resolver<'_> {
             if self.has_invention {
                 draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) if self.anonymous.contains(position)));
             }
+            // Queue the segment's broadcasts in the order of their lines.
             let mut pending = VecDeque::new();
             for (at, op) in &draft {
                 if let Op::Broadcast(position) = *op {
@@ -82,9 +86,10 @@ impl Resolver<'_> {
                 }
             }
 
-            // The order carries over into the next segment if the broadcasting daemon lived on (`intact`), or if
-            // messages of this segment are sent again later. `resent` counts back to those from the last broadcast.
+            // This segment needs a mark, unless the order has carried over from the previous one.
             let mut sequence = (!keeps_order && !has_one_order).then(|| Op::other(NEW_SEQUENCE, json!({})));
+            // The order carries over into the next segment if only another process of the node ended (`intact`), or if
+            // messages of this segment are sent again later. `resent` has their distances from the last broadcast.
             let resent = pending.iter().rev().enumerate().filter(|(_, (_, position))| self.resent.contains(position));
             let resent = Vec::from_iter(resent.map(|(distance, _)| distance));
             keeps_order = segment.intact.broadcasts && (keeps_order || !pending.is_empty()) || !resent.is_empty();

@@ -6,6 +6,10 @@
 //! creation".
 //!
 //! An *epoch* is a range of a sender's segments that share one series of numbers. A *position* identifies a message.
+//!
+//! A message's `Name` is its `origin` (sender and epoch) and its `key` (number or id), and `at` is when its delivery
+//! was read. `lost_in` and `gap_with` return the segment whose lost end or gap could hold the broadcast. The `summary`
+//! passes the counts to the checker.
 
 use super::{Name, Origin, Resolver};
 use crate::store::event_logs::Arrival;
@@ -21,7 +25,7 @@ impl Resolver<'_> {
         }
 
         let is_explained = match name.origin {
-            // The line names no sender, so any node's missing lines will do.
+            // The line names no sender, so the lost end of any node's first epoch (0) will do.
             Origin::Any if self.senders.iter().any(|sender| sender.lost_in(0, name.key, at).is_some()) => true,
             Origin::Any => {
                 let has_gaps = self.senders.iter().any(Sender::has_gaps);
@@ -41,7 +45,8 @@ impl Resolver<'_> {
                     self.logs.summary.in_gaps += 1;
                 }
 
-                // The messages of different segments have no order, so a broadcast that fits several gets no place.
+                // Infer the broadcast only if the sender's numbers rise, and at most one lost end fits: the messages of
+                // different segments have no order.
                 let has_one_place = self.senders[node].lost_ends(epoch, name.key, at).nth(1).is_none();
                 if let Some(segment) = segment
                     && has_one_place

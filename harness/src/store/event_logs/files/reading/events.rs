@@ -3,6 +3,9 @@
 //! A `Fact` is what one of the user's patterns has found in a line. A fact with a *flaw* can't be trusted. It is
 //! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated. A
 //! fact is *open-ended* if its last value reaches the end of the line, and so is wrong if the line was cut off.
+//!
+//! `Reading` holds all that has been read, and `Cursor` is the place in the current log. Each log is one node with the
+//! same index, unless files are *shared* by several. `matches` counts the hits of each pattern by node, for the user.
 
 use anyhow::{Context as _, Result};
 
@@ -41,6 +44,7 @@ impl Reading<'_> {
                 self.check_earlier_term(&mut fact, writer, cursor);
             }
 
+            // `usize::MAX` stands for an unknown writer.
             self.matches.count(writer.unwrap_or(usize::MAX), fact.pattern);
             match (writer, &fact.flaw) {
                 (_, Some(flaw)) => self.leave_unused(fact.key, &cursor.place(), flaw),
@@ -63,12 +67,14 @@ impl Reading<'_> {
     fn read_prefix(&mut self, text: &str, end: LineEnd, cursor: &mut Cursor) -> Result<Option<usize>> {
         let mut node = if self.has_shared_files { None } else { Some(cursor.log) };
         for fact in self.prefix_reader.read(text) {
+            // The hits of these two patterns are all counted under node 0.
             self.matches.count(0, fact.pattern);
             match &fact.owner {
                 // The name may be cut off: `n1` could be the beginning of `n12`.
                 Some(_) if end != LineEnd::Complete && fact.is_open_ended => {}
                 Some(name) => node = Some(self.node_named(name, cursor)?),
                 None if fact.key == Key::Node => {}
+                // Only the `run` pattern is left.
                 None => self.begin_run(text, cursor),
             }
         }
@@ -101,6 +107,8 @@ impl Reading<'_> {
             .quotes
             .add(&cursor.file, cursor.line, cursor.notice.as_deref().unwrap_or(text))
             .context("failed to write a temporary file")?;
+        // Link the quote to the line that gave its election term, and collect signs of how nodes are numbered and
+        // grouped.
         self.quotes.link_term(quote, node, &fact);
         self.clues.add(node, &fact, text);
         self.events += 1;
@@ -112,6 +120,7 @@ impl Reading<'_> {
             events.end(node, Arrival::default(), Ending::Killed);
             events.begin(node, Arrival::default());
         }
+        // A node's log is a single stream, number 0. It has no times, so the `Arrival` only carries the quote.
         events.push(node, 0, Arrival { quote, ..Arrival::default() }, fact);
         Ok(())
     }

@@ -4,6 +4,9 @@
 //! A hole has two effects. Each affected node gets a *gap* event, so that the checker excuses what may have happened
 //! there. And the test run is marked as incomplete, so it can show violations but is never OK. Repeated lines that a
 //! collector has folded into one are restored instead.
+//!
+//! For each line, the parent module calls `read_line_or_notice` and then `apply_declared_holes`. `Cursor` is the place
+//! in the current log, which may be *shared* by several nodes, and may hold several *test runs*.
 
 use std::path::Path;
 
@@ -15,7 +18,7 @@ use crate::store::event_logs::files::lines::LineEnd;
 use crate::store::event_logs::files::notices::{Notice, has_word};
 use crate::store::event_logs::texts::Fact;
 
-/// More copies of a line show nothing new.
+/// The most copies of a repeated line that are restored. More would show nothing new.
 const COPIES_MAX: u64 = 2;
 
 /// Whose lines are missing.
@@ -47,6 +50,7 @@ impl Reading<'_> {
                 cursor.has_previous_event = has_event;
                 return Ok(has_event);
             }
+            // The log's beginning is gone.
             Some(Notice::Rotated) => _ = self.rotated_logs.insert(cursor.log),
             Some(Notice::NoEntries) => {}
             // "last message repeated 3 times" only means the previous line if that has the same program and host.

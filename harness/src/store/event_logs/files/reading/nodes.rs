@@ -49,7 +49,8 @@ impl Reading<'_> {
             }
             None => {
                 let node = self.add_node(name, number_in(name), cursor.log);
-                // The node may have written some of the lines that are known to be missing before this one.
+                // Lines may be known to be missing before this one, for all nodes or for those named by `--cut`. The
+                // new node may have written some, so it gets a *gap*, which tells the checker that.
                 let is_cut = |name: &String| self.nodes[node].is_called(name, Path::new(&cursor.file));
                 if cursor.has_common_gap || cursor.cut_names.iter().any(is_cut) {
                     self.current_run(cursor).events.add_gap(node);
@@ -76,7 +77,8 @@ impl Reading<'_> {
 }
 
 impl LogNode {
-    /// Refuses a line whose `<self>` shows that the `node` pattern covers several nodes.
+    /// Marks a fact as unusable (a `flaw`) if its `<self>` (the `owner`) differs from that of this node's previous line
+    /// with the same pattern. The `node` pattern then covers several nodes.
     pub(super) fn check_owner(&mut self, fact: &mut Fact) {
         if let Some(name) = &fact.owner
             && let Some(other) = self.own_names.insert(fact.pattern, name.clone())
@@ -108,5 +110,6 @@ impl LogNode {
 pub(super) fn reader_for(texts: &[(Key, &str)], name: &str, number: Option<u64>) -> LineReader {
     let number = number.map_or("<*>".to_owned(), |number| number.to_string());
     LineReader::new(texts, |text| text.replace("{name}", name).replace("{number}", &number))
+        // `ALL` has the keys of events, without `node` and `run`.
         .only(|key| Key::ALL.contains(&key))
 }
