@@ -154,7 +154,7 @@ struct Flags {
 }
 
 impl Flags {
-    /// The flags of a subcommand that can't search.
+    /// The added flags of a verb without the search flags (`--for` and the like).
     fn parse(matches: &clap::ArgMatches) -> Self {
         let Some((verb, given)) = matches.subcommand() else { return Self::default() };
         let mut flags = Self { is_verbose: is_set(given, "verbose"), ..Self::default() };
@@ -212,6 +212,7 @@ fn extended() -> clap::Command {
         "export" => args::report::with_markdown(verb),
         "schema" => {
             let names = args::added_values::released::<SchemaWhat>().chain(Output::names());
+            // Names that `SchemaWhat` lacks are parsed as `History`, and `Flags::schema` gets the real choice.
             args::added_values::accept(verb, "what", names, SchemaWhat::History)
         }
         "regressions" => verb.mut_subcommand("verify", args::campaign::with_force),
@@ -344,7 +345,8 @@ fn search_args(command: &clap::Command, matches: &clap::ArgMatches) -> Result<Op
     Ok(Some(SearchArgs { typed, ..SearchArgs::from_arg_matches(given)? }))
 }
 
-/// The rate that a real system's description asks for. The command itself reports what is wrong with the system.
+/// The request rate in the TOML file that describes a system such as etcd, if any. Errors are ignored here, because the
+/// verb reports them later.
 fn described_rate(system: &SystemArgs, workload: Option<&str>) -> Option<u32> {
     System::find(system, None).ok()?.serving(workload.unwrap_or_default()).ok()?.rate()
 }

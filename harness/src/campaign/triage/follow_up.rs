@@ -4,6 +4,9 @@
 //! Each distinct failure has an *example* run and a *regression*, its saved plan. An *outlier* is a further run that
 //! may fail without a fault that the example needs. A search's plan may be a *chain* of *episodes*, each of which tries
 //! one fault. A *cell* is a system under a set of faults. Each result is saved as a triage line of the journal.
+//!
+//! `follow_up` runs one `Stage`. Stages pass on their progress only through the journal (the campaign's log of results)
+//! and the regressions' files, so each begins by reading both. `Open::shrink` is in `shrinking.rs`.
 
 mod shrinking;
 
@@ -59,11 +62,15 @@ impl Stage {
 /// A failure that has yet to be replayed or shrunk.
 struct Open<'a> {
     context: &'a CampaignContext<'a>,
+    /// The journal's line for the failed run, whose number is `k`.
     run: &'a RunLine,
     cause: Cause,
+    /// What the reports show of the failure.
     line: TriageLine,
+    /// Which stages are done, and their notes.
     state: TriageState,
-    /// The saved failure. Its `found` has the counts of the replays, once any has had a verdict.
+    /// The saved failure. Its `found` has the counts of the replays, once any has had a verdict. `percent()` is the
+    /// share that failed, and `adopted(plan)` returns `plan` with the regression's system and settings.
     regression: Regression,
     /// Whether the run lacks a fault that its failure needs. The regression then belongs to another run.
     is_outlier: bool,
@@ -238,6 +245,7 @@ impl<'a> Open<'a> {
             _ => None,
         };
         let took = Duration::from_millis(self.run.took_ms);
+        // If the plan is a chain, `alone` is the episode that failed, and `beginning` is the chain up to its end.
         let episode = self.run.item().and_then(|item| item.episode);
         let Some([alone, beginning]) = plan.as_ref().zip(episode).and_then(|(plan, at)| shorter_chains(plan, at))
         else {
@@ -262,7 +270,8 @@ impl<'a> Open<'a> {
         Ok(is_judged)
     }
 
-    /// Replays the regression, with another plan if one is given. Returns whether any try was judged.
+    /// Replays the regression, with another plan if one is given. Returns whether any try was judged. `took` is the
+    /// expected duration of one try.
     fn replay(&mut self, plan: Option<Plan>, took: Duration, until: Option<Instant>, width: usize) -> Result<bool> {
         let cell = self.cell();
         let search_deadline = if cell.system.search.is_some() { until } else { None };

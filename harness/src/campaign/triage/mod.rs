@@ -5,7 +5,9 @@
 //! `lockstep`. The budget is a number of plans, not a time, so the result is the same on every machine. A failure that
 //! virtual time can't show is saved with its whole plan, and replayed later.
 //!
-//! A *cell* is one system under one set of faults. A failure's *shape* is the way in which its property broke.
+//! A *cell* is one system under one set of faults. A failure's *shape* is the way in which its property broke. A *real
+//! system* is an existing one, such as etcd, which only runs on real processes. The *journal* is the campaign's log of
+//! results; the field `unshrunk` of its triage lines is a note for the reports.
 
 pub mod causes;
 mod checkpoint;
@@ -60,7 +62,8 @@ pub struct Triaged {
     pub regression: Regression,
 }
 
-/// What became of earlier failures today, by the name of their regression.
+/// The result of retrying each regression in this campaign, by its name. With `FailsOtherwise`, the plan now fails even
+/// without its faults, so another failure may *hide* the old one. With `NotSeen`, a flaky plan has passed.
 pub type Earlier = BTreeMap<String, Today>;
 
 /// Examines the failure of run `k`, which must have a folder.
@@ -215,7 +218,7 @@ fn state_on_processes(regression: &Regression, obstacle: &Obstacle, is_shrunk_la
     state
 }
 
-/// What the replays of a failure on real processes have shown so far.
+/// What the replays of a failure on real processes have shown so far. `found` has their counts.
 fn replays(regression: &Regression) -> Replays {
     match regression.found {
         None => Replays::Pending,
@@ -224,7 +227,8 @@ fn replays(regression: &Regression) -> Replays {
     }
 }
 
-/// Whether the new failures of a combination are shrunk on real processes, after the other runs.
+/// Whether a cell's new failures are shrunk on real processes, after the other runs. That takes a search (a campaign
+/// that learns from its runs) with a time limit, and a budget of plans for shrinking.
 pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> bool {
     cell.system.search.is_some()
         && context.definition.shrink > 0
@@ -286,7 +290,8 @@ pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Op
     follow_up_rest(context, journal, until, 1)
 }
 
-/// Whether a regression can stand for a cell's failures: it has the cell's system and options, under any workload.
+/// Whether a regression can stand for a cell's failures: it has the cell's system and options, under any workload. It
+/// may have been found under other faults.
 fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> bool {
     let cells = &context.definition.cells;
     let others =

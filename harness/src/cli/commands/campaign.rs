@@ -3,6 +3,9 @@
 //! The *definition* is the checked campaign file, with a *cell* for each combination of system and faults. The
 //! *invocation* records the command line for `--resume`. A *shard* is one machine's share of the runs, and
 //! *regressions* are saved failures. A resumed folder may be a stranger's, so its programs need the user's consent.
+//!
+//! `begun` or `resumed` prepares a campaign, and `conduct` runs it. Two special kinds are a *search*, which learns from
+//! its runs, and an *exploration*, which tests a store's crash states. A cell's `launch` is the command for its nodes.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -112,6 +115,7 @@ pub fn conduct(
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
+    // `entries` is the journal, with the results of all finished runs. `run_error` is what ended them early.
     let (entries, run_error) = session::run(&context, || {
         announce(&context);
         mark_as_running(&context, args);
@@ -209,6 +213,7 @@ fn apply_overrides(args: &CampaignArgs, definition: &mut Definition) -> Result<(
         (None, None) => {}
     }
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
+    // The canary is a self-test: the campaign must first find a planted bug.
     definition.canary &= !args.no_canary;
     definition.keep = args.keep.unwrap_or(definition.keep);
     if let Some(regressions) = &args.regressions {
@@ -241,7 +246,8 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     Ok(Prepared { folder, definition, invocation })
 }
 
-/// The commands that come from the user: their own nodes, and their descriptions of systems.
+/// The commands that come from the user: their own node programs (`foreign`), and those in their TOML files that
+/// describe how to run a system.
 fn user_programs(definition: &Definition) -> impl Iterator<Item = &Launch> {
     definition.cells.iter().filter(|cell| cell.foreign.is_some() || cell.launch.is_described()).map(|cell| &cell.launch)
 }

@@ -2,6 +2,9 @@
 //!
 //! The request and the reply are one line of JSON each. A request injects a fault, *lifts* (ends) one, asks for the
 //! status, or executes a command on a node's *machine*, the sandbox in which the node runs.
+//!
+//! For example, `temblor ctl lift 3` sends `{"op":"lift","id":3}`. In `CtlArgs`, `what` is the first word, `words` are
+//! the others, and `command` follows `--`. `length` is `--for`, and `within` is `--in`, which names a container.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
@@ -71,6 +74,7 @@ fn relay_stdio(args: &CtlArgs, socket: &Path, request: &mut Value) -> Result<Rel
     let command = beside(args.within.as_deref(), args.command.clone());
     request["command"] = json!(relay.command(&command, &format!("{CONTROL_INSIDE}/{name}")));
 
+    // `None`: the output is not copied to a log.
     relay.begin(&folder, None).context("failed to connect the command's input and output")?;
     Ok(relay)
 }

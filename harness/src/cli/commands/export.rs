@@ -2,6 +2,7 @@
 //!
 //! Beside its history, a run may have a *trace* of the *frames* (messages) between its nodes. A real system is started
 //! from its *description*, a TOML file. A run of `temblor up` has a *script*, the user's command, in place of tests.
+//! *Daemons* are the description's server processes, and *tests* are its commands that check them.
 
 mod archive;
 

@@ -3,6 +3,9 @@
 //! A *planted* bug is one that can be switched on in a bundled algorithm. Each is searched for with random plans from
 //! several starting seeds, and the failing plans are shrunk. Then the correct algorithms get *quiet* runs, in which any
 //! violation is a false *alarm*. The executors `sim` (in one process) and `lockstep` run in virtual time.
+//!
+//! A `Hunt` is the result of one search, with the failing plan in `found`. `Quiet` counts the runs of one correct
+//! algorithm: `alarms` and `unknown` (no verdict) list seeds, and `idle` runs tested too little to count.
 
 use std::path::Path;
 use std::time::Duration;
@@ -199,7 +202,8 @@ fn run_correct(args: &HuntArgs, algorithm: &Algorithm, folder: &Path) -> Result<
     Ok(quiet)
 }
 
-/// Looks up a bundled algorithm, with the layer below it and a planted bug.
+/// Looks up a bundled algorithm, with an optional planted bug. `over` names the algorithm that it is stacked on, as in
+/// `fifo over eager`. The result's `launch(None)` starts temblor's own nodes instead of a user's program.
 pub fn system(algorithm: &str, over: Option<&str>, bug: Option<&str>) -> Result<System> {
     System::find(
         &SystemArgs { algorithm: algorithm.to_owned(), over: over.map(str::to_owned), fanout: None, http: false },
@@ -308,6 +312,7 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
         found.filter(|found| found.shrunk.as_ref().is_some_and(|plan| PlanSize::new(plan).is_large())).collect();
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
 
+    // A promise pairs a property with the condition under which it holds.
     let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
         "the check is statistical and needs this many messages"

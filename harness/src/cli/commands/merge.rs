@@ -5,6 +5,9 @@
 //!
 //! A shard may have been repeated. Its most complete *attempt* counts, and *adopts* the failures that only another
 //! attempt found, so that a retry never masks one.
+//!
+//! A run's number `k` is the same in every attempt. Besides its `Run` line, it may have `Triage` (the result of
+//! shrinking its failure) and `Dropped` (its files were removed). `Began` and `Ended` enclose each start or resumption.
 
 mod regressions;
 
@@ -177,6 +180,7 @@ impl Part {
 
     /// Ranks the attempts at a shard: by whether they finished, by the runs that they could make, and by their date.
     fn rank(&self) -> (bool, u64, Option<String>) {
+        // The mark `Failed` is for a run that could not be executed, not for a violation.
         let made = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
         let date = self.lines().rev().find_map(|line| match line {
             Line::Began(began) => Some(began.date.clone()),
@@ -308,6 +312,7 @@ impl Attempt {
 }
 
 impl Failure {
+    /// The failure that a line records, if any. A regression's `today` is the result of retrying it.
     fn of(line: &Line) -> Option<Self> {
         match line {
             Line::Run(run) => match run.outcome() {

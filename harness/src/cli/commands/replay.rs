@@ -3,6 +3,9 @@
 //! In virtual time (the executors `sim` and `lockstep`), the history must be the same, byte for byte. On real processes
 //! the command counts how often the violation returns. It then tries the run in virtual time *frame by frame*: with a
 //! concrete plan that treats each message as the run's trace shows. A *foreign* node is the user's own program.
+//!
+//! A *real system*, such as etcd, only runs on real processes, and a *variant* is one of its named configurations.
+//! `output.text` is for people, while `fact`, `verdict` and `difference` collect the fields for `--json`.
 
 mod output;
 
@@ -52,6 +55,7 @@ pub fn replay(args: &ReplayArgs) -> Result<Exit> {
 
 /// Opens the past run, and chooses the kind of replay.
 fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
+    // The run may be an archive. `false`: it need not stay unpacked to receive a result.
     let mut past = PastRun::open_to_repeat(&args.run, &args.out, false, Consent::of(args.trust))?;
     // The checker's options default to those of the past run.
     let mut args = ReplayArgs { judge: as_then(&args.judge, &past.folder)?, ..args.clone() };
@@ -107,6 +111,7 @@ fn on_other_version(
     // one that the user has named; otherwise that one needs its own.
     let is_trusted = past.launch(&past.system()?, consent).is_ok();
     if let Some(variant) = &args.variant {
+        // For a real system, the plan's `over` selects the variant.
         past.plan.over = system.varied_for(&past.plan, variant)?;
     }
     let system = past.system()?;
@@ -138,7 +143,8 @@ fn in_virtual_time(
     history.bytes()?.read_to_end(&mut recorded).with_context(|| history.failed())?;
     let verdict = history.judge(&options(&args.judge)?)?;
 
-    // The first replay has to match the recording, unless another version of temblor recorded that.
+    // The first replay has to match the recording. If another version of temblor recorded that (`is_upgraded`), a
+    // difference is `excused`: it is reported, but is no error.
     let first = trials.run(&past.plan)?.facts.history;
     let from_recording = Difference::first(&recorded, &first);
     let is_upgraded = past.is_of_another_temblor(subject.launch)?;
@@ -313,7 +319,8 @@ fn returned(property: &str, back: u64, alike: u64, runs: &str) -> String {
     }
 }
 
-/// The command that runs the plan of a past run again.
+/// The arguments of `temblor run` that repeat a past run. The plan is given, so of the options for generating one
+/// (`wishes`) only `beyond_model` is kept, which allows faults that the system does not claim to tolerate.
 pub fn again(args: &ReplayArgs, past: &PastRun) -> RunArgs {
     let foreign = past.foreign.clone().unwrap_or_default();
     let executor = args.executor.unwrap_or(past.executor);

@@ -28,7 +28,7 @@ use crate::systems::System;
 /// Maelstrom's default for transactions.
 const MODEL: &str = "strict-serializable";
 
-/// Tests a node.
+/// Tests a node. `many` has the flags for a series of runs, such as `--for` and `--resume`.
 pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     let mut run = as_run(args);
     if many.resume.is_some() {
@@ -53,7 +53,8 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
         _ => {}
     }
 
-    // Decide what is checked: consistency models and availability become required properties.
+    // Decide what is checked: consistency models and availability become required properties. Without an algorithm,
+    // `or_of` takes that of the workload.
     let system = System::find(&run.system.or_of(run.wishes.workload.as_deref())?, None)?;
     let workload = run.wishes.workload.clone().unwrap_or_else(|| system.workloads()[0].to_owned());
     let system = system.serving(&workload)?;
@@ -182,12 +183,14 @@ fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
     let workload = workload(planned.as_ref().unwrap_or(&args.workload))?;
     workload.algorithm.clone_into(&mut run.system.algorithm);
     if run.upgrade_to.is_some() && run.system.over.is_none() {
-        // Maelstrom has no fault models to choose from, so an upgrade selects the layer whose model allows restarts.
+        // An upgrade restarts nodes, and Maelstrom has no option to allow that. So stack the algorithm on (`over`) one
+        // whose fault model includes restarts.
         run.system.over = System::find(&run.system, None)?.restarting_layer().map(str::to_owned);
         remark("an upgrade restarts each node; it can keep its state in $TEMBLOR_DATA_DIR or in a service");
     }
 
-    // The user's consistency models replace the default level.
+    // Require the workload's properties, and that no node crashes (`survives`). The user's consistency models replace
+    // the default one.
     let promises =
         workload.properties.iter().copied().filter(|name| *name != MODEL || args.consistency_models.is_empty());
     let promises = promises.chain(["survives"]).map(str::to_owned);

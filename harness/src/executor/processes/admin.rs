@@ -3,6 +3,10 @@
 //! Each such node is a *machine*, a set of namespaces whose first process takes requests over a control channel. This
 //! file turns the jobs of the conductor (the plan's interpreter) into requests, and the responses into its inputs. The
 //! command lines come from the system's *description*, the file that says how to run it.
+//!
+//! `administer` sends a job and returns. The event loop later passes the answer to `handle_response`, which gives it to
+//! the conductor with `apply`. `Admin` says what to do, and `JobId` says for whom, such as a fault or the n-th
+//! execution of a test. *Daemons* are the server processes of a real system, such as etcd.
 
 use std::io;
 
@@ -24,6 +28,7 @@ const LINES: usize = 20;
 impl ProcessExecutor<'_> {
     /// Sends a job to a node's machine. If that is impossible, the job ends as refused.
     pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
+        // A killed daemon may lose log lines. `confirm_kill` records that gap once the machine has responded.
         if let (Admin::Daemon(daemon, DaemonOrder::Kill), JobId::Fault(fault)) = (&admin, job) {
             self.expect_kill(fault, daemon);
         }
@@ -47,6 +52,7 @@ impl ProcessExecutor<'_> {
         match (admin, job) {
             (Admin::Run { action, peer }, _) => run(AdminCommand::Action(action), peer),
             (Admin::SetUp(step), _) => run(AdminCommand::Setup(step), node),
+            // These three change the membership of `peer` in the cluster.
             (Admin::Remove(peer), _) => run(AdminCommand::Remove, peer),
             (Admin::Add(peer), _) => run(AdminCommand::Add, peer),
             (Admin::Promote(peer), _) => run(AdminCommand::Promote, peer),
@@ -56,11 +62,13 @@ impl ProcessExecutor<'_> {
             (Admin::Test { test, server, seed }, JobId::Test(id)) => {
                 self.test_command(job, Execution { id, test: &self.tests[test], server, seed, kinds: &[] }, node)
             }
+            // A command that sends background requests of these `kinds`.
             (Admin::Test { test, server, seed }, JobId::Background(id)) => {
                 let real = self.setup.launch.real.as_ref().expect("only real systems have tests");
                 let (test, kinds) = &real.description.selected_background(self.setup.plan.seed)[test];
                 self.test_command(job, Execution { id, test, server, seed, kinds }, node)
             }
+            // `temblor ctl exec` runs as an ad hoc test.
             (Admin::Execute(command), JobId::Test(id)) => {
                 let test = &Test::new("exec", command, When::Script);
                 self.test_command(job, Execution { id, test, server: node, seed: 0, kinds: &[] }, node)
@@ -101,7 +109,8 @@ impl ProcessExecutor<'_> {
         let Some(test) = self.conductor.test_of(id) else { return output };
 
         let logs = self.setup.folder.file("nodes");
-        // The output of a script goes to the user, and from there to its log.
+        // The output of a `temblor up` script goes to the terminal and a log, not into the response. Read it from the
+        // log if a failure of the script is a violation (`judges`).
         let log = logs.join(format!("{}.test-{}.log", self.setup.plan.nodes[node], test.name));
         let output = if test.judges && test.when == When::Script {
             flush_logs();
@@ -132,7 +141,9 @@ impl ProcessExecutor<'_> {
         self.node_handles[node].note_finished(&response);
 
         let (job, outcome) = match response {
+            // Unlike `Ended`, this exit is covered by the daemon's restart policy.
             Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
+            // After `Request::Close`: the library's process (`life`) may now exit without ending the machine.
             Response::Closing => {
                 if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin)
                     && let Some(life) = &self.node_handles[node].life

@@ -2,6 +2,9 @@
 //!
 //! A *call fault* hits one remote call between the nodes of a real system, such as an HTTP request, instead of packets.
 //! For that, the link between the two nodes must be diverted through a proxy that recognizes calls.
+//!
+//! Only real systems (`launch.real`, such as etcd) on the packet network have this proxy. `divert_links` runs once,
+//! `order_call` for each of the conductor's orders, and `read_remote_calls` whenever the executor polls.
 
 use anyhow::{Context, Result};
 use temblor_workloads::faults::Call;
@@ -17,11 +20,13 @@ impl ProcessExecutor<'_> {
     /// start.
     pub(super) fn divert_links(&self) -> Result<()> {
         let (Network::Packets(network), Some(real)) = (&self.network, &self.setup.launch.real) else { return Ok(()) };
-        // A script can request a call fault on any link, if the system lists that fault and has no action of the same
+        // A user's script can request a call fault on any link, over the control `socket`. For that, the system's
+        // description file must list the fault (`Aim::split` drops its target), and no operator command may have its
         // name.
         let scripts_may_request = self.socket.is_some()
             && real.description.features().actions.iter().all(|action| action.name != Call::NAME)
             && real.description.nemesis.iter().any(|name| Aim::split(name).0 == Call::NAME);
+        // The plan can ask for all calls to be proxied and recorded, even without a fault.
         let records = self.setup.plan.surroundings.proxy_calls;
         let needs_all_links = records || scripts_may_request;
         let links = self.conductor.links_with_calls(needs_all_links);

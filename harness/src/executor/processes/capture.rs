@@ -3,6 +3,9 @@
 //! *Screening* later starts the node alone on such copies, to find the crashes that are worth a run of the whole
 //! cluster. A *crash point* is a copy of the disk just before a sync or a change. A *scene* is one episode of faults in
 //! the plan.
+//!
+//! The caller of a run passes in a `Capture`, and reads `captured` afterwards. The executor calls `advance_capture` on
+//! each turn of its loop and before each start of a node, and `capture_after` when a disk fault crashes a node.
 
 use std::ops::Range;
 
@@ -61,7 +64,8 @@ impl ProcessExecutor<'_> {
     pub(super) fn advance_capture(&mut self, starting: Option<usize>) {
         let Some(Capture { wanted, begun, captured: captured @ None }) = self.capture.as_deref_mut() else { return };
         let Some((node, _)) = begun else {
-            // The other kind of capture begins in `capture_after`.
+            // `AfterFault` begins in `capture_after` instead. `node_in_scenes` resolves the victim's name, and is
+            // `None` outside the wanted scenes.
             if let Wanted::Points { victim, scenes, from_start } = wanted
                 && let Some(node) = self.conductor.node_in_scenes(victim, scenes)
                 && (!*from_start || starting == Some(node))
@@ -70,6 +74,8 @@ impl ProcessExecutor<'_> {
                 // This file exists while the node's data directory is still being prepared.
                 let marker = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
                 disk.record(CrashPoints::after(&[], marker));
+                // The disk only takes points while a period is set; `Service` is normal operation. `false`: don't begin
+                // to count calls for faults that target the n-th one.
                 disk.set_progress(Progress { period: Some(Period::Service), ..Progress::default() }, false);
                 *begun = Some((node, disk.copy()));
             }

@@ -9,7 +9,7 @@ use temblor_workloads::plan::{Kind, Plan};
 use crate::run::order::Event;
 use crate::testbed::clock::{Skew, WallClock};
 
-/// The clocks of all nodes; none if the plan has no fault for them.
+/// The simulated wall clocks of all nodes; empty if the run can have no clock fault.
 pub(super) struct Clocks {
     all: Vec<WallClock>,
     /// The active faults by id, each with the result of applying it.
@@ -50,6 +50,7 @@ impl Clocks {
         let (evidence, has_hit) = match applied.and_then(|()| self.all[node].end(fault)) {
             Ok(effect) => {
                 let mut evidence = json!({ "reads": effect.reads, "offset_us": effect.offset_us });
+                // These programs could not be given the simulated clock.
                 if effect.unreached > 0 {
                     evidence["programs_on_true_clock"] = json!(effect.unreached);
                 }

@@ -65,6 +65,8 @@ fn has_tcp_port(pid: i32) -> bool {
     sockets.lines().any(|line| line.contains(":0000 0A ") && !line.contains("7F:"))
 }
 
+/// The kernel's table of sockets, one per line. A `unix` line ends with the path, if any. A `tcp` line begins with the
+/// local address, remote address and state: `0: 0100007F:1F90 00000000:0000 0A`.
 fn socket_table(pid: i32, protocol: &str) -> String {
     fs::read_to_string(format!("/proc/{pid}/net/{protocol}")).unwrap_or_default()
 }

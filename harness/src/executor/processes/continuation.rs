@@ -5,6 +5,9 @@
 //! recorded inputs restores its state and the history. The node then restarts on the files that the crash left.
 //!
 //! A *hasty* run ends as early as it can and has short timeouts, so a missing reply proves nothing in it.
+//!
+//! The executor calls `prepare`, then `continue_from` once the disks exist, `publish_progress` before each batch of the
+//! conductor's commands, and `take_recorded` at teardown.
 
 use super::{ProcessExecutor, Setup};
 use crate::host::clock::RunClock;
@@ -77,11 +80,13 @@ impl Continuation<'_> {
         conductor.hasten(setup.init_timeout_us);
         if let Some(Past { inputs, crash, .. }) = &self.past {
             let earlier_power_failures = conductor.replay(inputs);
+            // The recorded run did not crash here, so make up the inputs that the crash would have caused.
             let crash = crash.clone().inputs(conductor.now_ns());
             recording.boots = Some(earlier_power_failures + conductor.replay(&crash));
             recording.is_counting = true;
         }
 
+        // Set the timeouts for the rest of the run. `slow_down` restores the ordinary ones for settling and starting.
         match self.hasty_ready_us {
             Some(ready_us) => conductor.hasten(ready_us),
             None => conductor.slow_down(setup.bound_ms, setup.init_timeout_us),
@@ -98,7 +103,8 @@ impl ProcessExecutor<'_> {
         let disk = self.disks.of(node).expect("such a plan has disks");
         if let Some(past) = past {
             disk.restore(past.disk);
-            // A later fault aims at the n-th call since the first start, so the calls of the past are subtracted.
+            // Arm the later faults that target a disk call (`aim.at`). They count calls from the first start, so those
+            // of the past are subtracted.
             for fault in self.setup.plan.faults.iter().filter(|fault| fault.id > past.crash.fault) {
                 let Some(mut at) = fault.on.as_ref().and_then(|aim| aim.at.clone()) else { continue };
                 let past_calls = RecordedCall::count(past.calls, at.call, at.file.as_deref().unwrap_or("*"));
@@ -136,7 +142,8 @@ impl ProcessExecutor<'_> {
             *is_counting = true;
         }
 
-        // Take no points while a write-back is pending: the history would be ahead of the disk.
+        // Take no points while a `WriteBack`, which makes all writes durable, is pending: the history would be ahead of
+        // the disk.
         if progress.period.is_some() && orders.iter().any(|order| matches!(order, Command::Order(Order::WriteBack, _)))
         {
             progress.period = None;

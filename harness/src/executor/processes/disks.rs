@@ -2,6 +2,10 @@
 //!
 //! Such a disk sees every file system call, so it can fail a call, or freeze at one until its node is killed. The disks
 //! run on other threads. This file creates them, and relays their notices to the conductor (the plan's interpreter).
+//!
+//! A crash at a call begins with `awaiting`. When the disk freezes, it wakes the event loop, which calls
+//! `report_disk_notices`. The conductor then orders the kill, and `release` unblocks the dying node. `notify` and
+//! `observe` both report to the conductor, but `observe` does nothing in the quick trial runs of `temblor explore`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -143,6 +147,7 @@ impl ProcessExecutor<'_> {
         let Some(node) = self.disks.awaited.remove(&fault) else { return false };
         match self.disks.all[node].end(fault) {
             Some(evidence) => {
+                // Copy the disk, if the run's caller asked for its state after this fault.
                 self.capture_after(fault, node);
                 self.notify(Event::Caught { fault, evidence });
             }

@@ -5,6 +5,9 @@
 //! such as a delivery) to `observer`, a reply to a client or to the controller, a request to a built-in service, or a
 //! *frame* (a message between nodes) to a peer. Only *plain* nodes write frames there. The others accept the TCP
 //! transport that `init` offers. A *life* of a node lasts from one start to the next exit.
+//!
+//! The event loop calls `handle` for each event, and `send_service_replies` on each turn. The *controller* is temblor's
+//! own address. A *real system*, such as etcd, runs daemons under a supervisor. `troubles` become notes for the user.
 
 use std::net::SocketAddr;
 use std::process::ExitStatus;
@@ -43,7 +46,8 @@ impl ProcessExecutor<'_> {
                     self.handle_line(node, line);
                 }
             }
-            // After a kill, an incomplete line is normal.
+            // `Torn` is a last line without a newline. That is normal after a kill, including one by a *trap*, a fault
+            // that kills its node at a write.
             ControllerEvent::Torn { node, .. } if self.node_handles[node].is_killed || self.traps.have_killed(node) => {
             }
             // A thread may end its process while another one writes. The exit is judged, not the line.
@@ -74,6 +78,7 @@ impl ProcessExecutor<'_> {
                 }
             }
             ControllerEvent::Responded { node, response } => self.handle_response(node, response),
+            // A user's script has written to the control socket. The conductor's reply is sent later.
             ControllerEvent::Requested { connection, request, reply } => {
                 if let Some(socket) = &mut self.socket {
                     socket.waiting.insert(connection, reply);
@@ -82,6 +87,7 @@ impl ProcessExecutor<'_> {
             }
             ControllerEvent::Disconnected(connection) => self.apply(Input::Disconnected { connection }),
             ControllerEvent::Disk => self.report_disk_notices(),
+            // temblor itself was suspended, and runs again.
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
             // The network has carried a frame that an entry of the plan was waiting for.
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
@@ -142,6 +148,7 @@ impl ProcessExecutor<'_> {
 
         match envelope.dest.as_ref() {
             "observer" => return Ok(Some(NodeOutput::Indication(node_output::indication(envelope.body, &body)?))),
+            // The node has read the system's replicated log again, as it was asked to.
             CONTROLLER if body.kind == "reread_ok" => self.apply(Input::Reread(node)),
             // Any other reply after `init_ok` is to `topology`.
             CONTROLLER if self.node_handles[node].is_initialized => self.end_topology_wait(node),
@@ -186,6 +193,7 @@ impl ProcessExecutor<'_> {
         if body.kind != "init_ok" {
             return;
         }
+        // A `strict` plan demands as much as Maelstrom does. `init` always has the `msg_id` 1.
         if self.setup.plan.surroundings.strict && body.in_reply_to != Some(1) {
             let why = "sent init_ok without the msg_id of init in in_reply_to".to_owned();
             return self.notify(order::Event::Refused { node, why });

@@ -6,6 +6,13 @@
 //!
 //! A killed program loses its buffered lines. So this file also records *cuts*, where lines may be missing, and how
 //! each log ended. The checker then does not mistake a lost line for a lost message.
+//!
+//! The executor calls `mark_logs` when a node starts, and `finish_logs` when it exits. `read_logs` (in `logs.rs`) calls
+//! back `record_match` for each matching line. Teardown calls `stop_programs`, `notes_on_logs` and `merge`.
+//!
+//! *Daemons* are the server processes of a system such as etcd, the *description* is its TOML file, and a *machine* is
+//! a node's supervisor. The *conductor* writes the history during the run. Each of a node's `logs` pairs the position
+//! of the daemon that writes it with its reader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -111,7 +118,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn record_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
         let Match { mut fact, line, text, is_flushed } = found;
         self.matches_of(daemon).count(node, fact.pattern);
-        // All other lines are counted where the log is read.
+        // `read_log` adds all lines to the statistics, except those about messages.
         if fact.key.is_of_messages() {
             self.matches_of(daemon).take_line(Some(node), &text);
         }
@@ -123,7 +130,7 @@ impl ProcessExecutor<'_> {
         let path = self.node_handles[node].logs[stream].1.path().to_string_lossy().into_owned();
         let file = path.rfind("/nodes/").map_or(&*path, |at| &path[at + 1..]);
         let is_full = self.collected.events.as_ref().is_some_and(EventLogs::is_full);
-        // A quote is not worth a failed run.
+        // Quotes are numbered, and 0 means none. Failing to store one does not fail the run.
         let quote = if is_full { 0 } else { self.collected.quotes.add(file, line, &text).unwrap_or(0) };
         self.collected.quotes.link_term(quote, node, &fact);
         // A flaw is a field that can't be parsed. A claim without a readable term (`number`) still shows who leads.
@@ -147,7 +154,8 @@ impl ProcessExecutor<'_> {
             self.cut_logs(node, daemon);
             self.collected.started.insert((node, stream));
         }
-        // Each role of the system holds its own elections, so the conductor adds the node's role to the group.
+        // Each role (kind of node) holds its own elections, so the conductor adds the node's role to the election's
+        // group.
         if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown) {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
@@ -237,8 +245,8 @@ impl ProcessExecutor<'_> {
         self.collected.dying.insert(fault, name.to_owned());
     }
 
-    /// Cuts the log of the daemon that this fault has killed, if any. A cut at its restart would excuse all that it
-    /// missed meanwhile.
+    /// Cuts the log of the daemon that this fault has killed, if any. This can't wait for the restart: a cut there
+    /// would excuse every message that the daemon missed while it was down.
     pub(super) fn confirm_kill(&mut self, node: usize, fault: u32) {
         if let Some(name) = self.collected.dying.remove(&fault) {
             self.restart_log(node, &name);
@@ -319,6 +327,7 @@ impl ProcessExecutor<'_> {
     async fn terminate_daemons(&mut self, nodes: &[usize]) {
         let mut awaited = BTreeSet::new();
         for &node in nodes {
+            // No fault is behind this request, so the id is a dummy.
             if self.node_handles[node].request(&Request::Terminate { fault: 0 }) {
                 awaited.insert(node);
             }

@@ -13,8 +13,8 @@ use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::images::WritableLayers;
 
 impl ProcessExecutor<'_> {
-    /// Erases the layers of a node that is down. Returns the fault's evidence: the fullest folder, with its size before
-    /// and after.
+    /// Erases the layers of a node that is down, for a wipe fault. Returns the evidence for the history: the fullest
+    /// folder, which `written()` lists first, with its size before and after.
     pub(super) fn wipe_layers(&self, node: usize) -> Vec<Value> {
         let layers = self.layers_of(node);
         let fullest = layers.written().into_iter().next();
@@ -29,12 +29,14 @@ impl ProcessExecutor<'_> {
     /// Removes the layers of all nodes, once the data directories are saved on the host. Returns notes for the user.
     pub(super) fn remove_layers(&self) -> Vec<String> {
         let plan = self.setup.plan;
+        // An upgrade test has two versions of the system. Layers only exist if one of them runs container images.
         let mut versions = self.setup.launch.versions().filter_map(|launch| launch.real.as_ref());
         if !versions.any(|real| real.description.has_images()) {
             return Vec::new();
         }
         let mut notes = Vec::new();
         let mut kinds = plan.faults.iter().map(|fault| &fault.fault);
+        // `surroundings.disk` is set if the run uses temblor's fault-injecting file system.
         let has_disk_faults = plan.surroundings.disk.is_some()
             || kinds.any(|kind| kind.is_of_disk() && !matches!(kind, Kind::Wipe { .. }));
         if has_disk_faults {

@@ -4,6 +4,9 @@
 //! A node has logs for its daemons, and the stderr of its *adapter*, the client program that serves temblor's requests.
 //! A log reader (`Claims`) turns new lines into `Sign`s. An `Extent` says how far to read: one piece, all complete
 //! lines, or everything.
+//!
+//! A *real system* is one such as etcd, whose server processes are its *daemons*. `apply`, `notify` and `observe` all
+//! report to the conductor. The readers get the node's in-memory disk, if it has one, because a log may be on it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -133,6 +136,7 @@ impl ProcessExecutor<'_> {
     }
 
     /// The last error in a log since the node's latest start. An older one would not explain why this start failed.
+    /// With `or_last_line`, a log without an error yields its last line.
     fn error_since_start(&self, node: usize, log: &Path, or_last_line: bool) -> Option<String> {
         let start = self.node_handles[node].life_starts.get(log.file_name()?).copied().unwrap_or(0);
         last_error(log, start, or_last_line)

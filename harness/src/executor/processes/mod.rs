@@ -254,7 +254,8 @@ pub(crate) async fn run_in(
     let network = network::open(setup, clock)?;
     let (sender, events) = mpsc::channel(EVENTS_MAX);
     wakes::listen(sender.clone()).context("failed to listen for signals")?;
-    // A script requests its faults during the run, so the plan does not show whether it needs clocks.
+    // A script requests its faults during the run, so the plan does not show whether it needs clocks. It gets them if
+    // the host allows that, unless the user passed `--plain`.
     let script = launch.real.as_ref().and_then(|real| real.description.script.as_ref());
     let has_clocks = plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && can_give_clocks());
     let mut socket = None;
@@ -307,12 +308,14 @@ pub(crate) async fn run_in(
 /// Creates the conductor of a run, and writes the header of its history to `file`, or else to memory.
 fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>) -> io::Result<Conductor<'a>> {
     let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
+    // A real system's guarantees come from its description, and are recorded in the header. The 0 is the recorder's
+    // least size of a write, so it holds no ops back.
     let guarantees = launch.real.as_ref().map(|real| real.guarantees_in(plan));
     let recorder = match &guarantees {
         Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.header_with_checksum(header)),
         None => Recorder::begin(file, 0, header),
     };
-    // The layout gives the conductor each node's role. Only the nodes of a real system can differ.
+    // The layout tells the conductor what kind of node each one is (its role). Only those of a real system can differ.
     let layout = launch.real.as_ref().map(|real| Layout {
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
         replicas: real.replica_layout(plan, bound_ms * 1_000),
@@ -328,6 +331,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
 impl ProcessExecutor<'_> {
     /// Takes the run from its first node start to its teardown.
     async fn run(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
+        // Links on which a fault may hit a single remote call must go through a proxy from the start.
         self.divert_links()?;
         if let Some(continuation) = &continuation {
             self.continue_from(continuation);
@@ -382,6 +386,7 @@ impl ProcessExecutor<'_> {
         while self.has_disk_space(None) {
             while self.conductor.wake(self.clock.now_ns()) {}
             let orders = self.conductor.commands();
+            // These two do nothing unless the run records crash points or copies a disk.
             self.publish_progress(&orders);
             self.advance_capture(None);
             // The history is written before anything is sent, so no request can take effect without its `invoke`.

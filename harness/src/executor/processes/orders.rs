@@ -5,6 +5,9 @@
 //!
 //! A *life* of a node lasts from one start to the next exit. A *served disk* is an in-memory file system of temblor;
 //! without one, a node uses a directory of the host. A fault's `Aim` narrows it to some ports, a file or a disk call.
+//!
+//! The event loop calls `execute` for each command. `apply` only queues the conductor's next commands, so it never
+//! re-enters this file. Nodes are positions in the plan, and `fault` is a fault's id.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -52,7 +55,7 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
-    /// Asks a node to read the system's log again. If it can't, the request is reported as done at once.
+    /// Asks a node to read the system's replicated log again. If it can't, the request is reported as done at once.
     fn reread(&mut self, node: usize) {
         let body = serde_json::json!({ "type": "reread", "msg_id": 0 });
         let line =
@@ -93,6 +96,7 @@ impl<'a> ProcessExecutor<'a> {
                 self.notify(order::Event::Bitten { fault, bites: self.network.reset(fault, &links) });
             }
             // Disk and clock faults.
+            // `WriteBack` makes all writes durable. The `Await` orders crash a node at a disk call, until `Forget`.
             Order::WriteBack => self.disks.write_back(),
             Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, aim, synced),
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
@@ -129,6 +133,7 @@ impl<'a> ProcessExecutor<'a> {
         if self.end_wait_on_disk(fault) {
             return;
         }
+        // Without a served disk, a *trap* waits: a task that kills the node as soon as inotify reports a write.
         let has_killed = self.traps.disarm(fault);
         self.notify(if has_killed { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) });
     }
@@ -151,6 +156,7 @@ impl<'a> ProcessExecutor<'a> {
             files.extend(self.wipe_layers(node));
         }
 
+        // Copy the disk, if the run's caller asked for its state after this fault.
         self.capture_after(fault, node);
         self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
     }
@@ -244,6 +250,7 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Starts the process of a node, with its existing data directory, and sends it `init`.
     fn start(&mut self, node: usize, life: Life) {
+        // If the run's caller asked for copies of this node's disk, they may begin or end at this start.
         self.advance_capture(Some(node));
         // Open the logs before the start, or a daemon's first lines would count as old ones.
         let launch = self.launch_of(node);
@@ -263,6 +270,7 @@ impl<'a> ProcessExecutor<'a> {
 
         // The start is in the history before the node gets `init`.
         self.notify(order::Event::Started(node));
+        // Record that the node's logs begin here; `None` stands for "no ending".
         self.mark_logs(node, None);
         self.conductor.flush();
         // The queue of a new process is empty, so this can't fail.

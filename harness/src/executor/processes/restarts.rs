@@ -2,6 +2,9 @@
 //!
 //! The node's supervisor delays the restart until it gets `Release`. Meanwhile the daemon's logs are read to their
 //! ends, so that no line is attributed to the wrong incarnation.
+//!
+//! A *daemon* is a server process of a system such as etcd (`real`), listed in `description.process`. Its `leader` has
+//! the patterns of the log lines in which it claims to lead.
 
 use super::ProcessExecutor;
 use crate::run::inputs::Input;
@@ -41,6 +44,7 @@ impl ProcessExecutor<'_> {
         for &stream in &streams {
             self.read_log(node, stream, Extent::All);
         }
+        // Tell the checker that buffered lines may be missing here.
         self.restart_log(node, &daemon);
 
         // Quote the errors of this incarnation. `last_words` moves `start` to the end of the log, for the next one.

@@ -3,6 +3,9 @@
 //! The spec file lists what the machine runs: *preparations* that initialize its data directory, the daemons of a real
 //! system, and the *adapter*, which answers temblor's requests on stdin. For faults, a machine may also get its own
 //! wall clock and a *served disk*, a file system that temblor keeps in memory.
+//!
+//! For each start, the executor calls `prepare`, then modifiers such as `with_clock`, and finally `command`. A *real
+//! system* (`launch.real`) is one such as etcd, whose description file lists its server processes, the *daemons*.
 
 use std::ffi::OsString;
 use std::io;
@@ -83,6 +86,7 @@ impl<'a> Sandbox<'a> {
         std::fs::create_dir_all(&data)?;
         let mut machine_spec =
             real.machine_spec_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
+        // With `from_first_start`, faults begin without waiting for the nodes to be ready.
         if !machine_spec.preparations.is_empty() && (is_new || plan.surroundings.from_first_start) {
             std::fs::write(marker, "")?;
         }

@@ -57,6 +57,7 @@ impl ProcessExecutor<'_> {
     /// the files ends in the middle of a line.
     pub(super) fn forget_sdk(&mut self, node: usize, id: u32) -> bool {
         let mut is_torn = false;
+        // A test's folder is named `TEST@ID@START`, and each execution starts only once.
         let tag = format!("@{id}@1");
         for (_, folder) in self.sdk_folders(node) {
             if !folder.to_string_lossy().ends_with(&tag) {
@@ -83,6 +84,7 @@ impl ProcessExecutor<'_> {
         entries.filter_map(|entry| Some((process_name(&entry)?, entry.path()))).collect()
     }
 
+    /// Whether the TOML file that describes the system turns on Antithesis assertions.
     pub(super) fn collects_assertions(&self) -> bool {
         self.setup.launch.real.as_ref().is_some_and(|real| real.description.antithesis.is_some())
     }

@@ -6,7 +6,7 @@
 //! takes no new *step* (a kind of log line or disk call), and hardly computes.
 //!
 //! The node runs as a *machine*, in namespaces of its own. Its *adapter* is the program that answers temblor's
-//! requests.
+//! requests. Its *daemons* are the server processes of the real system, such as etcd.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -120,6 +120,7 @@ impl<'a> Solo<'a> {
     pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, goes_on: &'a dyn Fn() -> bool) -> Result<Self> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let network = network::open(setup, RunClock::start())?;
+        // `false`: no script will request disk faults.
         Ok(Self { setup, captured, goes_on, network, disks: Disks::open(setup.plan, false, &sender)?, sender, events })
     }
 
@@ -142,6 +143,7 @@ impl<'a> Solo<'a> {
         if !watch.has_exited {
             // It may have ended by itself just now.
             let _ = signals::send(process.pid, Signal::SIGKILL);
+            // Fail the node's blocked disk calls, so that it can die.
             self.disks.release(self.captured.node, process.pid);
             let gone =
                 async { while !matches!(self.events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
@@ -185,7 +187,7 @@ impl<'a> Solo<'a> {
 
         let recovery = Recovery { pages_read: disk.pages_read(), ..Recovery::default() };
         let process = NodeProcess::start(launch, &place, Some(sandbox), self.sender.clone())?;
-        // The queue of a new process is empty.
+        // Incarnation 2 tells the node that this is a restart. The queue of a new process is empty, so this can't fail.
         let _ =
             process.input.send(init_line(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
         Ok((process, Watch { recovery, logs, active: Instant::now(), sample: None, calls: 0, has_exited: false }))
@@ -215,6 +217,7 @@ impl<'a> Solo<'a> {
         };
 
         watch.note_progress();
+        // Take the log's last error, or else its last line. `template` masks numbers and ids.
         let error = last_error(&log, 0, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
         let kind = match ProcessStatus::parse(&status) {
             ProcessStatus::Code(_) => FailureKind::Refusal,

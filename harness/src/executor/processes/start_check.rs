@@ -38,6 +38,7 @@ pub async fn check_start(launch: &Launch, folder: &Path) -> StartCheck {
     let (sender, mut events) = mpsc::channel(super::EVENTS_MAX);
     let stderr = folder.join(format!("{NODE}.stderr"));
     let place = LifeSetup { node: 0, data: folder.join(NODE), stderr: stderr.clone() };
+    // `None`: the process runs without a sandbox.
     let life = match NodeProcess::start(launch, &place, None, sender) {
         Ok(life) => life,
         Err(error) => {

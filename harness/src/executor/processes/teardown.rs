@@ -22,6 +22,7 @@ impl ProcessExecutor<'_> {
     /// Ends all processes, saves their files and completes the history.
     pub(super) async fn tear_down(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
         let mut facts = self.facts();
+        // The behaviours that a real system, such as etcd, has shown guide the search for further plans.
         let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
         // SIGTERM comes before SIGKILL, so that daemons flush the logs that are part of the history.
         self.stop_programs().await;
@@ -36,6 +37,7 @@ impl ProcessExecutor<'_> {
 
         // Continued runs come in thousands and most pass, so their caller saves the files of those that fail.
         let mut file_notes = if continuation.is_some() || disk_full.is_some() { Vec::new() } else { self.save_files() };
+        // Layers are the files that containers wrote on top of their images.
         file_notes.extend(self.remove_layers());
         if let Some(continuation) = continuation {
             continuation.recorded = self.take_recorded();
@@ -49,6 +51,7 @@ impl ProcessExecutor<'_> {
         }
         notes.append(&mut self.refusals);
 
+        // A self-check in temblor's own tests: the conductor's inputs must reproduce the history.
         self.check_replay(&mut facts)?;
         let error_note = self.conductor.error_note();
         let (recorder, report) = self.conductor.into_parts();
@@ -82,7 +85,7 @@ impl ProcessExecutor<'_> {
         Ok(Ending { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
     }
 
-    /// Kills all nodes, waits for their exits, and closes the network.
+    /// Kills all nodes, waits for their exits, and closes the network. A node's `life` is its running process.
     async fn end_processes(&mut self) {
         for node in 0..self.node_handles.len() {
             self.kill(node);
@@ -99,7 +102,7 @@ impl ProcessExecutor<'_> {
         self.network.shutdown();
     }
 
-    /// Collects the details that differ from run to run, for `run.json`.
+    /// Collects the details that differ from run to run, for `run.json`. `nonsense` counts a node's invalid lines.
     fn facts(&self) -> RunFacts {
         let Setup { plan, launch, .. } = *self.setup;
         let mut nodes = BTreeMap::new();
@@ -119,7 +122,8 @@ impl ProcessExecutor<'_> {
         }
     }
 }
-/// Closes the history, and adds late replies and the events from logs. Returns its number of ops if logs were merged.
+/// Closes the history, and adds the replies that came after their timeouts and the events `collected` from logs.
+/// Returns its number of ops if logs were merged.
 fn complete_history(recorder: Recorder, collected: Collected, setup: &Setup<'_>) -> io::Result<Option<usize>> {
     let has_late_replies = recorder.has_late_replies;
     recorder.finish()?;

@@ -5,6 +5,11 @@
 //! plan after some of the outputs.
 //!
 //! The conductor interprets the plan. `notify` reports an event to it, and `execute_orders` carries out its reaction.
+//! That may re-enter this file through `start`, `kill`, `resume` or `deliver`, so a node may be down or restarted
+//! afterwards. `conductor.follow` schedules an entry of the plan after a delay.
+//!
+//! The simulation's loop (`world.rs`) calls `handle_event` and `serve`. `cluster` runs the nodes' code, and
+//! `node_handles` has their state: `is_stopped` during a pause fault, and `is_interrupted` in a step that is being cut.
 
 use std::collections::BTreeMap;
 
@@ -135,7 +140,7 @@ impl<C: Cluster> World<'_, C> {
                     self.deliver(frame.to, Input::Frame(frame));
                 }
             }
-            // A frame from a node to itself continues the chain of the input that sent it.
+            // A frame from a node to itself. `chains.next` tells `spins` which chain of inputs it continues.
             Event::Return(returned, chain) => {
                 self.chains.next = Some(chain);
                 let (frame, transit) = *returned;
@@ -180,6 +185,7 @@ impl<C: Cluster> World<'_, C> {
         let is_trapped = self.traps.iter().any(|trap| trap.node == node);
         let before = if is_trapped { self.cluster.files(node).unwrap_or_default() } else { Files::new() };
         let reaction = self.cluster.input(node, self.now_ns, input);
+        // The plan addresses a step by the number of inputs that its node has taken.
         self.node_handles[node].taken += 1;
 
         let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].taken);
@@ -332,7 +338,8 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    /// Sends a frame, and schedules its arrivals.
+    /// Sends a frame, and schedules its arrivals. One to the node itself comes back as `Event::Return`, and any other
+    /// as `Event::Arrival`.
     fn send(&mut self, node: usize, frame: PeerFrame<C::Body>) {
         self.count_awaited_frame(&frame);
         let returns = frame.to == node;

@@ -8,6 +8,9 @@
 //! ([`temblor_workloads::link`]). A frame that has left arrives, whatever begins afterwards; a frame held by a
 //! partition waits at the sender's end. A link is a single connection forever, except that a reset drops the frames on
 //! their way.
+//!
+//! The simulation calls `send`, queues the arrivals, and calls `arrived` when each is due. A fault begins with `apply`
+//! and ends with `lift`. After that, `hurry` brings forward the queued arrivals of a link that `is_clear`.
 
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::link::{ActiveFault, Frame as Key};

@@ -78,6 +78,7 @@ impl LockstepProcess {
     /// The program can't be started.
     pub fn spawn(mut command: Command, init_timeout: Duration) -> io::Result<Self> {
         let family = Family::found(&mut command);
+        // This turns off address randomization, if the host allows that.
         let mut child = one_core::spawn(&mut command)?;
         let stdin = child.stdin.take().expect("stdin is a pipe");
         let stdout = child.stdout.take().expect("stdout is a pipe");
@@ -191,6 +192,7 @@ impl LockstepProcess {
 
         let waits = Waits::of([Pid::from_raw(self.child.id().cast_signed())]);
         let has_output = ready(self.stdout.as_fd(), PollFlags::POLLIN, left());
+        // The process is starved if it waited for a processor during at least a third of that half.
         self.was_starved = u128::from(waits.longest_since_ns()) * 3 >= half.as_nanos();
         has_output
     }
@@ -222,6 +224,8 @@ impl LockstepProcess {
             return Ok(LineMeaning::Other);
         }
 
+        // No node names are passed, because messages to peers are ignored here. `Init` is a reply to temblor itself,
+        // which accepts the clock (`Virtual`) or ignores it (`Real`). `NoIdle` is a malformed `idle`.
         match answer::read(line, &[]) {
             // After `init`, a reply to the controller is about `topology`, which the node may refuse.
             AnswerLine::Init(_) if self.is_initialized => {}

@@ -4,6 +4,8 @@
 //! it has a *lane* for each node, a *row* for each event with *marks* on the lanes, *arrows* for messages, and *spans*
 //! of rows during which a fault lasts. A *step* is a row that is part of the violation's proof. A diagram's *obstacles*
 //! are ready-made sentences about effects that no arrow shows, such as lost writes or dropped packets.
+//!
+//! `cluster.causes` are further ready-made sentences, about changes of members or versions and faults of one process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +75,8 @@ impl Diagram {
             return self.obstacles.clone();
         }
 
-        // Messages that differ only in their receivers share a sentence.
+        // Messages that differ only in their receivers share a sentence. An arrow's ends begin with their lanes (`.0`),
+        // and `why` says what a fault did to it. An `Inferred` arrow is a guess, made when the messages are unknown.
         let mut causes: Vec<(Incident, Vec<usize>)> = Vec::new();
         let touched = self.arrows.iter().filter(|arrow| !arrow.why.is_empty() && arrow.fate != Fate::Inferred);
         for arrow in touched {
@@ -174,7 +177,8 @@ impl Diagram {
         })
     }
 
-    /// The messages that a fault dropped, and that no node sent again once it had ended.
+    /// The messages that a fault dropped, and that no node sent again once it had ended. `holders` has an entry per
+    /// message, whose `given_up` pairs each such fault with the receiver.
     fn never_resent(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         for holders in &self.holders {

@@ -6,6 +6,13 @@
 //!
 //! A search tries *items*: a fault in a *situation* of the cluster, perhaps aimed at a *step* such as a disk call. An
 //! *exploration* tests a store's crash states. A run's `bites` count the faults with an effect, by class.
+//!
+//! A case's `run` is the journal's line for run number `k`, and `is_dropped` means that the run's files are gone. Its
+//! `cause` has the violated property, the *shape* (the way in which it broke), and the error of a crash or test. An
+//! `Identity` is what failures are compared by: the system, the violations, and the kinds of fault in the plan.
+//!
+//! A regression's `today` is the result of retrying its plan in this campaign. `NotSeen` means that the plan passed,
+//! but did not always fail before either, so the bug may still be there.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +41,7 @@ struct ExampleRank {
     /// For a case of an exploration: whether it is in the first start, and the length of its history.
     explored_size: Option<(bool, u64)>,
     failure_percent: Reverse<u32>,
-    /// For a case of a real system or a user's program that virtual time has not reproduced.
+    /// For a case of a real system (such as etcd) or a user's program that virtual time has not reproduced.
     unshrunk: Option<UnshrunkRank>,
 }
 
@@ -52,6 +59,7 @@ struct UnshrunkRank {
 impl ExampleRank {
     fn new(case: &Case<'_>) -> Self {
         let is_first_start = case.cause.shape == FIRST_START;
+        // Only the runs of an exploration have `run.cause()`.
         let is_explored = case.run.cause().is_some();
         let is_unshrunk = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
         Self {
@@ -136,7 +144,8 @@ impl<'g> Group<'g> {
         self.cases.sort_cold_by_key(ExampleRank::new);
     }
 
-    /// The cases whose run tried an item that is to blame for the failure, each with that item.
+    /// The cases whose run tried an item that is to blame for the failure, each with that item. An item `is_blocked` if
+    /// its run had only known failures that also occur without its fault.
     fn blamed_items(&self) -> impl Iterator<Item = (&Case<'_>, &RunItem)> {
         self.cases.iter().filter_map(|case| Some((case, case.run.item().filter(|item| !item.is_blocked)?)))
     }
@@ -170,7 +179,8 @@ impl<'g> Group<'g> {
         all.into_values().collect()
     }
 
-    /// A witness for each wording but that of the `example`; `failure` is the group's position in the summary.
+    /// One sentence for each different way in which the checker worded this failure, except that of `example`.
+    /// `failure` is the group's position in the summary.
     pub(super) fn wordings(&self, failure: usize, example: &str) -> Vec<Wording> {
         // Crashes and tests are told apart by their errors already.
         let mut cases = Vec::from_iter(self.cases.iter().filter(|case| case.cause.error.is_none()));
@@ -279,8 +289,8 @@ impl<'g> Group<'g> {
             return false;
         }
 
-        // An unshrunk failure with a recorded cause is matched by that. Any other must also resemble a member, by
-        // sharing a symptom or needing the same kinds of fault.
+        // A regression that was never shrunk (not `is_small`) is matched by its recorded cause. Any other must also
+        // resemble a member, by sharing a symptom or needing the same kinds of fault.
         let by_cause = self.cases.iter().any(Case::has_cause);
         if by_cause && !saved.is_small {
             return saved.is_cause_of(&self.identity);

@@ -4,6 +4,10 @@
 //! has the smallest failing plan so far, so a later stage or a resumed campaign continues from it. The result may
 //! replace the plan of the failure's *regression*, which later campaigns retry. An *outlier* is a further run with the
 //! same failure that may not need the same faults. A *neighbour* is a variation of a plan that has not failed again.
+//!
+//! The parent module calls `shrink` once per stage on an `Open`, a failure with work left, and then saves it. Its
+//! `line` is what the reports show, and its `state` is the progress so far. `regression.percent()` is the share of
+//! replays that failed, and `failed_with` has the faults of the smaller plans that have failed.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -164,6 +168,7 @@ impl Open<'_> {
         ControlFlow::Break((Shrinking::Skipped, note))
     }
 
+    /// How far this stage shrinks: `Suspects` only isolates, `Rest` does all that follows, and `Full` does both.
     fn depth(&self, stage: Stage) -> Depth {
         match stage {
             Stage::Isolate => Depth::Suspects,

@@ -25,7 +25,8 @@ const SCHEMA_FILE: &str = "description.schema.json";
 const SYSTEM_CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
 const LIBRARY_CAMPAIGN: &str = include_str!("../../templates/library/campaign.toml");
 
-/// The script for `[replicas]` and background requests, and its helper. A store that is a library needs neither.
+/// The script that prints a node's own copy of the data (for `[replicas]`) and sends background requests, and its
+/// helper. A store that is a library needs neither.
 const REPLICA_FILES: &[TemplateFile<'_>] = &[
     ("%NAME%-replicas.py", include_str!("../../templates/system/own_copy.py"), true),
     ("replicas.py", include_str!("../../../../systems/replicas.py"), false),
@@ -75,7 +76,8 @@ fn adapter(language: AdapterLanguage) -> Template {
     }
 }
 
-/// Creates the files for a system that runs as a daemon, and prints what to do with them.
+/// Creates the files for a system that runs as a daemon, and prints what to do with them. With `test`, that command of
+/// the user replaces the adapter.
 pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     let NewSystemArgs { name, lang, command, .. } = args;
     let folder = target_folder(args);

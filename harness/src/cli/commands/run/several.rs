@@ -4,6 +4,10 @@
 //! which was too busy to keep time. An *expected* failure is one that the user has declared. What a run has *reached*
 //! is its coverage, together with the failures and process exits that were tolerated. `answer` prints to stdout, and
 //! `note` to stderr.
+//!
+//! `run_all` hands `Runs` to a thread pool, which calls back the `Source` methods at the end of this file: `next`
+//! begins a run, `wants` says whether it may continue, and `finished` reports it through `report_in_order` and `add`.
+//! Then `run_all` repeats the late runs and concludes. `Exit::Failed` is an error of temblor, not a violation.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -90,7 +94,7 @@ struct LateRun {
     folder: String,
 }
 
-/// Makes all runs, so many at a time, and reports them.
+/// Makes all runs and reports them. `many` has the flags for a series, such as `--jobs`.
 pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: &SearchArgs) -> Result<Exit> {
     let jobs = if args.runs > 1 { many.jobs.unwrap_or(1) as usize } else { 1 };
     let mut runs = Runs {
@@ -145,7 +149,8 @@ impl<'a> Runs<'a> {
 
         self.begun += 1;
         self.open.insert(at, OpenRun { plan: plan.clone(), finished: None });
-        // A run on its own handles Ctrl-C itself: it still heals and settles, so it does not count as stopped.
+        // Without parallel runs, Ctrl-C goes straight to the run, which still heals its faults and gets a verdict.
+        // Otherwise the pool aborts the run through `stop`, which sets `is_stopped`.
         let signals = (self.jobs == 1).then(|| self.interrupts.clone());
         Ok(Job::new(at, move |stop| {
             let finished = runner.run_in(&plan, Ok(folder), signals.as_ref().unwrap_or(stop));

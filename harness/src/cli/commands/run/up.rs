@@ -3,6 +3,9 @@
 //! The script runs as the system's only test, on a client *machine* (sandbox) of its own, and may inject faults with
 //! `temblor ctl`. A *relay* connects it to the user's terminal. The *live* plan that is executed has no requests or
 //! faults. The run's folder instead gets a *kept* plan with the script's faults, which runs without the script.
+//!
+//! A *real system* is an existing one, such as etcd, with a *description* file that says how to run it. `WishArgs` are
+//! the options for generating a plan. `beyond_model` allows faults that the system does not claim to tolerate.
 
 use std::path::Path;
 
@@ -120,6 +123,7 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     let client = plan.nodes.last().expect("it has a client");
     relay.begin(&control_folder(&logs)?.join(NAME), Some(&logs.join(format!("{client}.test-{NAME}.log"))))?;
     note(&format!("starting {}; its logs are in {}", system.name(), logs.display()));
+    // This returns once the script has ended. `None`: no copies of a disk are wanted.
     let execution = execute_capturing(&spec, folder, interrupts, None).await;
     drop(relay);
     let execution = execution?;
@@ -153,7 +157,7 @@ fn live_plan(system: &System, wishes: &WishArgs, script: &Script) -> Result<Plan
         ..Plan::default()
     };
 
-    // Disk faults need a disk that temblor serves.
+    // Disk faults need temblor's in-memory file system, which `--plain` turns off.
     if !script.is_plain && can_serve_disks() {
         plan.surroundings.disk = Some(system.described_disk(Default::default()));
     }
@@ -161,6 +165,7 @@ fn live_plan(system: &System, wishes: &WishArgs, script: &Script) -> Result<Plan
 }
 
 /// An ordinary plan of the system with the faults of a script. Those that need the script's machine are left out.
+/// `length_us` is how long the script ran, or 1 if that is not known.
 fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u64) -> Result<Plan> {
     // Draw a workload without faults, as long as the script ran. The last node is the script's machine.
     let length_us = length_us.clamp(1_000, TIME_MAX_US);
@@ -189,7 +194,8 @@ fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u6
 
 /// Adapts a script's fault to a cluster with only these nodes. Returns whether the fault still applies.
 fn adapt_fault(Fault { fault, on, .. }: &mut Fault, system: &System, nodes: &[String]) -> bool {
-    // `on` narrows a fault to a role (a kind of node) or a file. Without roles, a kill of all nodes needs no narrowing.
+    // `on` narrows a fault to a role (a kind of node) or a file. A fault that kills (`ends_lives`) and names no victim
+    // hits all nodes. Without roles, it keeps `on` only for a file.
     let has_roles = system.real().is_some_and(|real| real.description.has_roles());
     let kills_all = fault.ends_lives() && fault.victims().is_empty();
     if kills_all && !has_roles {

@@ -5,6 +5,9 @@
 //! requests. An adapter may offer to be a *fork server*, which is forked for each life instead of being started.
 //!
 //! All calls block. `None` means that something unusual happened, and the machine must then be dropped.
+//!
+//! After one `start`, each crash state takes `reopen`, `introduce`, an `ask` per request, and `finish`. There is only
+//! one node, at position 0.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -61,7 +64,7 @@ pub(super) struct ReusedMachine {
 }
 
 impl ReusedMachine {
-    /// Starts the machine, without an adapter yet.
+    /// Starts the machine, without an adapter yet. `view` has the members of the cluster.
     pub fn start(setup: &Setup<'_>, view: &MemberView, files: &DiskState) -> Result<Self> {
         let Setup { plan, launch, folder, .. } = *setup;
         let place = LifeSetup { node: 0, data: folder.data(&plan.nodes[0]), stderr: folder.stderr(&plan.nodes[0]) };
@@ -124,6 +127,7 @@ impl ReusedMachine {
             self.life.fork_server =
                 String::from_utf8_lossy(pid).trim().parse().ok().filter(|pid| *pid > 1 && !self.disk().is_used());
             self.next_life()?;
+            // Send nothing more, and wait for the reply to the `init` above.
             line = self.exchange(&[])?;
         }
 

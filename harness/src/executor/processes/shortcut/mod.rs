@@ -34,7 +34,7 @@ pub(crate) struct Shortcut {
 
 /// The source of replies: the library itself, or a cached transcript.
 trait Store {
-    /// Opens the store. Returns the kinds of events that it offers to report.
+    /// Opens the store with the incarnation and seed in `life`. Returns the kinds of events that it offers to report.
     fn open(&mut self, life: Life) -> Option<Vec<String>>;
     /// Answers a request. `text` is its body with a fixed `msg_id`, which identifies it in a transcript.
     fn ask(&mut self, request: OutgoingRequest, text: String) -> Option<Reply>;
@@ -55,6 +55,7 @@ struct Cached {
 
 impl Shortcut {
     /// Continues a run after its crash. Returns the history, and whether the replies came from the cache.
+    /// `continuation` has the past, the crashed disk, and the library's time limit (`hasty_ready_us`).
     pub fn history(
         &mut self,
         setup: &Setup<'_>,
@@ -90,10 +91,12 @@ impl Shortcut {
 
 /// Creates a conductor that has replayed the run up to the crash. Also returns the node's boot id after the crash.
 fn replay_past<'a>(setup: &Setup<'a>, continuation: &Continuation<'_>) -> Option<(Conductor<'a>, String)> {
+    // No test commands, and no file for the history.
     let mut conductor = conductor(setup, &[], None).ok()?;
     let (_, recording) = continuation.prepare(&mut conductor, setup);
     // The final writes get the same values in plans of any length, so that transcripts can be shared.
     conductor.number_probes_alike();
+    // The only node is at position 0, and `boots` counts its power failures.
     Some((conductor, boot_id_after(setup.plan.seed, 0, recording.boots?)))
 }
 
@@ -105,6 +108,7 @@ fn lock(cache: &Mutex<ReplyCache>) -> MutexGuard<'_, ReplyCache> {
 fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Store) -> Option<Vec<u8>> {
     let mut now_ns = conductor.now_ns();
     while !conductor.is_over() && setup.interrupts.count() == 0 {
+        // `wake` fires one due timer. `look` moves on to the run's next phase if this one is over.
         while conductor.wake(now_ns) {}
         let commands = conductor.commands();
         // With no command and no change of phase, jump to the next timer or the end of the phase.

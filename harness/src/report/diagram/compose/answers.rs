@@ -4,6 +4,9 @@
 //! list the *holders* of each message: which nodes have it in the end, and who tried to send it to the others. The data
 //! comes from the *evidence* (the relevant ops and faults of the history) and from the *frames* (network messages) that
 //! carried each broadcast message. Nodes are positions in `evidence.nodes`.
+//!
+//! `Draft` is the diagram under construction, with its rows in `entries`. `frames.arrived` and `frames.lost` are keyed
+//! by message and receiver. An entry of `lost` stands for `count` frames, from the frame `first` to the time `last`.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +28,8 @@ struct Attempts {
 }
 
 impl Draft<'_> {
-    /// The orders to compare, with those of broadcasts first; empty unless the violation is about an order.
+    /// The orders to compare, with those of broadcasts first; empty unless the violation is about an order. A *track*
+    /// is the relevant part of one node's sequence of broadcasts or of deliveries.
     pub(super) fn orders(&self) -> Vec<NodeOrder> {
         if !self.is_about_order() {
             return Vec::new();

@@ -108,7 +108,9 @@ pub(crate) struct Material<'a> {
 /// The diagram of a witness that follows its diagnosis, with the sentences and tables around it.
 pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Diagram {
     let Material { witness, evidence, traffic, .. } = material;
-    // Only a violation has faults to blame. A story is a witness that illustrates a run in which nothing went wrong.
+    // Only a violation has faults to blame. `shape` names the kind of violation, or is `story` for a witness that
+    // illustrates a clean run. `opening` is the diagnosis in words. `followed` gives the faults that shrinking has
+    // left, or else the top suspect.
     let is_violation = witness.shape != "story" && !witness.shape.is_empty();
     let opening = if is_violation { diagnosis.opening(material) } else { None };
     let suspects = if is_violation { diagnosis.followed() } else { &[] };
@@ -142,6 +144,8 @@ pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Dia
 /// Chooses the lanes, and puts all rows and arrows in their order.
 fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
     let Material { property, witness, evidence, frames, traffic, roster } = material;
+    // Arrows have three sources: the totals of links, remote calls (such as HTTP requests) that a fault hit, and the
+    // frames for the nodes that the witness is about (`concerned`).
     let concerned = lanes::concerned(witness, evidence);
     let traffic_passages = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
     let shown = calls::shown(witness, evidence, blamed);

@@ -4,6 +4,13 @@
 //! A long run has far too many faults to draw. One is shown if it is a *step* (part of the *witness*, the proof), if
 //! the diagnosis has *blamed* it, or if it recently affected a node with a *lane* in the drawing. A fault hits one
 //! `node`, one `process` on it, several `nodes`, or `links`. An *action* is an operator's command.
+//!
+//! `Draft`, the diagram under construction, gets `add_faults`, then `merge_kills` once its rows (`entries`) are sorted,
+//! and `spans` last. `evidence` has the history's faults and its relevant ops (`seen`), which `at` indexes. `window()`
+//! gives the times of the first and last step, and `passages` are the drawn *frames* (network messages).
+//!
+//! A fault's `f` is its kind, `ended` is the history index and time of its end, and `struck` counts the frames it hit.
+//! It `degrades()` if it impairs the disk or clock of a running node; its own `evidence` then proves an effect.
 
 use temblor_checkers::steps::Actor;
 
@@ -122,8 +129,8 @@ impl Draft<'_> {
         if fault.node.is_some() {
             return fault.ended.is_some_and(|(_, time)| time - fault.begin_ns() < SHORT_NS);
         }
-        // Only link faults remain. A story without messages shows changes of the leader in a clean run: keep the fault
-        // that probably caused each.
+        // Only link faults remain. A `story` is a witness that illustrates a clean run. Without messages, it shows
+        // changes of the leader: keep the fault that probably caused each.
         if self.witness.shape == "story" && self.witness.messages.is_empty() {
             return !self.witness.steps.iter().any(|step| self.worst_cut_before(step.time) == Some(fault.id));
         }
