@@ -3,6 +3,9 @@
 //! Each is based on an entry in temblor's table of algorithms, which gives its fault model and its *promises* (the
 //! properties to check). The nodes run the bundled code, perhaps with a deliberately *planted* bug, or the user's own
 //! layers or program. The other kind of system is a *real* one, made of third-party servers.
+//!
+//! `System::find` calls `from_algorithm`. A stack then runs either as processes (`Stack::launch`), or within this
+//! process (`System::layers`). The table has an entry for each pair of an algorithm and the layer below it, its `over`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,6 +25,7 @@ use crate::systems::launch::Launch;
 #[derive(Clone, Debug)]
 pub(super) struct Stack {
     pub algorithm: &'static Algorithm,
+    /// The number of peers to which gossip forwards a message; `None` for the default.
     pub fanout: Option<u32>,
     http: bool,
     bug: Option<String>,
@@ -68,11 +72,13 @@ impl System {
             return Err(usage(format!("--http is only for rpc, not for {}: {why}", algorithm.name)));
         }
 
-        // The default layer is left out, so that a plan does not depend on whether the command line has it.
+        // Plans record `over` and `fanout`. Omit their defaults, so that spelling one out gives the same plan. A lookup
+        // with `None` finds the entry with the default lower layer.
         let is_default = algorithms::system(&args.algorithm, None).is_ok_and(|first| first.over == algorithm.over);
         let over = if is_default { None } else { algorithm.over.map(str::to_owned) };
         let fanout = args.fanout.filter(|fanout| *fanout != Settings::default().fanout);
 
+        // The table names the condition under which each promise holds as a string. serde turns it into the enum.
         let mut promises = BTreeMap::new();
         for &(property, condition) in algorithm.promises {
             let condition = serde_json::from_value(condition.into())
@@ -140,7 +146,7 @@ impl System {
         self.stack()?.bug.as_deref()
     }
 
-    /// Returns the system without its bug; `None` if its nodes are not ours.
+    /// Returns the system without its planted bug; `None` unless its nodes run the bundled code.
     pub fn sound(&self) -> Option<Self> {
         self.stack()?.is_bundled().then(|| self.clone().with_stack(|stack| stack.bug = None))
     }

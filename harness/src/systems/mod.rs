@@ -7,6 +7,10 @@
 //! - A *real* system: third-party servers, defined by a *description* file. Its nodes come in groups called *roles*.
 //!
 //! Each kind has its own file; this one has what they share.
+//!
+//! A command begins with `System::find`. Plans are drawn from its `setting`, and each run uses its `launch` and
+//! `header_on`. The *heal* is the moment when a run's faults end. `Executor::Processes` runs in real time, and the
+//! other executors in virtual time.
 
 pub(crate) mod compose;
 pub mod daemons;
@@ -73,9 +77,9 @@ pub struct System {
 /// What the nodes of a system are.
 #[derive(Clone, Debug)]
 enum Nodes {
-    /// An algorithm of the lectures, in temblor's layers or in the user's code.
+    /// An algorithm from temblor's table, in bundled layers or in the user's code.
     Stack(Stack),
-    /// Unmodified daemons, whose adapter serves this workload.
+    /// A real system's servers, and the workload that its adapter (its client, as in Jepsen) runs.
     Daemons(Arc<Real>, &'static Workload),
 }
 
@@ -135,8 +139,8 @@ impl System {
         u16::try_from(size).unwrap_or(u16::MAX)
     }
 
-    /// The default length of a run, in us. For a real system it grows with the model's `patience`, because some of its
-    /// faults must end within the run.
+    /// The default length of a run, in us. For a real system it grows with `patience`, the time after which a silent
+    /// node is taken for dead, because some of its faults must end within the run.
     pub fn length_us(&self) -> u64 {
         self.real().map_or(5_000_000, |real| (30 * real.description.model.patience).clamp(10_000_000, 60_000_000))
     }
@@ -151,7 +155,7 @@ impl System {
         self.promises.values().any(|condition| *condition == Condition::AsStatistic)
     }
 
-    /// The requests of the system's clients.
+    /// The kind of requests that the system's clients send.
     pub fn asks(&self) -> Ask {
         if let Nodes::Daemons(_, workload) = self.nodes {
             return workload.asks;
@@ -168,7 +172,8 @@ impl System {
         Self { transactions, ..self }
     }
 
-    /// The failures that many runs may meet without failing as a whole.
+    /// The known violations, which don't fail a campaign. Entries with `undecided` match runs without a verdict
+    /// instead.
     pub(crate) fn expected_failures(&self) -> Vec<&ExpectedFailure> {
         self.expected_entries().into_iter().filter(|entry| entry.undecided.is_none()).collect()
     }
@@ -219,7 +224,8 @@ impl System {
         };
         let leader = self.stack().map_or_else(|| features.roles[0].leader, |stack| stack.algorithm.leader);
 
-        // An ordinary test may ask any node, so a system with tests needs them all.
+        // `consensus` tells the planner that a majority can go on without the other nodes. A user's test may ask any
+        // node, so a system with tests needs them all.
         let needs_all_nodes =
             self.real().is_some_and(|real| real.description.needs_all_nodes || real.description.has_tests());
         let consensus =
@@ -239,7 +245,7 @@ impl System {
                 model::Crashes::Stop => Crashes::Stop,
                 model::Crashes::Recover | model::Crashes::RecoverAfresh => Crashes::Recover,
             },
-            // The planner of a real system counts its crashes, whatever it stores.
+            // A real system is never marked durable, so that the planner counts its crashes, whatever it stores.
             durable: model.crashes == model::Crashes::Recover && self.real().is_none(),
             leader,
             consensus,
@@ -297,6 +303,7 @@ impl System {
             require: None,
             fifo_gaps: self.real().and_then(|real| real.description.gaps),
             availability_ppm: None,
+            // The deadline for serving again after the heal; `None` if clients don't keep asking.
             settle_us: self.must_recover_after_heal().then(|| self.bound_ms(plan) * 1_000),
             disk: plan.surroundings.disk.map(|disk| disk.profile.option_name().to_owned()),
             checker: self.own_checker(&plan.requests)?,
@@ -363,6 +370,7 @@ impl System {
         // A crash that names no victim counts for all nodes.
         let has_all = faults.iter().any(|kind| kind.ends_lives() && kind.victims().is_empty());
         let crashed = if has_all { role.nodes.len() } else { victims.len() };
+        // With `RecoverAfresh`, a node restarts without its state. `beyond_model` allows faults outside the model.
         let may_forget =
             self.model.crashes == model::Crashes::RecoverAfresh || self.real().is_some() && plan.beyond_model;
         may_forget && crashed > role.faulty_max as usize
@@ -383,6 +391,7 @@ impl System {
     fn launch_with(&self, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
         match (&self.nodes, foreign) {
             (_, Some(command)) if command.upgrade_to.is_some() => self.launch_both(command, probes),
+            // The user's checker is built here, without requests, only to report its errors early.
             (Nodes::Daemons(real, _), _) => self.own_checker(&[]).and(real::launch(self.name, real, foreign, probes)),
             (Nodes::Stack(_), Some(command)) => program::launch(command),
             (Nodes::Stack(stack), None) => stack.launch(),

@@ -3,6 +3,10 @@
 //! A *description* file ([`crate::systems::daemons`]) gives their commands, their fault model, their *roles* (groups of
 //! like nodes, the main one first), and their *promises*: the properties to check under each workload. An *adapter*
 //! translates temblor's requests for the servers. `--bin` can replace the description's programs or container images.
+//!
+//! `System::find` calls `from_real`, `serving` switches to another workload, and `launch` checks the host before a run.
+//! `Real` is the loaded description, and `adapter.asks` lists the workloads that it supports. A workload is *own* if
+//! the description defines it. In the workload *of tests*, no adapter gets requests, and only tests or logs are judged.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -98,8 +102,8 @@ impl System {
         }
     }
 
-    /// Returns the system with a user's script in place of its workload and its tests. It still promises what judges
-    /// the ops that a script records.
+    /// Returns the system with a user's script in place of its workload and its tests. It keeps the promises that can
+    /// be checked on the ops that the script records.
     pub(crate) fn with_script(&self, script: Script, test: Test) -> Result<Self> {
         let Some(real) = self.real() else {
             return Err(usage(format!("{} is not a real system; see `temblor list systems`", self.name)));
@@ -160,7 +164,8 @@ impl System {
 
         let mut roles = Vec::new();
         for role in &setting.features.roles {
-            // A node that logs messages is a replica, though it gets no requests.
+            // A role counts as a replica if it gets requests (`serves`), or has a log pattern for broadcasts or
+            // deliveries.
             let is_replica = role.serves
                 || role
                     .nodes
@@ -207,7 +212,7 @@ impl System {
         Err(usage(format!("{} runs on {bound} {}, not on {nodes}", self.name(), counted(nearest, "node", "nodes"))))
     }
 
-    /// How long the nodes may take until they are ready, in us, if known.
+    /// The longest time that any node may take to become ready, in us; 0 unless the system is real.
     pub fn ready_us(&self) -> u64 {
         let Some(real) = self.real() else { return 0 };
         let adapter_limits = real.description.adapters().map(|adapter| adapter.ready);
@@ -264,6 +269,8 @@ fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
         implied.push(copies::PROPERTY);
     }
 
+    // `owed` has the promises for this workload and for the logs. In the workload of tests, `recordable` adds those of
+    // other workloads, whose events a script or an adapter may record.
     let stated = description.owed(workload).chain(description.recordable(workload));
     stated.chain(implied).map(|name| (name.to_owned(), Condition::Always)).collect()
 }
@@ -316,6 +323,7 @@ fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
         return Err(usage(format!("{name} needs {}, which {why}", missing.join(", "))));
     }
 
+    // An obstacle is a message that says why one of the system's commands can't start.
     let mut obstacle = real.obstacle();
     if obstacle.is_none() && probes == Probes::Run {
         obstacle = real.wrong_version();
@@ -326,7 +334,8 @@ fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
     }
 }
 
-/// A real system with the images among the values of an option.
+/// Applies the values of `option` that are container images. `named` has all its values, each with the name of what it
+/// replaces, if the user gave one.
 pub(super) fn with_images(option: &str, real: &Real, named: &[(Option<String>, PathBuf)]) -> Result<Real> {
     let mut images = named.iter().filter(|(_, value)| real.takes_as_image(value));
     images.try_fold(real.clone(), |real, (name, value)| real.with_image(option, name.as_deref(), value))
@@ -355,13 +364,14 @@ pub(super) fn chosen_files(
         if real.description.programs.contains(&name) {
             located(&file)?;
         }
+        // This fails if the description lists no such program.
         real.program_named(option, &name, &file)?;
         files.push((name, file));
     }
     Ok(files)
 }
 
-/// A real system with these files, all of which it has to use.
+/// Replaces programs of a real system with these files. Fails if no command would run one of them.
 pub(super) fn with_files(system: &str, real: &Real, files: &[(String, PathBuf)]) -> Result<Real> {
     let chosen = real.with_programs(files)?;
     match files.iter().find(|(name, _)| !real.uses(name)) {

@@ -4,6 +4,10 @@
 //! the cluster's size or background requests. Plans and systems store it as text in their field `over`. The user may
 //! *pin* choices, and a search draws the others for each run. So a plan may select more than the system that the
 //! command was started with, and each run reads the description again.
+//!
+//! For example, `serializable+batch-limit=1` has a base and one choice. *Background requests* are load whose replies
+//! are not checked. The runner calls `selected_by` at the start of each run. `Real` is the loaded description, which
+//! `Real::selecting` parses again under another selection.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -63,6 +67,7 @@ impl System {
     /// taken from the plan, because `--nodes` may have chosen any size.
     fn size_choice(&self, plan: &Plan) -> Option<(String, String)> {
         let real = self.real()?;
+        // One use of the placeholder is the variant's own `nodes = "{NAME}"`.
         let name = real.description.size_variant().filter(|name| real.uses_of_placeholder(name) > 1)?;
         let size = self.main_size(&plan.nodes).to_string();
         (!real.description.is_default(name, &size)).then(|| (name.to_owned(), size))
@@ -71,6 +76,7 @@ impl System {
     /// The system and the command for a run of this plan.
     pub(crate) fn selected_by(&self, plan: &Plan, launch: &Launch) -> Result<Selected<'_>> {
         let mut selected = Selected { system: Cow::Borrowed(self), launch: launch.clone(), added_nodes: Vec::new() };
+        // Nothing changes if the description offers no choices, or if a user's script replaces its tests.
         if !self.real().is_some_and(|real| real.description.has_choices() && real.description.script.is_none()) {
             return Ok(selected);
         }
@@ -105,14 +111,15 @@ impl System {
         added_nodes: &mut Vec<String>,
     ) -> Result<Arc<Real>> {
         let mut real = real.selecting(self.name, selection, &plan.workload)?;
+        // A closed-loop run, whose operations follow each other instead of a schedule, gets no background nodes.
         if !plan.surroundings.closed_loop && !real.description.selected_background(plan.seed).is_empty() {
             *added_nodes = real.description.add_background_roles();
         }
         Ok(Arc::new(real))
     }
 
-    /// The selection for a plan that was written for another variant, or another system. The plan keeps its choices if
-    /// this one has them all, except for those that the user has pinned.
+    /// The selection for a plan that was written for another variant, or another system. The user's pinned choices
+    /// override the plan's. If this system rejects the result, only the pinned ones remain.
     pub(crate) fn selection_for(&self, plan: &Plan) -> Option<String> {
         let mut choices = selection_of(plan).choices;
         choices.extend(self.selection().choices);

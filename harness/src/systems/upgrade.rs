@@ -5,6 +5,10 @@
 //!
 //! For a *real* system (third-party servers, defined by a *description* file), each option replaces programs or
 //! container images of the description. Only the *roles* (groups of like nodes) that use them are upgraded.
+//!
+//! `NodeCommand` holds both options. Its `files()` are the values of `--bin`, each with the name of the program that it
+//! replaces, if the user gave one. `old_version()` and `new_version()` each return a command for that version alone.
+//! `Probes` says whether programs may be run to inspect them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -32,11 +36,13 @@ pub(crate) const VERSION: &str = "version";
 const TEXT_MAX: usize = 80;
 
 impl System {
-    /// How to start the nodes of both versions.
+    /// Builds the launch of both versions. `launch_with` calls this for a command with `--upgrade-to`, and is called
+    /// back for the old version alone.
     pub(super) fn launch_both(&self, command: &NodeCommand, probes: Probes) -> Result<Launch> {
         self.check_old_version(command)?;
         let old = self.launch_with(command.old_version().as_ref(), probes)?;
         let new = match self.real() {
+            // No `--bin` is passed, since `upgraded` has already applied it.
             Some(described) => real::launch(self.name, &Arc::new(self.upgraded(described, command)?), None, probes)?,
             None => program::launch(&command.new_version().expect("the caller has seen one"))?,
         };
@@ -58,6 +64,7 @@ impl System {
         let described = &with_new_images(described, command)?;
         let old = real::chosen_files("--bin", described, command.files())?;
         let new = real::chosen_files("--upgrade-to", described, new_files(described, command))?;
+        // This only checks that the system would run each new file.
         real::with_files(self.name, described, &new)?;
 
         // The new files are listed twice: the first file decides from which folder sibling programs come, and the last
@@ -72,6 +79,7 @@ impl System {
     pub(crate) fn with_upgrade(&self, chosen: &[String], command: Option<&NodeCommand>) -> Result<Vec<String>> {
         let Some(command) = command.filter(|command| command.upgrade_to.is_some()) else { return Ok(chosen.to_vec()) };
         self.check_restarts()?;
+        // Actions are the description's operator commands, and are named like faults. Listing them needs no nodes.
         if let Some(action) =
             self.setting(Vec::new()).features.actions.iter().find(|action| names_upgrade(&action.name))
         {
@@ -241,8 +249,8 @@ pub(crate) fn check_new_version(plan: &Plan, launch: &Launch) -> Result<()> {
     Ok(())
 }
 
-/// If `command` has a new version: checks that the plan from this file has an upgrade, and lets its run count only if
-/// one happens.
+/// If `command` has a new version, checks that the plan from this file has an upgrade. It also adds the upgrade to
+/// `plan.requested`, which makes the run inconclusive unless one takes effect.
 pub(crate) fn require_upgrade(plan: &mut Plan, path: &Path, command: Option<&NodeCommand>) -> Result<()> {
     if command.is_none_or(|command| command.upgrade_to.is_none()) {
         return Ok(());

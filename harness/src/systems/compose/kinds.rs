@@ -4,6 +4,11 @@
 //! The evidence, from strong to weak: the user's label, a dependency on the service's completion, the programs that it
 //! runs, and its name. Each guess is reported to the user as a *remark*. The *product* of a service is its image's name
 //! without registry and tag, and the *stem* of a name is the name without its number.
+//!
+//! `sort` is the entry point. Word lists are strings with spaces: `is_in(word, list)` looks up one word, and
+//! `has_word(name, list)` any word of a name. A service's `words()` are its entrypoint and command, its `texts()` also
+//! include its variables and health check, and `needs` is its `depends_on`. It `uses` another service if it depends on
+//! it, shares its network, or names it in a text.
 
 use std::collections::BTreeSet;
 
@@ -45,8 +50,9 @@ pub(super) enum Kind {
     Helper,
     /// A service that runs once, and must exit with 0.
     Job,
+    /// The service that `--test` names.
     Test,
-    /// The container of the test commands for Antithesis.
+    /// The container with test commands that were written for Antithesis, a hosted testing service.
     Workload,
     /// A service that is left out.
     Nothing,
@@ -66,7 +72,8 @@ pub(super) fn sort(project: &mut Project, test: Option<&str>, remarks: &mut Rema
     let kinds = kinds.collect::<Result<Vec<_>, _>>()?;
     for (service, kind) in project.services.iter_mut().zip(kinds) {
         service.kind = kind;
-        // A test may ask for the host's network: it only wants the published ports, which it gets at localhost.
+        // Keys in `refused` fail the import later. A test may ask for the host's network, though: it only wants the
+        // published ports, which it gets at localhost.
         if matches!(kind, Kind::Test | Kind::Workload) {
             service.refused.retain(|key| key != "network_mode is host");
         }

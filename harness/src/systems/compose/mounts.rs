@@ -4,6 +4,10 @@
 //! Each mount becomes a `data` path (a folder on the node's disk), a `file` entry (content that is put into the
 //! container), or both. The host's files are copied to the folder [`COPIES`] next to the description; [`Sources`]
 //! inspects them and plans those copies. *Remarks* list for the user what was guessed, dropped or left to do (`Open`).
+//!
+//! The import calls `read` for each service, then `inherit` and `locate` once, and finally `storage` for each container
+//! that it writes. A service is a *daemon* (long-running, so it becomes a node), a one-time *job*, or the test. `is_in`
+//! and `has_word` look up a word, or any word of a name, in a list that is separated by spaces.
 
 use std::path::{Path, PathBuf};
 
@@ -85,7 +89,8 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys, resolved: &Resolved) 
     read_files(service, keys, resolved)
 }
 
-/// Reads one entry of a service's `volumes`.
+/// Reads one entry of a service's `volumes`, such as `{"type": "volume", "source": "db", "target": "/data"}`.
+/// `resolved` has the whole output of `docker compose config`.
 fn read_volume(service: &mut Service, mut volume: Keys, resolved: &Resolved) -> Result<(), String> {
     let kind: String = volume.take("type")?;
     let name: String = volume.take("source")?;
@@ -295,6 +300,7 @@ impl Mounter<'_> {
                 }
                 Err(why) => return Err(why),
             },
+            // The folder is empty, or it is a missing or outside one to which the container may write.
             _ => {
                 self.remark(Level::Guessed, starts_empty);
                 self.add_data_path(target);
@@ -335,11 +341,13 @@ impl Mounter<'_> {
         self.storage.data.push(target.to_owned());
     }
 
+    /// Adds a `file` entry for the copy at `place`. Without any replacements, `text` only quotes a string for TOML.
     fn add_copied_file(&mut self, target: &str, place: &Path) {
         let source = from_here(&Path::new(COPIES).join(place));
         self.storage.files.push(format!("{{ path = {}, source = {source} }}", Replacements::default().text(target)));
     }
 
+    /// Adds a `file` entry that contains its text. `mode` is octal; `None` leaves that key out.
     fn add_inline_file(&mut self, target: &str, text: &str, mode: Option<&str>) {
         let mode = mode.map(|mode| format!(", mode = {}", string(mode))).unwrap_or_default();
         let path = Replacements::default().text(target);

@@ -3,6 +3,11 @@
 //! Tests reach the published ports at `localhost`, as they would under Docker. The guessed port is probed to find out
 //! when a node without a health check is ready. A service's *product* is its image's name without registry and tag, and
 //! its *texts* are its command, variables and health check. A *role* is a group of nodes that run the same software.
+//!
+//! The import calls `read` for each service, then `read_settings` once. It calls `localhost` and `likeliest` when it
+//! writes the *description*, temblor's TOML file for the system. `Service::ports` has the container's TCP ports, and
+//! `Service::published` their mappings to the host. `is_in` and `has_word` look up a word, or any word of a name, in a
+//! list that is separated by spaces.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -40,7 +45,8 @@ pub(super) struct Published {
     is_udp: bool,
 }
 
-/// Reads a service's `ports` and `expose`. What can't be translated is noted as dropped.
+/// Reads a service's `expose` and `ports`, whose entries look like `{"target": 6379, "published": "7001"}`. The user is
+/// told of those that can't be translated.
 pub(super) fn read(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     for mut port in keys.take_each("ports")? {
         let protocol = port.take_text("protocol")?.unwrap_or("tcp".to_owned());
@@ -92,7 +98,7 @@ fn mounted_text(service: &Service, path: &str, sources: &Sources) -> Option<Stri
     })
 }
 
-/// The line `localhost = [...]`, if any node publishes a port.
+/// The description's line `localhost = [...]`, which forwards the published ports. Empty if there are none.
 pub(super) fn localhost(roles: &[Role], remarks: &mut Remarks) -> String {
     let mut entries = Vec::new();
     let mut taken = BTreeSet::new();

@@ -3,6 +3,10 @@
 //!
 //! Each key is removed as it is read, so whatever remains is known to be unsupported. Such a key is *dropped* with a
 //! *remark* to the user, or *refused* with an error if it needs access to the host.
+//!
+//! The import calls `read`, then classifies the services and leaves some out, and then calls `Project::check`. So
+//! remarks and refusals wait in each `Service` until then. A remark's `Level` says whether something was `Dropped`,
+//! `Guessed`, or left `Open` for the user to do. A *daemon* is a long-running service, which becomes a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +41,7 @@ pub(crate) struct Project {
     unset: BTreeSet<String>,
 }
 
-/// A service. Its texts are as its container would get them.
+/// A service of the Compose file. Its strings are final: Compose's variables and escapes have been resolved.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Service {
     pub name: String,
@@ -88,7 +92,7 @@ pub(crate) struct Service {
     pub off_profiles: Option<Vec<String>>,
     /// The value of [`LABEL`].
     pub label: Option<String>,
-    /// The keys that would give it a part of the host.
+    /// The keys that need access to the host. They fail the import if the service is kept.
     pub refused: Vec<String>,
     /// Remarks that are shown only if the service is kept.
     pub remarks: Vec<(Level, String)>,
@@ -111,7 +115,7 @@ pub(crate) struct Keys {
     rest: Map<String, Value>,
 }
 
-/// Reads a resolved file.
+/// Parses the output of `docker compose config`, such as `{"name": "app", "services": {"db": {"image": "redis"}}}`.
 pub(crate) fn read(mut resolved: Resolved) -> Result<Project, String> {
     unescape_dollars(&mut resolved.json);
     let services = resolved.json["services"].as_object().filter(|services| !services.is_empty());
@@ -153,7 +157,7 @@ impl Project {
         self.services.iter().any(|other| other.needs.get(&service.name) == Some(&Condition::Healthy))
     }
 
-    /// Refuses what no node can have, and passes on the remarks of the services that are left.
+    /// Fails if a remaining service has a refused key or an invalid image name. Otherwise passes on their remarks.
     pub fn check(&self, remarks: &mut Remarks) -> Result<(), String> {
         let mut refused = Vec::new();
         for service in &self.services {

@@ -4,6 +4,10 @@
 //! Services share a role if they run the same software, and their names differ only in a number or in a word like
 //! `replica`. A *sidecar* is a daemon that shares another's network, and so runs on the same node. *Remarks* list for
 //! the user what was guessed or dropped.
+//!
+//! `grouped` is the entry point. A service's `needs` are its `depends_on`, and its `product()` is its image's name
+//! without registry and tag. `is_in` and `has_word` look up a word, or any word of a name, in a list that is separated
+//! by spaces. `sort_cold_by_key` sorts like `sort_by_key`.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -25,7 +29,7 @@ const COUNTERS: &str = "a b c d e f one two three four five six seven first seco
 /// Words for the first node of a replicated system, and for the others.
 const LEADERS: &str = "primary master leader seed";
 const FOLLOWERS: &str = "secondary replica slave standby follower arbiter";
-/// The addresses of all machines.
+/// The subnet in which temblor puts all nodes.
 const SUBNET: &str = "10.77.0.0/16";
 
 /// The nodes of one kind.
@@ -84,7 +88,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The roles of the daemons, without `after`.
+/// Groups the daemons into named roles. Their `after` and `awaited` stay empty, for a later step to fill.
 pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result<Vec<Role<'a>>, String> {
     let nodes = create_nodes(project, remarks);
     let all_hosts = Vec::from_iter(nodes.iter().flat_map(|node| node.hosts.clone()));
@@ -157,6 +161,7 @@ pub(super) fn stem(name: &str) -> String {
         return plain(head);
     }
     match name.rfind(is_digit) {
+        // One letter after the last digit is the counter: `shard1b` becomes `shard1`.
         Some(at) if at + 2 == name.len() && is_in(&name[at + 1..], COUNTERS) => plain(&name[..=at]),
         Some(at) => plain(&format!("{}{}", name[..at].trim_end_matches(is_digit), &name[at + 1..])),
         None => plain(name),

@@ -2,6 +2,9 @@
 //!
 //! This is not a shell parser. It splits the entrypoint and the command into statements just well enough to find the
 //! program of each.
+//!
+//! For example, the only program of `sh -c "sleep 5; /bin/init.sh && echo ok"` is `init`. `Service::words` yields the
+//! entrypoint's arguments followed by the command's. `is_in` looks a word up in a list that is separated by spaces.
 
 use super::project::Service;
 use super::texts::is_in;
@@ -54,6 +57,7 @@ fn statements(service: &Service) -> Vec<Vec<String>> {
         // Only the argument of a shell has statements; another one may be JavaScript or SQL.
         script += &if is_script { unquoted(word) } else { word.replace([';', '\n', '|', '&'], " ") };
         script.push(' ');
+        // The word after an option such as `-c` or `-ec` is a shell script.
         is_script = word.starts_with('-') && !word.starts_with("--") && word.contains('c');
     }
 
@@ -85,12 +89,14 @@ fn program_name(path: &str) -> String {
 
 /// A script without what is in quotes or in a here-document, and with continued lines joined.
 fn unquoted(script: &str) -> String {
+    // The `&` of a redirection such as `2>&1` must not split a statement later.
     let script = script.replace("\\\n", " ").replace(">&", ">").replace("&>", ">");
     let mut plain = String::new();
     let mut quote = None;
     // The line that ends the current here-document.
     let mut end = None;
     for line in script.lines() {
+        // Skip comments, and a here-document through its last line.
         if end.is_some() || (quote.is_none() && line.trim_start().starts_with('#')) {
             end.take_if(|end| *end == line.trim());
             continue;

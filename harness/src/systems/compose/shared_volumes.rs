@@ -4,6 +4,10 @@
 //! *Daemons* are the services that become nodes, and *jobs* are those that run once. A job or the test can read a
 //! daemon's volume. A job that fills a volume for daemons can often be repeated on each node. Other cases are left to
 //! the user, in a *remark* of the level `Open`. Only folders that start empty matter, because the others are copied.
+//!
+//! `unshare` is the entry point. A job's `targets` are the daemons that it uses and that don't wait for it.
+//! `waits_for(project, a, b)` is whether `a` depends on `b`, directly or not. The *description* is the TOML file that
+//! the import writes.
 
 use super::jobs::{targets, waits_for};
 use super::kinds::Kind;
@@ -129,7 +133,10 @@ fn may_hold_data(mount: &Mount) -> bool {
     !mount.is_read_only && (matches!(mount.source, Source::Volume(_)) || mount.is_written() != Some(false))
 }
 
+/// Decides what replaces a shared folder: a private one for each container, a volume that a job fills on each node, or
+/// a folder that the user has to fill (`Unfilled`). `is_written` is a guess from a mount's path; `None` if unclear.
 fn choose_substitute(project: &Project, source: &Source, remarks: &mut Remarks) -> Substitute {
+    // Writers are the jobs that may write to the folder. Fillers are the writers for which one of its nodes waits.
     let (nodes, others): (Vec<_>, Vec<_>) = users(project, source).partition(|(user, _)| user.kind.is_node());
     let writers = Vec::from_iter(others.iter().filter(|(user, mount)| user.kind == Kind::Job && !mount.is_read_only));
     let fillers =

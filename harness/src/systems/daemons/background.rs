@@ -6,6 +6,9 @@
 //!
 //! A *role* is a kind of node. One that only sends background requests is left out of the plan, so that no fault can
 //! be aimed at it. The run adds it when it begins.
+//!
+//! Parsing a description runs the checks, and then `set_background_roles_aside`. Each plan gets its choices from a
+//! `selection_of_*` method. Its run then calls `selected_background` and, if that finds any, `add_background_roles`.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +28,7 @@ pub(super) const ALL: &str = "all";
 pub(super) const NONE: &str = "none";
 /// The most kinds of one test.
 const KINDS_MAX: usize = 200;
-/// Sets the draw of kinds apart from all others.
+/// A salt ("KINDS" in ASCII) that makes this draw independent of the others from the same seed.
 const PURPOSE: u64 = 0x4B_49_4E_44_53;
 
 impl Test {
@@ -42,6 +45,7 @@ impl Test {
         match choice {
             ALL => self.all_kinds().collect(),
             SOME => self.draw_kinds(seed),
+            // `none` yields nothing here, since no kind may have that name.
             list => self.all_kinds().filter(|kind| list.split(',').any(|listed| listed == *kind)).collect(),
         }
     }
@@ -73,7 +77,8 @@ impl Test {
         Err(format!("{} has no kind {kind:?}{meant} (it has {})", self.name, known.join(", ")))
     }
 
-    /// Checks the keys of background requests.
+    /// Checks the keys of a background test. It must run `during` the faults, and must not affect the verdict, as
+    /// `judges` and `fail-on` would.
     pub(super) fn check_background(&self) -> Result<(), Mistake> {
         let refused = |why: &str| Err(Mistake::at(&self.name, format!("the test {} {why}", self.name)));
         let Some(kinds) = &self.kinds else {
@@ -201,6 +206,7 @@ impl Description {
         let has_background = self.background_tests().any(|test| is_here(test.on.as_ref()));
         let has_other_tests = self.places_of_tests().any(is_here);
         let is_in_setup = self.setup.iter().any(|step| step.on.iter().chain(&step.awaits).any(|on| is_here(Some(on))));
+        // These are an operator's actions, and the `[replicas]` command that prints a node's data.
         let has_commands =
             self.action.iter().any(|action| action.role == role.name) || self.replicas_of(&role.name).is_some();
         let is_awaited =

@@ -1,4 +1,4 @@
-//! The description of a real system, `NAME.toml`: how its nodes start, and what it promises.
+//! The description, `NAME.toml`, of a *real* system (third-party servers): how its nodes start, and what it promises.
 //!
 //! This file has the TOML keys and the entry point, [`Description::parse`]. `harness/docs/descriptions.md` explains
 //! each key. Each node runs *daemons*, the system's own processes, on a *machine* (a set of Linux namespaces). Its
@@ -96,7 +96,7 @@ pub struct Description {
     /// The ports of servers that client machines have on their localhost.
     #[serde(default)]
     pub(super) localhost: Vec<Spanned<LocalPort>>,
-    /// Lists that have an entry for each node.
+    /// Placeholders for lists with one entry per node, such as a list of peers: the template of an entry, by name.
     #[serde(default)]
     pub each: BTreeMap<String, String>,
     /// Files that are written before a node's first start.
@@ -132,10 +132,10 @@ pub struct Description {
     /// All roles, gathered from the top level and the tables. The main role comes first.
     #[serde(skip)]
     pub(crate) roles: Vec<Role>,
-    /// The roles that only send background requests. They join `roles` in the runs that have any.
+    /// The roles that only send background requests (unchecked load). They join `roles` in the runs that have any.
     #[serde(skip)]
     pub(super) background_roles: Vec<Role>,
-    /// The command that prints a node's own copy, as it was written at the top level.
+    /// The top-level `[replicas]` table: the command that prints a node's copy of the data, for comparing replicas.
     pub(super) replicas: Option<Replicas>,
     /// The `[replicas]` tables of the top level and of all roles.
     #[serde(skip)]
@@ -171,7 +171,7 @@ pub struct Description {
     pub(super) lock: Option<Lock>,
     /// How soon a healthy majority of the nodes must serve requests.
     pub(super) majority: Option<Majority>,
-    /// The settings of the machines' disks, if temblor serves them.
+    /// The settings of the machines' disks, in runs that simulate them.
     #[serde(default)]
     pub(crate) disk: Disk,
     /// The promised properties of each workload.
@@ -179,7 +179,7 @@ pub struct Description {
     pub promises: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     /// Whether its promises of FIFO and causal order let a node miss messages.
     pub(crate) gaps: Option<FifoGaps>,
-    /// From when on a receiver gets messages.
+    /// In messaging workloads: the point from which a receiver must get messages.
     #[serde(default)]
     pub(super) subscriptions: Subscriptions,
     /// Whether redeliveries have to be in order.
@@ -265,7 +265,7 @@ pub(crate) struct Action {
     /// The daemon in whose container it runs.
     #[serde(rename = "in")]
     pub within: Within,
-    /// The nodes that it is for.
+    /// The nodes that the action may run on: any, the leader, or a follower. This is not a `[role.NAME]`.
     #[serde(default)]
     pub on: setting::Role,
     /// How long it may take, in us.
@@ -324,7 +324,7 @@ pub struct Model {
     /// How long a node must be silent before the others assume that it is dead, in us.
     #[serde(deserialize_with = "duration")]
     pub patience: u64,
-    /// Whether a refused `cas` or read proves something about the value.
+    /// Whether the checker treats a refused `cas` or read as an observation of the value (`"observe"` in TOML).
     #[serde(deserialize_with = "refusals")]
     pub refusals: bool,
 }
@@ -348,9 +348,11 @@ impl Description {
     /// The text is not a valid description, or it has no such variant.
     pub fn parse(text: &str, variant: Option<&str>) -> Result<Self, Mistake> {
         let plain = Self::read(text)?;
+        // Reject user-defined workloads that no adapter supports, and misspelt placeholders such as `{adress}`.
         plain.check_asked()?;
         plain.check_words(text)?;
 
+        // This merges the variant into the TOML text, and calls `read` again on the result.
         let mut description = plain.selected(text, variant)?;
         // Roles that only send unchecked load stay out of plans, so that no fault is aimed at them.
         description.set_background_roles_aside();
@@ -374,7 +376,7 @@ impl Description {
         Ok(description)
     }
 
-    /// The properties to check for a workload.
+    /// The properties to check for a workload: those in `[promises]`, and that of its user-defined checker, if any.
     pub fn promised(&self, workload: &str) -> impl Iterator<Item = &str> {
         let entries = self.promises.iter().filter(move |(name, _)| name.get_ref() == workload);
         entries
@@ -388,7 +390,7 @@ fn default_nemesis() -> Vec<String> {
     vec!["all".to_owned()]
 }
 
-/// The role of a table at the top level.
+/// The default of the `role` fields: the top-level role. `gather_roles` replaces it for entries in `[role.NAME]`.
 pub(super) fn top() -> String {
     TOP.to_owned()
 }

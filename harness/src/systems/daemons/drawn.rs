@@ -6,6 +6,10 @@
 //! A run's [`Selection`] has at most one ordinary variant, its `base`, and the `choices` of values. A choice that the
 //! user made is *pinned*. Choices also name the kinds of unchecked requests that *background tests* send. A *role* is a
 //! kind of node, and `is_sized` always means that the user has chosen the number of nodes.
+//!
+//! For example, `[variant.batch-limit]` with `drawn = true` and `values = [100, 1]` fills the placeholder
+//! `{batch-limit}` with 100, or with 1 under `--variant batch-limit=1`. Parsing calls `gather_drawn`. A *search*, which
+//! runs many plans to find a failure, then uses `single_values` and `draw_variants`. The *main role* is `roles[0]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,9 +37,9 @@ const CHANGEABLE_IN_ADAPTER: [&str; 2] = ["command", "environment"];
 /// The most drawn variants, and the most values of one.
 const VARIANTS_MAX: usize = 64;
 const VALUES_MAX: usize = 32;
-/// A variant leaves its default in one of so many random plans.
+/// A variant gets a value other than its default in one out of this many random plans.
 const ODDS: u64 = 5;
-/// Sets these draws apart from all others.
+/// A salt ("VARIANT" in ASCII) that makes these draws independent of the others from the same seed.
 const PURPOSE: u64 = 0x56_41_52_49_41_4E_54;
 
 /// The values of drawn variants and the kinds of background tests, by their names.
@@ -71,6 +75,7 @@ impl DrawnVariant {
             }
             Some(_) => return Err("`drawn` must be true or false".to_owned()),
         }
+        // The span is a dummy, since only the message is kept.
         check_name(&Spanned::new(0..0, name.to_owned())).map_err(|mistake| mistake.message)?;
         check_keys(table)?;
 
@@ -146,6 +151,7 @@ fn check_keys(table: &Table) -> Result<(), String> {
 impl Description {
     /// Reads and checks the keys that make variants drawn. `text` is the source of the description.
     pub(super) fn gather_drawn(&mut self, text: &str) -> Result<(), Mistake> {
+        // The error points at the variant's header. The empty argument stands for the merged text; there is none yet.
         let located = |name: &str, message: String| within_variant(&Mistake { message, span: None }, "", name, text);
         for (name, table) in &self.variant {
             let variant = DrawnVariant::read(name, table).map_err(|message| located(name, message))?;
@@ -258,6 +264,7 @@ impl Description {
         let mut choices = choices.clone();
         let mut missing = vec![(name, value)];
         while let Some((name, value)) = missing.pop() {
+            // Give up if the variant may not be drawn, or already has a value.
             let (_, variant) = self.drawable_variants(is_sized).find(|(open, _)| *open == name)?;
             if choices.insert(name.to_owned(), value.to_owned()).is_some() {
                 return None;

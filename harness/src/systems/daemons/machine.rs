@@ -7,6 +7,10 @@
 //! [`Real`] is the loaded description, and a *role* is a kind of node in it. A command as the user wrote it
 //! ([`Written`]) has placeholders such as `{name}`, whose values are [`Words`]. A [`Site`] has one node's values and
 //! folders, and turns such a command into a [`Program`]. [`seen_inside`] maps a host's path to the machine's.
+//!
+//! A `MemberView` lists the nodes that are absent, have `joined` the running cluster, or were `wiped` of their files. A
+//! `Placement` says whether a command runs on the host's files or in a container, and a `Life` which of that
+//! container's files are kept. *Chosen* programs are those that the user has replaced with `--bin`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -134,6 +138,7 @@ impl Real {
             let joined: &[String] = if view.joined.contains_key(&node) { &process.joined } else { &[] };
             daemons.push(self.daemon_program(&site, process, joined, environment())?);
         }
+        // One more container runs the test commands written for Antithesis, if this node has them.
         daemons.extend(self.companion(&site, names)?);
 
         // A first node that has lost its data is prepared as a joining member, with the placeholders of one.
@@ -177,7 +182,9 @@ impl Real {
         joined: &[String],
         mut environment: BTreeMap<String, String>,
     ) -> io::Result<Program> {
+        // These variables make the Antithesis SDK log its assertions, if the system uses it.
         environment.extend(self.sdk_environment(site.logs, site.node, &process.name));
+        // If the order of log lines is checked, ask the machine to log stdout apart from stderr.
         if process.has_ordered_events() {
             environment.insert(STDOUT_VARIABLE.to_owned(), "1".to_owned());
         }
@@ -190,6 +197,7 @@ impl Real {
             life: Life::Daemon,
         };
         let mut program = site.program(&written, environment)?;
+        // The machine reads the daemon's restart policy from this variable.
         program.environment.extend(process.restart_variable());
         Ok(program)
     }
@@ -302,6 +310,7 @@ impl Real {
 
         let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
         let program = site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)?;
+        // `limited` wraps the check so that it ends at its timeout.
         if *which == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
     }
 
@@ -362,6 +371,7 @@ impl Real {
         let chosen = self.description.programs.iter().filter_map(|name| self.chosen.get(name)?.parent());
         let mut folders: Vec<String> = chosen.map(|folder| folder.display().to_string()).collect();
         folders.dedup();
+        // `without_shim` puts the real `python3` ahead of a version manager's slow wrapper.
         folders.extend(env::var("PATH").map(|path| without_shim(&path, SYSTEM_PATH)));
         folders.extend(self.own_path());
         folders.push(SYSTEM_PATH.to_owned());

@@ -3,6 +3,9 @@
 //! A *description* is the TOML file of a system under test. Each `[role.NAME]` table in it defines a role, and the keys
 //! at the top level define one more. A role's nodes run *daemons* (the system's processes), an *adapter* (the client),
 //! or both. This file has the types, names the nodes, and looks roles up. `gather` builds the roles from the tables.
+//!
+//! For example, `[role.db]` with `nodes = 2` has the nodes db1 and db2. The *main role*, `roles[0]`, is the one whose
+//! size `--nodes` sets.
 
 mod gather;
 
@@ -25,7 +28,8 @@ use crate::host::text::suggested;
 /// The role of the keys at the top level. Its nodes are n1, n2 and so on.
 pub(super) const TOP: &str = "node";
 
-/// A table `[role.NAME]`, as it was written.
+/// A table `[role.NAME]`, as it was written. Most keys are explained at `Role`, whose `listed` is `node` here. `file`,
+/// `prepare`, `process`, `action` and `replicas` move into the description's lists of files and commands.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct RoleTable {
@@ -85,7 +89,8 @@ pub(crate) struct SetupStep {
     /// The daemon in whose container the step runs.
     #[serde(rename = "in")]
     pub within: Within,
-    /// An image in which the step runs instead. The next four keys mean the same as for a daemon.
+    /// An image in which the step runs instead. The next keys set that container's entrypoint, user, working directory,
+    /// files and volumes.
     pub image: Option<Spanned<String>>,
     pub entrypoint: Option<Vec<String>>,
     pub user: Option<String>,
@@ -156,7 +161,7 @@ pub(crate) struct Role {
     pub depth: usize,
     /// Whether this is the client machine that temblor adds for tests. The system under test does not know it.
     pub is_added: bool,
-    /// Whether its nodes only send background requests, so that no fault hits them.
+    /// Whether faults spare the role, because its nodes only send background requests (unchecked load).
     pub is_spared: bool,
 }
 
@@ -182,7 +187,7 @@ fn prefix_of(role: &str) -> String {
     let is_client = |rest: &str| rest.is_empty() || rest.starts_with(|c: char| c.is_ascii_digit());
     match role {
         TOP => "n".to_owned(),
-        // Names such as c1 belong to clients.
+        // Node names such as c1 would clash with the ids of the workload's clients, so role `c` gets node-c-1.
         name if name.strip_prefix('c').is_some_and(is_client) => format!("node-{name}-"),
         // The node's number must stand apart from the digits of the role's name.
         name if name.ends_with(|c: char| c.is_ascii_digit()) => format!("{name}-"),

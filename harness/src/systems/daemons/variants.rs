@@ -6,6 +6,10 @@
 //! `--variant serializable+batch-limit=1` becomes a [`Selection`]: at most one *plain* variant, its `base`, and any
 //! number of `choices`. A choice gives a value to a *drawn* variant (a setting that searches vary, whose first value is
 //! the default), or names the kinds of requests of a *background test* (load whose replies are not checked).
+//!
+//! Parsing calls `selected`, the entry point. A drawn variant is either a switch (`off` or `on`), whose changes apply
+//! only when it is on, or it `has_values`. Then its changes always apply, and `{NAME}` stands for the value. A *role*,
+//! `[role.NAME]`, is a kind of node, and has keys like those of the top level.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +27,12 @@ use crate::host::text::suggested;
 /// The name for the system without any variant.
 const NO_VARIANT: &str = "default";
 
-/// What becomes of the environment variables of a command when a variant sets some.
+/// How a variant's `environment` tables, and its `setup` and `prepare` steps, combine with the existing ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Environment {
+    /// For the plain variant.
     Replaced,
-    /// Several drawn variants apply at once, and none may erase another's.
+    /// For drawn variants: several apply at once, and none may erase another's entries.
     Extended,
 }
 
@@ -86,6 +91,7 @@ impl Description {
         let without_span = |message| Mistake { message, span: None };
         let mut selection = self.split_selection(variant);
 
+        // First check and apply the variants alone. `conflict` enforces their `needs` and `not-with` keys.
         let mut known = selection.clone();
         known.choices.retain(|name, _| self.is_drawn(name));
         for (name, value) in &known.choices {
@@ -207,6 +213,7 @@ fn fill(value: &mut Value, key: &str, words: &Words) {
                 _ => Value::String(filled),
             };
         }
+        // The entries of a list have no key.
         Value::Array(values) => values.iter_mut().for_each(|value| fill(value, "", words)),
         Value::Table(table) => table.iter_mut().for_each(|(key, value)| fill(value, key, words)),
         _ => {}

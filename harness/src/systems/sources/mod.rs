@@ -5,6 +5,10 @@
 //! files that the description names (`named`), and whatever these import or mention (`references`). The latter must lie
 //! in the description's folder, or in a folder that it names. Tests also bring the `project` around them. Hidden files
 //! and virtual environments are never packed.
+//!
+//! Callers use `Sources::collect`, then `with_projects` (in `project`), then `manifest`. The submodules add more
+//! methods to `Sources`, which come back here through `add_file`, `add_unnamed` and `add_tree`. Each added file is
+//! queued in `unread`, until `follow_references` scans it.
 
 mod named;
 mod project;
@@ -128,6 +132,7 @@ impl Sources {
 
         if let Some(command) = script {
             sources.folders.insert(here.clone());
+            // `true` treats the script as a test: the folders in its arguments are packed whole.
             sources.add_command(command, &here, true);
         }
 
@@ -311,7 +316,7 @@ fn is_path_character(c: char) -> bool {
     c.is_alphanumeric() || "/._-}".contains(c)
 }
 
-/// Whether a tool has made this folder.
+/// Whether a tool has made this folder: a virtual environment, a cache, an image, or temblor's own results.
 fn is_generated(folder: &Path) -> bool {
     let marks = ["pyvenv.cfg", "conda-meta", "CACHEDIR.TAG", "history.jsonl", "campaign.json", "oci-layout"];
     ["__pycache__", "node_modules"].iter().any(|name| folder.ends_with(name))

@@ -4,6 +4,10 @@
 //! folder, `Sources::home`), by an absolute path, or as a word of a command. The TOML key decides what is packed:
 //! scripts and tests are, whereas compiled programs, images and virtual environments are only listed in
 //! `Sources::omitted`. Named folders go into `Sources::folders`, within which imports are followed later.
+//!
+//! `add_described` is the entry point. For example, a `[[test]]` with `command = ["pytest", "{here}/tests"]` packs the
+//! folder `tests` whole. `Sources::test_folders` collects the folders in which tests start, so that the projects around
+//! them can be packed later.
 
 use std::path::{Path, PathBuf};
 
@@ -39,14 +43,14 @@ const RUNNERS: [(&[&str], &[&str]); 8] = [
     (&["make"], &["Makefile", "*.mk"]),
 ];
 
-/// What a path is for, according to its key.
+/// What a path is for, according to its key. Paths are added in the order of these variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
     /// Programs and modules are looked up in such a folder.
     Lookup,
     Image,
     Environment,
-    /// A daemon needs the path. Only scripts and other text files are packed.
+    /// A server of the system needs the path. Only scripts and other text files are packed.
     System,
     /// A client needs the path, such as the adapter that translates temblor's requests.
     Client,
@@ -84,6 +88,7 @@ impl Sources {
             self.add_text(text, purpose);
         }
 
+        // `antithesis.tests` names a folder of test commands, which are not among `commands`.
         let antithesis_tests = description.get("antithesis").and_then(|table| table.get("tests")?.as_str());
         if antithesis_tests.is_some_and(|tests| tests.starts_with(HERE)) {
             self.test_folders.insert(self.home.clone());
@@ -167,6 +172,7 @@ impl Sources {
         // An unexpected folder may be anything, such as /tmp or the data of a daemon.
         let is_unexpected_folder =
             path.is_dir() && !matches!(purpose, Purpose::Whole | Purpose::Lookup | Purpose::Image);
+        // The root counts as a component, so this means `/` or a path such as `/data`.
         let is_top_level = path.components().count() <= 2 && path != self.home;
         if self.is_installed(path) || is_top_level || is_unexpected_folder && !is_in_home {
             return;
@@ -209,6 +215,7 @@ impl Sources {
             return Some(hidden_or_environment);
         }
 
+        // `text_of` returns `None` for a binary or unreadable file.
         let is_compiled_program = purpose == Purpose::System && path.is_file() && text_of(path).is_none();
         is_compiled_program.then(|| (path.to_owned(), Omission::Program))
     }
@@ -269,6 +276,7 @@ fn gather<'a>(
     texts: &mut Vec<(Purpose, &'a str)>,
     commands: &mut Vec<Command<'a>>,
 ) {
+    // `in` names a server in whose container the command runs.
     let is_in_image = table.contains_key("image") || table.contains_key("in");
     for (key, value) in table.iter().filter(|(key, _)| !NO_PATHS.contains(&key.as_str())) {
         // Skip the paths that are not the host's: where a file is put, and whatever is inside an image.

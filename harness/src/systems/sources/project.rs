@@ -3,6 +3,10 @@
 //! Test runners load files by names that they compute, so following imports would miss most of them. The project is the
 //! enclosing git repository, or else the nearest folder with a build file. Its files go into `Sources::files` as far as
 //! they fit; the others go into `Sources::omitted` with a reason, and the archive's manifest lists them.
+//!
+//! `with_projects` runs after the files that the system's TOML file names have been collected; `projects` and
+//! `omissions` then report the result. Files are added through `Sources::add_unnamed`, which rejects hidden files,
+//! likely secrets, and anything outside `Sources::folders`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -117,6 +121,7 @@ impl Sources {
         let build_root = nearest_with_build_file(folder);
         let root = build_root.unwrap_or(folder);
         let Some(files) = project_files(root) else {
+            // Record the folder itself as the only entry, so that the manifest lists it as missing.
             self.surveys.insert(folder.to_owned(), Survey { commit: None, files: [folder.to_owned()].into() });
             self.leave_out([folder.to_owned()], Omission::Wide);
             return;
@@ -126,6 +131,7 @@ impl Sources {
 
         let (wanted, others): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| build_root.is_some() || is_code(file));
+        // `unread` queues each added file for `follow_references`, which here must scan only this project's files.
         self.unread.clear();
         self.add_fitting(wanted, folder, bytes_max);
         if build_root.is_none() {
@@ -157,6 +163,8 @@ impl Sources {
         }
     }
 
+    /// Records why these paths are not packed. An earlier reason stays, and `with_projects` drops those packed after
+    /// all.
     fn leave_out(&mut self, paths: impl IntoIterator<Item = PathBuf>, why: Omission) {
         for path in paths {
             self.omitted.entry(path).or_insert(why);

@@ -4,6 +4,9 @@
 //! The search guesses names generously, and keeps those that exist. Nothing is executed, so a computed name is missed.
 //! Each file goes through `Sources::add_unnamed`, which rejects likely secrets and anything outside `Sources::folders`,
 //! the folders that the system's description file refers to.
+//!
+//! `Sources` is the set of files to pack. It queues each added file, and calls `add_references` for it in turn, so
+//! indirect imports are found too. `text_of` returns `None` for a binary file.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -96,6 +99,7 @@ impl Sources {
     fn add_mentioned(&mut self, mentions: &Mentions, folder: &Path) {
         for path in &mentions.data_folders {
             if path.is_dir() && path.starts_with(folder) && path != folder {
+                // The filter accepts every file name.
                 self.add_tree(path, &|_| true);
             }
         }
@@ -112,7 +116,7 @@ impl Sources {
         }
     }
 
-    /// Adds a module of Python with its packages, for a script in this folder.
+    /// Adds a Python module that a script in `folder` imports. For `a.b`, that is the files of both `a` and `a/b`.
     pub(super) fn add_module(&mut self, module: &str, folder: &Path) {
         // Leading dots make the import relative: one is the script's folder, two its parent, and so on.
         let name = module.trim_start_matches('.');

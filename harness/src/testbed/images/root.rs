@@ -3,6 +3,9 @@
 //! The root is the unpacked image under a writable *layer*, with `/proc`, `/dev`, `/sys` and the volumes. The container
 //! runs within a *machine*, the namespaces of one node, whose host names it shares. [`resolve`] follows the image's
 //! symbolic links as if `root` were `/`, so that no path leads out of it.
+//!
+//! `enter` is the entry point. `Container::root` is the unpacked image, whereas `root` here is where the new root is
+//! assembled. A layer is a folder with either overlayfs's `UPPER` and `WORK`, or a full `COPY` of the image.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -32,6 +35,7 @@ pub(crate) const OWN_PROGRAMS: &str = "/dev/temblor";
 pub(super) const COPY_VARIABLE: &str = "TEMBLOR_COPY_IMAGES";
 /// What a container gets of the machine's `/dev`.
 const DEVICES: [&str; 7] = ["null", "zero", "full", "random", "urandom", "tty", "shm"];
+/// An omitted argument of `mount(source, target, type, flags, options)`.
 const NONE: Option<&str> = None;
 
 /// Builds the root, and makes it that of this process.
@@ -53,7 +57,8 @@ pub(super) fn enter(container: &Container) -> Result<()> {
 
     write_etc(root, &container.account).context("failed to write the container's /etc")?;
     mount_system(root, scratch)?;
-    // The Antithesis SDKs log their assertions only if their native library is not at its usual path.
+    // Move libvoidstar.so, the native library of the Antithesis testing service, away from its usual path. Only then do
+    // programs that use its SDKs log their assertions.
     voidstar::vacate(container, root).context("failed to move libvoidstar.so")?;
 
     // Parents come first, so that they don't cover the mounts below them.
@@ -80,11 +85,13 @@ fn add_mount(Mount { source, target, kind }: &Mount, root: &Path) -> Result<()> 
     let source = match kind {
         MountKind::Writable | MountKind::ReadOnly => Some(source.clone()),
         MountKind::Volume => {
-            // An upgraded image may have a volume that does not exist yet.
+            // `source` is the folder of all volumes, in which each lies at its target's path. An upgraded image may
+            // have a volume that does not exist yet.
             let created = resolve(source, target).and_then(|folder| fs::create_dir_all(&folder).map(|()| folder));
             Some(created.with_context(|| format!("failed to create the volume {}", target.display()))?)
         }
-        // Another node's files are missing if it was wiped or has not started. An empty tmpfs then stands in.
+        // This is `path` on another node's disk, `source`. It is missing if that node was wiped or has not started, and
+        // an empty tmpfs then stands in.
         MountKind::Shared(path) => Some(resolve(source, path)?).filter(|found| found.exists()),
         MountKind::Memory => None,
     };
@@ -224,7 +231,8 @@ fn mount_system(root: &Path, scratch: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Lets the container start this program, with the host's libraries: its own may be older, or missing.
+/// Adds the commands `temblor` and `stop-faults` to the container. They use the host's libraries, since the image's may
+/// be older or missing.
 fn add_own_programs(root: &Path) -> Result<()> {
     let own = Path::new(OWN_PROGRAMS);
     let program = std::env::current_exe()?;

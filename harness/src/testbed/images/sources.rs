@@ -3,6 +3,11 @@
 //!
 //! This file chooses the image by tag and platform, reads its configuration, and locates its layers; `unpack` extracts
 //! them. Images are untrusted, so sizes and depths are limited. In error messages, "it" is the image's file.
+//!
+//! `Source::open` is the entry point. Docker's `manifest.json` lists images as
+//! `[{"Config": FILE, "RepoTags": [TAG], "Layers": [FILE]}]`. A layout's `index.json` has
+//! `{"manifests": [{"digest": "sha256:HEX"}]}`, where each digest names the file `blobs/sha256/HEX`. That is another
+//! index, or a manifest with the digests of `config` and `layers`.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -66,7 +71,7 @@ struct Manifest {
     layers: Vec<String>,
 }
 
-/// Whether this is a folder with an image, or an archive. No program begins like an archive.
+/// Whether a path is an image rather than a program: a folder with a list of images, or any archive.
 pub(crate) fn is_image_file(path: &Path) -> bool {
     let (path, _) = without_tag(path);
     [MANIFEST, INDEX].iter().any(|list| path.join(list).is_file()) || open_regular(path).is_ok_and(is_archive)
@@ -74,6 +79,7 @@ pub(crate) fn is_image_file(path: &Path) -> bool {
 
 /// Whether a file is compressed, or has the magic number of tar.
 fn is_archive(file: File) -> bool {
+    // The magic number is the five bytes at offset 257. `is_packed` detects compression.
     let mut head = [0; 262];
     is_packed(&file).unwrap_or(false) || (&file).read_exact(&mut head).is_ok() && head.ends_with(b"ustar")
 }
@@ -91,6 +97,7 @@ pub(crate) fn without_tag(path: &Path) -> (&Path, Option<&str>) {
 }
 
 impl Blob {
+    /// A reader of the blob. It keeps its own offset, since the blobs of an archive share one file.
     pub fn bytes(&self) -> impl Read + Send + '_ {
         FromStart { file: &self.file, at: self.from }.take(self.length)
     }
@@ -254,7 +261,7 @@ fn choose_by_platform<'a>(all: &[&'a Value]) -> Result<&'a Value> {
         bail!("it is for {}, but this machine is {ours}", platforms.join(", "));
     };
 
-    // Two entries of one platform may be two tags of one image, or builds for newer processors.
+    // The first entry wins if each other one is the same image under another tag, or is for a processor `variant`.
     let is_ambiguous =
         fitting.iter().any(|entry| entry["digest"] != first["digest"] && entry["platform"]["variant"].is_null());
     ensure!(!is_ambiguous, ambiguity_message(&fitting));

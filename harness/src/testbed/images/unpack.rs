@@ -3,6 +3,9 @@
 //! Each layer is a tar archive, in which a *whiteout* entry deletes files of the layers below. The `tar` crate only
 //! reads the entries, because its own extraction knows no whiteouts, and refuses valid layers. Images are untrusted:
 //! sizes are limited, and [`resolve`] follows symbolic links as if the folder were `/`.
+//!
+//! `unpack` is the entry point. Its `Source` has each layer's bytes (a `Blob`, perhaps compressed) and, in
+//! `config.layers`, the digest of each uncompressed layer. `unpacked_from` decompresses a reader if need be.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};
@@ -27,7 +30,7 @@ use crate::store::history::unpacked_from;
 /// The variable with another limit for the bytes of an image.
 const LIMIT_VARIABLE: &str = "TEMBLOR_IMAGE_LIMIT";
 const LIMIT: &str = "20GB";
-/// An image may have one entry for so many bytes of that limit.
+/// The limit on entries is the limit on bytes divided by this.
 const BYTES_PER_ENTRY: u64 = 20_000;
 /// The most bytes between two files of an archive. The reader keeps long names in memory.
 pub(super) const HEADER_MAX: u64 = 1 << 20;
@@ -223,6 +226,7 @@ impl Unpacker<'_> {
             );
             ensure!(self.bytes <= self.limits.bytes, "{}: {}", name.display(), self.limits.too_many_bytes());
 
+            // Let the tar reader consume this entry's data, and after that only the next header.
             budget.set(entry.size().saturating_add(HEADER_MAX));
             self.add(&mut entry, &name).with_context(|| name.display().to_string())?;
             io::copy(&mut entry, &mut io::sink())?;
@@ -266,7 +270,8 @@ impl Unpacker<'_> {
                 }
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.add_file(&path, entry, mode)?,
-            // Nobody may create devices here, and a pipe would block whoever reads the image.
+            // Skip devices, which need privileges, and pipes, which would block readers. They still hide the older
+            // file.
             _ => self.remove(&path)?,
         }
         self.mark_written(&path);
@@ -295,6 +300,7 @@ impl Unpacker<'_> {
             [0, _] => self.owners.remove(&name),
             ids => self.owners.insert(name, ids),
         };
+        // Drop setuid and setgid, and give the owner full access.
         fs::set_permissions(path, Permissions::from_mode(mode & 0o1777 | 0o700))
     }
 
@@ -308,8 +314,8 @@ impl Unpacker<'_> {
             left = left.saturating_sub(count as u64);
         }
 
-        // A file of root with at most mode 640 loses the group's access. Root shares its keys that way, but here the
-        // daemon owns them, and would refuse a key of its own that a group can read.
+        // A file of root with at most mode 640 (no bit of 137) gets mode 600. Images share private keys through the
+        // group that way, but here the server owns all files, and would refuse a key of its own that a group can read.
         let may_be_key = entry.header().uid().is_ok_and(|uid| uid == 0) && mode & 0o137 == 0;
         file.set_permissions(Permissions::from_mode(if may_be_key { 0o600 } else { mode & 0o777 | 0o600 }))?;
 

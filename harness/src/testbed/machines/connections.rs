@@ -5,6 +5,10 @@
 //!
 //! A *frame* is a packet's raw bytes, and a *link* is an ordered pair of machines. In a TCP [`Segment`], `expects` is
 //! the acknowledgement number, `opens` and `finishes` are SYN and FIN, and `length` counts sequence numbers.
+//!
+//! The router calls `note` for each packet, and then `passed`, `lost` or `reset`, as the faults decide. It calls `late`
+//! when a link heals. Machines are identified by their indexes. The free function
+//! `reset(from, to, sequence, acknowledged)` forges the frame of a TCP reset.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +35,7 @@ struct Connection {
     ways: [Way; 2],
     /// Whether the router has reset the connection; then no packets pass any more.
     is_reset: bool,
-    /// Whether the opener may learn of the reset only by sending.
+    /// Whether the connection was *dropped silently*: the accepter was reset, and the opener finds out only by sending.
     is_silent: bool,
 }
 
@@ -50,7 +54,7 @@ struct Way {
     is_blocked: bool,
     /// The last lost frame with data, a SYN or a FIN, if no such frame has passed since.
     late_data: Option<Vec<u8>>,
-    /// The last frame, if it was lost and had none of these.
+    /// The last frame, if it was lost and had no data, SYN or FIN: a bare ACK or a reset.
     late_control: Option<Vec<u8>>,
     /// The last lost FIN or reset, if none has passed since.
     late_end: Option<Vec<u8>>,
@@ -58,7 +62,7 @@ struct Way {
     has_ended: bool,
 }
 
-/// A frame from the router to a machine.
+/// The index of a machine, and a frame that the router has to send to it.
 pub type RouterFrame = (usize, Vec<u8>);
 
 /// The ends of a connection that get a reset.
@@ -224,8 +228,9 @@ impl Connections {
         }
     }
 
-    /// Removes a machine's connections, except for the ends of peers that still retransmit to it, or lack its FIN or
-    /// reset. A real kernel outlives a killed process, and would send that again.
+    /// Forgets a machine's side of its connections. A connection stays only if the peer still has data to send, or has
+    /// missed the machine's FIN or reset. That frame is kept for `late`, because a real kernel outlives a killed
+    /// process, and would send it again.
     pub fn forget(&mut self, machine: usize) {
         self.all.retain(|(_, low, high), connection| {
             let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
@@ -250,8 +255,9 @@ impl Connections {
         self.early_resets(|connection, machines| connection.is_silent && machines == link)
     }
 
-    /// Forges now the resets that the next retransmissions to vanished ends would draw, since those could take as long
-    /// again as the fault. A sender with a late frame needs none: it gets its reset when that frame is delivered.
+    /// Forges a reset for each sender with unacknowledged data whose receiver `is_gone`. Its next retransmission would
+    /// cause one anyway, but TCP's backoff can delay that for as long as the fault lasted. A sender with a late frame
+    /// is skipped: it gets its reset when that frame is delivered.
     fn early_resets(&self, is_gone: impl Fn(&Connection, (usize, usize)) -> bool) -> Vec<Vec<u8>> {
         let mut resets = Vec::new();
         for ((_, low, high), connection) in &self.all {

@@ -133,6 +133,8 @@ fn field<const N: usize>(header: &[u8], at: usize) -> [u8; N] {
 impl Header {
     /// Parses an IPv4 header (RFC 791); `None` if an address is not a machine's.
     fn read_v4(ip: &[u8]) -> Option<Self> {
+        // Offsets: 0 header length in words (low 4 bits), 2 total length, 6 fragment offset (low 13 bits), 9 protocol,
+        // 12 source, 16 destination.
         let fixed: &[u8; 20] = ip.first_chunk()?;
         let from = position(field(fixed, 12))?;
         let to = Ipv4Addr::from(field::<4>(fixed, 16));
@@ -152,6 +154,7 @@ impl Header {
 
     /// Parses an IPv6 header (RFC 8200); `None` if an address is not a machine's.
     fn read_v6(ip: &[u8]) -> Option<Self> {
+        // Offsets: 4 payload length, 6 next header, 8 source, 24 destination.
         let fixed: &[u8; 40] = ip.first_chunk()?;
         let from = position6(field(fixed, 8))?;
         let is_multicast = fixed[24] == 0xFF;
@@ -173,6 +176,7 @@ impl Header {
 impl Segment {
     /// Parses a TCP header; `length` includes the data.
     pub(super) fn read(tcp: &[u8], length: usize) -> Option<Self> {
+        // Offsets: 4 sequence number, 8 acknowledgement, 12 header length in words (high 4 bits), 13 flags, 14 window.
         let fixed: &[u8; 20] = tcp.first_chunk()?;
         let header = usize::from(fixed[12] >> 4) * 4;
         let flags = fixed[13];

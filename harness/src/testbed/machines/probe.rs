@@ -5,6 +5,10 @@
 //!
 //! The times mean what they mean for Docker's health checks (`daemon/health.go` in Moby). Failures go to the harness
 //! with the command's output and the machine's open ports. Only the harness gives up.
+//!
+//! The harness builds the command line with `Probe::wrap`, and the new process enters at `main`. Messages are lines of
+//! JSON on stdin and stdout, as in Maelstrom. `unfiltered()` returns the raw stdout and stderr; the latter is the
+//! node's log. `code` turns an exit status into a shell's exit code, and `PROVISIONING_FAILED` is the exit code 125.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -36,7 +40,7 @@ pub(crate) const UNHEALTHY: &str = "unhealthy";
 pub(crate) const RETRIES: u32 = 3;
 /// The pause between two checks without an interval.
 const PAUSE: Duration = Duration::from_millis(200);
-/// After so long the user learns of a check that hangs, or that would fail.
+/// The time after which a check that still runs is reported, and at which an extra, early check may run.
 const PREVIEW: Duration = Duration::from_secs(3);
 /// How much of the end of a check's output is kept, in bytes.
 const OUTPUT_MAX: u64 = 4_096;
@@ -49,7 +53,8 @@ pub(crate) struct Timing {
     /// The pause before each check, also before the first one.
     pub interval: Option<u64>,
     pub timeout: Option<u64>,
-    /// The number of failures that make a node unhealthy. With 0, only a command that can't be run does.
+    /// The number of failures that make a node unhealthy. With 0, only a command that can't be run does, after
+    /// `RETRIES` failures. With `None`, nothing does.
     pub retries: Option<u32>,
     /// The time in which failures don't count, and the pause within it.
     pub start_period: Option<u64>,
@@ -129,6 +134,7 @@ pub(crate) fn main(mut words: impl Iterator<Item = String>) {
 
 /// Runs the command once, and returns its exit code.
 fn once(command: &[String], timeout: Duration) -> io::Result<u8> {
+    // "ready" is the shell's `$0`, which appears in its error messages.
     let mut child = Command::new("/bin/sh").args(["-c", r#"exec "$@""#, "ready"]).args(command).spawn()?;
     let status = wait(&mut child, timeout)?;
     if status.is_none() {

@@ -3,6 +3,9 @@
 //! This file fixes the order of all checks, most of which live beside the keys that they check. It checks the basic
 //! keys itself, and the names in `adapter.asks` (the supported workloads) and `[promises]` (the properties to check
 //! for each workload). `text` is always the TOML source, in which a [`Mistake`] is located.
+//!
+//! The *adapter* is the system's client. A workload is either *bundled* with temblor, or the description's *own*, from
+//! a `[workload.NAME]` table.
 
 use temblor_checkers::judge::Judge;
 use temblor_checkers::options::Options;
@@ -39,6 +42,7 @@ impl Description {
 
     /// Checks `adapter.asks`, the bounds of nodes and versions, and `python-modules`.
     fn check_basic_keys(&self, text: &str) -> Result<(), Mistake> {
+        // `pattern` is a regular expression. The error points at its first match in `text`.
         let refused = |pattern: &str, message: &str| Err(near(text, pattern, message.to_owned()));
         if self.adapter.asks.is_empty() {
             return refused(r"asks\s*=", "adapter.asks must list at least one workload");
@@ -58,7 +62,7 @@ impl Description {
 
     /// Checks that each bundled workload in `adapter.asks` or `[promises]` exists and has an entry in `[promises]`.
     fn check_workload_names(&self) -> Result<(), Mistake> {
-        // The entry for the programs' logs is not a workload.
+        // `promises.logs` lists the properties to check in the programs' logs, and is not a workload.
         let promised = self.promises.keys().filter(|name| name.get_ref() != LOGS);
         for asked in self.adapter.asks.iter().chain(promised) {
             let name = asked.get_ref();
@@ -96,6 +100,8 @@ impl Description {
                 continue;
             }
             for property in properties {
+                // `Judge` is the history checker. It is built without a header here, only to see if it accepts the
+                // name.
                 let options = Options { require: Some(vec![property.get_ref().clone()]), ..Options::default() };
                 if let Err(error) = Judge::new(None, &options) {
                     return Err(Mistake::at(property, unknown_property(&error)));

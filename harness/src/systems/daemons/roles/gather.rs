@@ -3,6 +3,10 @@
 //! Each `[role.NAME]` table becomes a [`Role`], and so do the keys at the top level. A role's files, preparations,
 //! processes (*daemons*) and actions move into the description's own lists, tagged with the role. The `after` keys give
 //! the order in which roles start. An *adapter* is a role's client, and its `asks` are the workloads that it supports.
+//!
+//! Parsing calls `gather_roles` once, with the TOML source as `text`, in which errors are located. The *main role* is
+//! the one whose size `--nodes` sets. A role waits until those in its `after` are ready, and those in its `after_start`
+//! have started; `earlier()` yields both.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -56,6 +60,8 @@ impl Description {
         let top = self.take_top_level(!tables.is_empty(), text)?;
         let has_top = top.is_some();
         self.roles.extend(top);
+        // Two conditions cover all tests, here and below. `has_tests` and `places_of_tests` include a folder of
+        // Antithesis tests, but skip the entries of `test` that only send unchecked load.
         for (name, table) in tables.clone() {
             check_table(&name, &table, has_top, self.has_tests() || !self.test.is_empty())?;
             check_spelling(&name, &table, &tables)?;
@@ -117,6 +123,7 @@ impl Description {
 
     /// Moves the keys at the top level into a role. Returns `None` if only the `[role.NAME]` tables run anything.
     fn take_top_level(&mut self, has_tables: bool, text: &str) -> Result<Option<Role>, Mistake> {
+        // Without an `[adapter]` table, the field holds an empty stand-in.
         let adapter = if self.adapter.is_given { Some(self.adapter.clone()) } else { None };
         if has_tables && adapter.is_none() && self.process.is_empty() {
             self.check_no_top_level_node_keys(text)?;
@@ -209,9 +216,10 @@ impl Description {
         self.roles.last_mut().expect("it has been added").is_added = true;
     }
 
-    /// Adds the workload in which only the tests run to the supported workloads, if it applies and is missing.
+    /// Adds `TESTS`, the workload in which no adapter gets requests, if the description has tests or no adapter.
     pub(in crate::systems::daemons) fn add_workload_of_tests(&mut self) {
         if self.is_of_tests(TESTS) && self.adapter.asks.iter().all(|name| name.get_ref() != TESTS) {
+            // The span is empty, because the name is not in the source.
             self.adapter.asks.push(Spanned::new(0..0, TESTS.to_owned()));
         }
     }

@@ -3,6 +3,8 @@
 //! Programs read the time through the vDSO, without a system call. To inject clock faults, temblor copies a piece of
 //! code, the *loader*, into the vDSO's unused end, and points the symbols of these functions at it. The `NEW_*`
 //! constants are the offsets of the replacements in the loader. This file only computes that patch.
+//!
+//! The caller passes the ELF header to `size`, and then that many bytes to `patch`.
 
 use super::raw::{LOADER_SIZE, NEW_CLOCK_GETTIME, NEW_GETTIMEOFDAY, NEW_TIME};
 use crate::testbed::clock::layout::PAGE;
@@ -38,7 +40,8 @@ pub struct Patch {
     pub loader: u64,
     /// The kernel's `clock_gettime`.
     pub clock_gettime: u64,
-    /// The offsets of the symbols' values, and the new values. The functions themselves stay, for the other clocks.
+    /// For each redirected symbol: the offset of its `st_value` field, and the value to write there. The kernel's
+    /// functions stay in place, for the clocks that are not faked.
     pub symbols: Vec<(u64, u64)>,
 }
 
@@ -46,6 +49,7 @@ pub struct Patch {
 pub fn size(header: &[u8]) -> Option<usize> {
     let section_headers_size = number(header, E_SHENTSIZE, 2)? * number(header, E_SHNUM, 2)?;
     let end = number(header, E_SHOFF, 8)?.checked_add(section_headers_size)?;
+    // The 2 after the magic number is ELFCLASS64.
     if !header.starts_with(b"\x7fELF\x02") || end > SIZE_MAX {
         return None;
     }
@@ -70,6 +74,7 @@ pub fn patch(image: &[u8]) -> Option<Patch> {
     let mut clock_gettime = None;
     let mut symbols = Vec::new();
     for symbol in (0..count).map(|nth| table + nth * SYMBOL_SIZE) {
+        // A symbol begins with `st_name`, the offset of its NUL-terminated name in the string table.
         let name_offset = names + number(image, symbol, 4)?;
         let name = image.get(name_offset as usize..)?.split(|byte| *byte == 0).next()?;
         let function = match name.strip_prefix(b"__vdso_").unwrap_or(name) {
@@ -91,6 +96,7 @@ fn find_program_header(image: &[u8], kind: u64) -> Option<u64> {
     let first = read_offset(image, E_PHOFF)?;
     let size = number(image, E_PHENTSIZE, 2)?;
     let count = number(image, E_PHNUM, 2)?;
+    // A program header begins with its type, `p_type`.
     (0..count).map(|nth| first + nth * size).find(|at| number(image, *at, 4) == Some(kind))
 }
 

@@ -10,6 +10,11 @@
 //! Since Linux 5.6 (`Ext4DioreadNolock`), ext4 allocates new blocks as *unwritten*: they read as zeros, and a commit
 //! does not wait for their data. Marking them as written is a change of its own, which may come only after the commit
 //! of the file's size and name.
+//!
+//! One counter, `Volume::latest`, numbers all changes. An inode remembers the number of its last change of any kind
+//! (`changed`), of its size or blocks (`grown`), and of its last pending cut or rewrite (`cut`). Its `references` count
+//! the durable names and journal entries that keep it alive. `Volume::rewritten` is the total size of the file contents
+//! in the journal.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -171,6 +176,7 @@ impl Volume {
         for ino in Vec::from_iter(self.inodes.keys().copied()) {
             self.close(ino);
             self.inodes.entry(ino).and_modify(|inode| inode.file.evict());
+            // Release all of the kernel's lookups.
             self.forget(ino, u64::MAX);
         }
     }
@@ -219,8 +225,8 @@ impl Volume {
         }
     }
 
-    /// Commits some changes, and with them the earlier ones of the same names or file. Directories move in their order,
-    /// or two of them could end up within each other.
+    /// Commits the chosen entries out of order, together with the earlier ones for the same names or file. A move of a
+    /// directory also commits all earlier such moves, or two directories could end up within each other.
     pub(super) fn commit_chosen(&mut self, is_chosen: impl Fn(&Entry) -> bool) {
         // Going from the newest entry to the oldest, collect what the entries chosen so far have touched.
         let mut names = BTreeSet::new();
@@ -255,6 +261,7 @@ impl Volume {
     /// Whether a change is a rename that gives a directory another parent.
     fn moves_directory(&self, change: &Change) -> bool {
         let Change::Names(names) = change else { return false };
+        // Only a rename has two names: first its target, then its source, which keeps an inode only in an exchange.
         let [(to, _, moved), (from, _, exchanged)] = &names[..] else { return false };
         to != from && moved.iter().chain(exchanged).any(|ino| self.get(*ino).is_ok_and(Inode::is_directory))
     }
@@ -303,6 +310,7 @@ impl Volume {
                         inode.references += 1;
                     }
                     let directory = self.inodes.get_mut(directory).expect("the journal refers to it");
+                    // `bind` sets or removes the name, and returns the inode that had it.
                     released.extend(bind(&mut directory.durable_entries, name, *ino));
                 }
             }

@@ -5,6 +5,10 @@
 //!
 //! Three counts keep an inode alive: `links` (live names), `references` (durable names and journal entries) and
 //! `lookups` (held by the kernel, through FUSE). An inode's `place` is the directory and name that it got last.
+//!
+//! One counter, `Volume::latest`, numbers both changes and new inodes. `touch` returns an inode for writing, and stores
+//! the next number in its `changed`; `grown` is the number of its last change of size. A sync on ext4 commits the
+//! journal up to one of these. `Volume::names` counts the live names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -82,8 +86,9 @@ impl Volume {
             (Ok(old), Replace::Exchange) => self.rebind(&[(to, Some(ino)), (from, Some(old))]),
             (Ok(old), Replace::Yes) => {
                 self.check_empty(old)?;
-                // ext4 writes back a file that replaces another one. Only with `dioread_lock`, which is
-                // `Profile::Ext4`, does the name wait for the data.
+                // ext4 writes back a file that replaces another one. With `dioread_lock` (`Profile::Ext4`) the name
+                // waits for the data, so `flush` makes that durable now. Otherwise the data is only queued in the
+                // journal, and a power failure may keep the name without it.
                 match self.profile {
                     Profile::Ext4 => self.flush(ino),
                     Profile::Ext4DioreadNolock if self.get(ino)?.dirty_since.is_some() => self.start_writeback(ino),
@@ -187,7 +192,8 @@ impl Volume {
 
     /// Frees an inode to which nothing leads any more.
     pub(super) fn free_if_unused(&mut self, ino: Ino) {
-        // Only a power failure can bring back a deleted, closed file, and it need not keep unsynced data. So free that.
+        // Discard the unsynced data of a deleted, closed file. Only a power failure can bring the file back, and that
+        // may lose such data anyway.
         if let Some(inode) = self.inodes.get_mut(&ino).filter(|inode| inode.links == 0 && inode.lookups == 0) {
             inode.file.discard();
             inode.mark_clean();

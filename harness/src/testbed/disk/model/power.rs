@@ -3,6 +3,9 @@
 //! Synced data always survives. [`Survival`] makes seeded random choices about the rest: each file's unsynced writes,
 //! and the *journal* of uncommitted name changes and *cuts* (truncations). A plan may also demand that one file is
 //! *torn*, so that only a part of its unsynced data survives. The *evidence* lists the paths that have changed.
+//!
+//! `lose_power` is the entry point. The volume's `profile` selects the rules of ext4 or of POSIX, and its `meter`
+//! accounts for memory. An inode's `written` is the sequence number of its last write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -26,7 +29,8 @@ pub(crate) struct Tear {
 }
 
 impl Volume {
-    /// The file that could be torn at a call on this inode: itself if it is a file, or else the one written last.
+    /// The file that a power failure could tear during a system call on `subject`: that inode if it is a file, or else
+    /// the tearable file that was written last. `subject` is `None` for a call on names, such as a rename.
     pub fn tearable(&self, subject: Option<Ino>) -> Option<Ino> {
         if let Some(inode) = subject.and_then(|ino| self.get(ino).ok()).filter(|inode| inode.is_file()) {
             return if self.can_tear(inode) { subject } else { None };
@@ -45,7 +49,8 @@ impl Volume {
     /// Reduces the volume to what survives. Returns the evidence: each file that differs now, the largest loss first.
     pub fn lose_power(&mut self, survival: Survival, tear: Option<Tear>) -> Vec<Value> {
         let before = self.leaves();
-        // `of(n)` gives independent choices for each number. No inode has the number 0.
+        // `of(n)` gives independent choices for each number. Files use their inode numbers, so 0 is free for the
+        // journal.
         self.commit_surviving_entries(survival.of(0));
 
         // Two kinds of files keep none of their unsynced data: deleted ones, and those whose cut is lost. What was
@@ -64,10 +69,12 @@ impl Volume {
         self.restore_names();
 
         for (ino, inode) in &mut self.inodes {
+            // With `None`, `survivor` keeps only the durable contents.
             let survival = if only_durable.contains(ino) { None } else { Some(survival.of(*ino)) };
             let tear = tear.filter(|tear| tear.ino == *ino && survival.is_some());
             let torn = tear.and_then(|tear| inode.file.torn(tear.number, self.profile, &self.meter));
             inode.file = torn.unwrap_or_else(|| inode.file.survivor(survival, self.profile, &self.meter));
+            // The journal is empty, so no cut is pending.
             inode.cut = 0;
             inode.mark_clean();
         }
@@ -129,6 +136,7 @@ fn describe_change(
 ) -> Option<(u64, Value)> {
     let old = before.get(path);
     let new = after.get(path);
+    // What became of the name: it is gone, it is back after a removal, or it leads to an earlier inode again.
     let name = match (old, new) {
         (Some(_), None) => Some("lost"),
         (None, Some(_)) => Some("back"),

@@ -6,6 +6,11 @@
 //!
 //! The kernel's write-back cache stays off, so the disk sees each write when it happens. The kernel turns `O_SYNC`,
 //! `O_DSYNC` and `msync` into syncs, and keeps locks by itself. Extended attributes are not supported.
+//!
+//! `serve!(mount, io, reply, effect, answer)` submits a call. It passes the effect's result to `answer`, or replies
+//! with the error. The `submit_*` methods do the same with a fixed answer. In `Io::on(call, inode, bytes)`, a `call` of
+//! `None` means a read, and `0..0` means that the call has no range. An `Origin` says whether the program made the
+//! call, or the kernel did, for its cache or for a mapped file.
 
 mod metadata;
 mod submit;
@@ -58,8 +63,9 @@ pub(super) struct Mount {
 
 impl Filesystem for Mount {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // Every kernel with user namespaces has both.
+        // Errors are ignored, because every kernel with user namespaces has both capabilities.
         let _ = config.add_capabilities(InitFlags::FUSE_PARALLEL_DIROPS);
+        // Let the kernel drop a file's cached pages when its mtime changes. Read faults use this to make reads arrive.
         if self.attribute_ttl.is_zero() {
             let _ = config.add_capabilities(InitFlags::FUSE_AUTO_INVAL_DATA);
         }
@@ -234,7 +240,7 @@ impl Filesystem for Mount {
     fn tmpfile(&self, _: &Request, _: INodeNo, mode: u32, _: u32, _: i32, _: bool, _: Owner, reply: ReplyCreate) {
         self.submit_created(None, reply, move |volume| {
             let ino = volume.make(libc::S_IFREG | mode & 0o7777);
-            // The kernel takes this link away by itself.
+            // Report one link although the file has no name, because the kernel subtracts one for `O_TMPFILE`.
             count_lookup(volume, ino).map(|attributes| FileAttr { nlink: 1, ..attributes })
         });
     }
@@ -330,7 +336,8 @@ impl Filesystem for Mount {
         let thread = request.pid();
         let descriptors = Arc::clone(&self.descriptors);
 
-        // Unlike other calls, a sync also has an effect if a fault makes it fail.
+        // This bypasses `serve!`, since a failed sync has to update the descriptors too. The server gives the job the
+        // volume or a fault's error, and the job returns the closure that replies.
         let job = move |volume: Result<&mut Volume>| {
             let mut descriptors = locked(&descriptors);
             // If this sync ends a synchronous write, it covers only the range of that write.

@@ -4,6 +4,10 @@
 //! fail, or *catch* it: hold it for a while, and perhaps crash the node right there. A plan names a single call with an
 //! [`IoPoint`], such as "before the third sync of `wal*`". The files themselves are in the [`Volume`]. A fault's
 //! *evidence* is the JSON that the history gets when the fault ends.
+//!
+//! For each call, the server asks `catches`, then `delays`, then `fails`. A caught call is held between `hold` and
+//! `stop_holding`. `evidence` ends the fault. `Effect::Full` is not enforced here: the volume refuses what does not
+//! fit, and the server reports that through `count`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -70,7 +74,7 @@ pub(super) enum Effect {
     Error { call: Option<Call>, left: u64 },
     /// One call is caught.
     Trap(Trap),
-    /// One call gets this error.
+    /// One call gets this error. `trap` only finds that call, and `is_over` is set once it has failed.
     Refusal { trap: Trap, error: Errno, is_over: bool },
 }
 
@@ -137,7 +141,7 @@ impl Io {
         self.origin == Origin::Program && (self.call != Some(Call::Sync) || !self.is_idle(volume))
     }
 
-    /// Whether a sync would have nothing to do.
+    /// Whether a sync would have nothing to do. A sync of the root directory is idle only if all files are synced.
     pub fn is_idle(&self, volume: &Volume) -> bool {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
     }
@@ -169,6 +173,7 @@ impl Injection {
             }
             Kind::FsyncError { count, file, .. } => (Effect::errors(Some(Call::Sync), *count), file),
             Kind::ReadError { count, file, .. } => (Effect::errors(None, *count), file),
+            // A stall of 0 us, followed by a crash.
             Kind::CrashAtIo { at, .. } => (Effect::Trap(Trap::new(at.clone(), 0, true)), &at.file),
             Kind::StallAtIo { at, stall_us, crash, .. } => {
                 (Effect::Trap(Trap::new(at.clone(), *stall_us, crash.is_some())), &at.file)
@@ -181,12 +186,14 @@ impl Injection {
     /// An error at a single call.
     pub fn once(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
+        // This trap neither stalls nor crashes.
         let effect = Effect::Refusal { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
         Self::new(effect, at.file.as_deref())
     }
 
-    /// A power failure that waits for a write. For `Write::Any`, it strikes just before that write is synced: then most
-    /// is at stake, and whatever the node acknowledges too early is on its way. Otherwise it follows a file's creation.
+    /// A power failure, without a stall, that is timed by the node's writes. For `Write::Any`, it strikes just before
+    /// the next sync that has work to do, so that it can lose writes that were acknowledged too early. Otherwise it
+    /// strikes just after the next creation of a file.
     pub fn at(write: Write) -> Self {
         let mut point = IoPoint::after(Call::Create);
         if write == Write::Any {
@@ -439,7 +446,7 @@ fn without_numbers(path: &str) -> String {
         .collect()
 }
 
-/// Whether a pattern stands for a path.
+/// Whether a wildcard matches a file: its name, or its whole path if the pattern has a slash.
 pub(crate) fn is_meant(pattern: &str, path: &str) -> bool {
     Wildcard::new(pattern).matches_file(path)
 }

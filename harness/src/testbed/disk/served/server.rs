@@ -7,6 +7,12 @@
 //!
 //! A *life* is one mount of the disk, from a start of the node to its end. A *crash point* is a snapshot before a call,
 //! from which the results of a crash can be explored later.
+//!
+//! The *executor*, which runs the plan, calls `begin_life` when the node starts, and `begin` and `end` for each fault.
+//! To stop the node, it calls `cut_power` (only for a power failure), `release`, and then `end_life`. Meanwhile FUSE
+//! threads enter through `State::call`, and the timer thread runs `keep_time`. Both lead to `State::advance`, whose
+//! last stage, `carry_out`, is in `execution`. `Volume::advance` is unrelated: it runs the background writeback up to a
+//! time.
 
 mod execution;
 
@@ -55,14 +61,14 @@ pub(super) struct Server {
 
 pub(super) struct State {
     pub volume: Volume,
-    /// The paths of the files that temblor has written.
+    /// The paths of the files that temblor itself has written. Faults that fail a series of reads or syncs spare them.
     pub protected: Arc<BTreeSet<String>>,
     /// The disk's crash points, if they are recorded.
     pub points: Option<CrashPoints>,
     /// The number of the current mount.
     pub life: u64,
     pub notices: Vec<Notice>,
-    /// How often each file has got each call, until somebody takes that.
+    /// The number of calls by kind and path, since the map was last taken.
     pub calls: BTreeMap<(Call, String), u64>,
     pub peak_memory: u64,
     /// The pages that this life has read, if they are recorded.
@@ -255,6 +261,7 @@ impl State {
         }
     }
 
+    /// Ends the current mount. The number changes, so that late calls from that mount are rejected.
     pub fn end_life(&mut self) {
         self.release(self.life);
         self.life += 1;
@@ -273,8 +280,9 @@ impl State {
     /// Begins a fault.
     pub fn begin(&mut self, fault: u32, injection: Injection) {
         match injection.effect {
+            // `room` is the number of free pages; `None` without a disk-full fault. The smallest limit applies.
             Effect::Full { room } => self.volume.room = Some(self.volume.room.map_or(room, |left| left.min(room))),
-            // Reads can fail only if they reach the disk, so make the kernel drop its cached pages.
+            // `call: None` means reads. They can fail only if they reach the disk, so make the kernel drop its cache.
             Effect::Error { call: None, .. } => self.volume.outdate_caches(),
             _ => {}
         }
@@ -298,6 +306,7 @@ impl State {
         if !self.faults.values().any(|other| matches!(other.effect, Effect::Full { .. })) {
             self.volume.room = None;
         }
+        // This sends `Notice::Intact` if the failed calls have left no file incomplete.
         self.report_repair();
         evidence
     }
@@ -310,6 +319,7 @@ impl State {
                 call.stage = Stage::Due;
                 call.fault = None;
             }
+            // Without power the call is dropped, which fails it with EIO.
             Mode::Released | Mode::Closed => return,
             Mode::Serving => {}
         }

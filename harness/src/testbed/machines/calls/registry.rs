@@ -7,6 +7,11 @@
 //!
 //! An *operation* is a request of the workload to an *adapter* (a client), and may cause several calls. In protocols
 //! other than HTTP, a call is a *turn*: all that the caller sends until the server responds.
+//!
+//! For each call, its connection calls `choose`, then `open`, and at the reply `answered`. The connection itself
+//! injects the chosen fault, and updates the public fields of its `Armed`. `Delivery::Now` means that the server gets
+//! the call as usual, rather than late or never. A call's `Identity` has its names, and its `Access`: whether it may
+//! write.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +29,7 @@ const NOTICES_MAX: usize = 40_000;
 /// How many bytes of a payload are kept, to distinguish a call from others with its name.
 const CONTENT_MAX: usize = 2_048;
 
-/// The positions of a caller and its server, and the server's port.
+/// The indexes of a caller and its server among the nodes, and the server's port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Route {
     pub from: usize,
@@ -200,7 +205,8 @@ impl Registry {
             }
 
             armed.counted = armed.counted.saturating_add(1);
-            // An exact fault means one call, and no later one takes its place.
+            // If the nth call could not be hit, a later one takes its place, unless the fault is `exact` (it has a
+            // call's full name instead of a pattern).
             let is_due = armed.counted == fault.nth || armed.counted > fault.nth && !fault.exact;
             if is_due && is_free && chosen.is_none() {
                 let mut hit = Hit::default();
@@ -258,6 +264,7 @@ impl Registry {
             self.notices.push(CallNotice::Answered { id, latest: self.recorded, likeness, access });
         }
 
+        // Any reply to a turn counts as success. HTTP needs a 2xx status, and gRPC needs OK.
         let is_accepted = call.line.is_none() || reply.starts_with('2') || reply == "OK";
         let has_written = is_accepted && access != Access::Reads && call.identity.full_name.is_some();
         for (id, armed) in &mut self.faults {
@@ -266,6 +273,7 @@ impl Registry {
                 continue;
             }
 
+            // `Hold::Write` holds the caller until a different write to the same port has succeeded.
             let is_rival = has_written && call.route.port == first.route.port && !call.has_content_of(first);
             if armed.is_held && armed.fault.hold == Some(Hold::Write) && is_rival {
                 self.notices.push(CallNotice::Written(*id));
@@ -367,6 +375,7 @@ impl Armed {
 
         // A call may have two identities: by its whole request, and by its first bytes alone. Either may match.
         head.identity.readings().find_map(|identity| {
+            // A shape is a hash of the payload's structure, as a search has recorded it.
             if fault.payload.as_ref().is_some_and(|shape| *shape != identity.payload()) {
                 return None;
             }

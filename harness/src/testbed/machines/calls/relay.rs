@@ -9,6 +9,11 @@
 //! for example a reset, silence, or the true reply in slices. A fault may first *hold* the caller until something else
 //! has happened. Its entry in the registry, [`Armed`], collects the evidence (`hit`), and is *lifted* when the plan
 //! ends the fault.
+//!
+//! The proxy's loop calls `advance`, writes `output`, closes the sockets that `end_for` names, and passes what it reads
+//! to `feed` or `ended`. It calls `finish` last. The parser calls back into `handle` with each `Piece`: bytes to
+//! forward, or a mark such as the end of a reply. A fault goes through `begin`, `is_due`, perhaps a hold, and `inject`.
+//! While `Armed::is_pending` is set, the registry keeps a lifted fault for a few more seconds.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -198,6 +203,7 @@ impl Relay {
             // to a database has its own end.
             target.is_request_complete |=
                 target.answered_ns.is_some() && target.stream.is_none() && !turns.has_pipelines();
+            // Send HTTP/2 window updates in the caller's place, so that the server can finish a withheld reply.
             target.acknowledge(turns, &mut self.output[SERVER]);
         }
         if self.has_ended(SERVER) {
@@ -205,7 +211,8 @@ impl Relay {
         }
     }
 
-    /// Ends the connection. A fault that has had no effect on the caller waits for the next call.
+    /// Ends the connection. If the fault has had no effect on the caller (`hit.got`), its `hit` is cleared, which makes
+    /// it wait for another call.
     pub fn finish(self, registry: &mut Registry) {
         if let Some(armed) = self.target.and_then(|target| registry.faults.get_mut(&target.id)) {
             armed.is_pending = false;
@@ -349,6 +356,7 @@ impl Relay {
             }
             self.target = Some(Target::new(id, fault, &head, self.calls));
         } else if let Some(target) = &mut self.target {
+            // If this is the first HTTP/2 stream within the target's turn, the fault waits for that stream's reply.
             target.adopt(&head, registry);
         }
 
@@ -381,6 +389,8 @@ impl Relay {
     fn advance_fault(&mut self, target: &mut Target, Registry { faults, notices, now_ns, .. }: &mut Registry) -> bool {
         let is_now = target.fault.server == Delivery::Now;
         let Some(armed @ Armed { hit: Some(_), .. }) = faults.get_mut(&target.id) else {
+            // The fault is over. It keeps control only if the connection can't go on, since bytes were dropped or
+            // faked.
             return target.handle_fault_end(self.has_dropped, self.has_ended(CALLER));
         };
 
@@ -391,6 +401,7 @@ impl Relay {
         }
         if !self.is_due(target, armed, *now_ns) {
             if let Some(answered_ns) = target.answered_ns {
+                // Record "no reply" as the evidence for now, in case the caller gives up first.
                 armed.keep_waiting(answered_ns);
             }
             return true;

@@ -6,6 +6,10 @@
 //! fault's entry in the [`Registry`].
 //!
 //! A call is an HTTP/1.1 request, an HTTP/2 stream, or a *turn*: all that the caller sends until the server responds.
+//!
+//! The relay passes the bytes of both sides through `route_request` and `route_reply`, and sets the public flags as the
+//! request and the reply end. Once the fault is due, it calls `respond` until that returns a result, and then `deliver`
+//! for a late call. If the fault ends while the target still exists, it calls `handle_fault_end`.
 
 use std::collections::VecDeque;
 
@@ -22,7 +26,7 @@ pub(super) const UNNUMBERED: u64 = u64::MAX;
 const REPLY_MAX: usize = 1 << 20;
 /// The most bytes that are withheld of a late call. Of a longer call, only the end is late.
 const LATE_MAX: usize = 16 << 20;
-/// A server of HTTP/2 may stop after so many bytes, until it learns that the caller has them.
+/// After this many unacknowledged bytes, HTTP/2 flow control may stall the server.
 const WINDOW: usize = 16 << 10;
 /// The number of slices, how many of them are single bytes, and the pause between two, in ns.
 const SLICES: u64 = 40;
@@ -47,7 +51,8 @@ pub(super) struct Target {
     /// The call's position on the connection, from 0. A stream is [`UNNUMBERED`], unless it was hit as part of a turn.
     pub number: u64,
     pub stream: Option<u32>,
-    /// Whether the server's frames wait. Headers are compressed across streams, so all wait behind one that does.
+    /// Whether all further HTTP/2 frames of the server are withheld. Header compression spans streams, so no frame may
+    /// overtake a withheld one.
     withholds_frames: bool,
     /// Whether the call's work goes on in a turn that has not begun. Until then, the caller gets all replies.
     awaits_turn: bool,
@@ -141,7 +146,8 @@ impl Target {
         matches!(self.fault.caller, Response::Bytes(_) | Response::Slices | Response::Reply)
     }
 
-    /// Lets a server of HTTP/2 finish a long reply that the caller will never see.
+    /// Sends HTTP/2 window updates in the caller's place, so that the server can finish a long reply that the caller
+    /// will never see. `turns` is the connection's parser, which builds the frames.
     pub fn acknowledge(&mut self, turns: &Turns, to_server: &mut Vec<u8>) {
         let bytes = self.received - self.acknowledged;
         let is_due =
@@ -259,6 +265,7 @@ impl Target {
                 }
                 (CallerResult::Slices, None)
             }
+            // These three send nothing here. For `Reply`, the relay then forwards the withheld bytes.
             Response::Reply => (CallerResult::Reply, None),
             Response::Silence => (CallerResult::NoReply, None),
             Response::Kill => (CallerResult::Killed, None),

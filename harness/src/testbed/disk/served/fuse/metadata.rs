@@ -1,4 +1,6 @@
 //! Converts the inodes and directories of a simulated file system, a [`Volume`], into the types of FUSE.
+//!
+//! `Ino` is an inode number. A file's `live` contents are those that programs see, synced or not.
 
 use std::ffi::OsString;
 
@@ -26,7 +28,9 @@ pub(crate) fn attributes(volume: &Volume, ino: Ino) -> Result<FileAttr> {
         ino: INodeNo(ino),
         // The size of a symbolic link is the length of its target.
         size: inode.file.live.size.max(inode.target.len() as u64),
+        // The volume counts pages, but stat(2) counts units of 512 bytes.
         blocks: inode.file.blocks * PAGE / 512,
+        // The volume keeps no times of access or creation.
         atime: inode.modified,
         mtime: inode.modified,
         ctime: inode.touched,

@@ -3,6 +3,10 @@
 //! A call has an [`Io`] that describes it to the faults (`None` if no fault applies), an *effect* on the [`Volume`],
 //! which has the files in memory, and an *answer* to the kernel. Effect and answer are separate closures, since a
 //! fault may stall or crash the node between them.
+//!
+//! The FUSE handlers in the parent module call these methods. The server runs both closures, at once or later from
+//! another thread. A `Mount` lasts for one *life* of a node, from its start to its end, and the server rejects the
+//! calls of earlier lives. Its `descriptors` track the open files.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,6 +46,7 @@ impl Mount {
             attribute_ttl,
             listings: Arc::default(),
             descriptors: Arc::default(),
+            // Handle 0 is reserved for syncing the whole disk.
             handles: AtomicU64::new(1),
         }
     }
@@ -57,6 +62,7 @@ impl Mount {
         effect: impl FnOnce(&mut Volume) -> Result<T> + Send + 'static,
         answer: impl FnOnce(Result<T>) + Send + 'static,
     ) {
+        // The server passes the volume or a fault's error, and gets back the closure that replies.
         let job = move |volume: Result<&mut Volume>| {
             let result = volume.and_then(effect);
             Box::new(move || answer(result)) as Answer
@@ -75,6 +81,7 @@ impl Mount {
         let answer = move |reply: ReplyEntry, attributes| {
             reply.entry_with_ttls(&attribute_ttl, &CACHE_TTL, &attributes, GENERATION)
         };
+        // `count_lookup` returns the attributes, and keeps the inode alive until the kernel forgets it.
         serve!(self, io, reply, move |volume| find(volume).and_then(|ino| count_lookup(volume, ino)), answer);
     }
 
@@ -92,6 +99,7 @@ impl Mount {
         let open =
             move |volume: &mut Volume| make(volume).inspect(|made| locked(&descriptors).open(handle.0, made.ino.0));
         let answer = move |reply: ReplyCreate, attributes| {
+            // `CACHED` lets the kernel keep the file's cached pages.
             reply.created(&attribute_ttl, &attributes, GENERATION, handle, CACHED)
         };
         serve!(self, io, reply, open, answer);

@@ -4,6 +4,10 @@
 //! memory. The harness gets a [`Notice`] at a fault's first error, when the files that errors left incomplete are whole
 //! again, and when the disk takes too much memory. A *crash point* is a snapshot before a call, from which the results
 //! of a crash can be explored later.
+//!
+//! `State` is the disk's locked state. Its `advance` calls `carry_out` once a call's delays are over. A job gets either
+//! the volume or the error to reply with. `io` is `None` for calls that no fault applies to, and `io.call` is `None`
+//! for a read. `volume.room` is the number of free pages during a disk-full fault.
 
 use nix::errno::Errno;
 
@@ -22,6 +26,7 @@ const GROWTH: u64 = 16_000_000;
 impl State {
     /// Performs a call or makes it fail. Returns its reply, which has not been sent yet.
     pub(super) fn carry_out(&mut self, io: Option<&Io>, job: Job) -> Answer {
+        // Let the simulated background writeback catch up to now.
         self.volume.advance(self.begun.elapsed());
         if let Some(io) = io {
             self.record_for_exploration(io);
@@ -58,6 +63,7 @@ impl State {
 
     /// Offers a crash point before this call, and notes the pages of a read, if those are being recorded.
     fn record_for_exploration(&mut self, io: &Io) {
+        // The recorder is moved out so that the closure can borrow `self`. Its own `take` may take a snapshot.
         if let Some(mut points) = self.points.take() {
             points.take(io, &self.volume, || self.copy());
             self.points = Some(points);
@@ -75,6 +81,7 @@ impl State {
             return Some(Failure::Whole(error));
         }
 
+        // Faults hit only while the node is up, and not the calls that complete while it is being killed.
         let mut hit = None;
         if self.mode == Mode::Serving {
             hit = self.faults.iter_mut().find_map(|(id, fault)| {
@@ -114,8 +121,8 @@ impl State {
         }
     }
 
-    /// Reports that the files are intact again. A fault announces only its first error, so this has to wait for its
-    /// end.
+    /// Reports that the files are intact again, but only once all faults that have caused errors have ended. A fault
+    /// announces only its first error, so the harness would not learn of later damage.
     pub(super) fn report_repair(&mut self) {
         if !self.faults.values().any(Injection::has_caused_error) && self.incomplete.take_repair(&self.volume) {
             self.notify(Notice::Intact);
@@ -125,6 +132,7 @@ impl State {
     /// Notes an error of this fault, and announces its first one. This precedes the reply, since the harness has to
     /// know of an error before the node can exit because of it.
     fn report_error(&mut self, fault: u32) {
+        // Mark the latest call as failed in the record of crash points.
         if let Some(points) = &mut self.points {
             points.fail();
         }
@@ -153,6 +161,7 @@ impl State {
             return;
         };
 
+        // From now on, calls are held, and none has an effect even when the node is killed.
         self.freeze();
         self.has_power = false;
         self.notify(Notice::Overflowed(why));

@@ -4,6 +4,10 @@
 //! too: the caller's data, up to the server's next data. The parser only reads. It emits every byte unchanged as a
 //! [`Piece`], between other pieces that mark where calls and replies begin and end. A `side` is the index of the
 //! sender: [`CALLER`], or else the server.
+//!
+//! The proxy's parser calls `Http2::feed` repeatedly with the bytes of either side. A call yields `Piece::Call`, and
+//! then these events: `Payload` (request data), `RequestEnd`, `ReplyFrame` (before each frame of the reply), and
+//! `Answer` (with the final status) or `Cancelled`. Its `Identity` has the names by which faults select it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,7 +38,7 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 const PRIORITY: u8 = 32;
-/// Beyond these, the streams are no longer read: the bytes of a block of headers and of their table, and open streams.
+/// Parsing gives up beyond these limits: the bytes of a header block, those of the HPACK table, and open streams.
 const BLOCK_MAX: usize = 256 << 10;
 const TABLE_MAX: usize = 1 << 20;
 const OPEN_MAX: usize = 10_000;
@@ -154,7 +158,8 @@ impl Http2 {
             completed = Some(frame);
         }
 
-        // These events precede the bytes, so that a fault can withhold them.
+        // These events precede the bytes, so that a fault can withhold them. `begin > 0` means that the frame's header
+        // has just been completed, so each frame is announced once.
         match frame.kind {
             DATA if side == CALLER => pieces.push(Piece::Stream(frame.stream, StreamEvent::Payload(payload))),
             DATA | HEADERS | RST_STREAM if side != CALLER && begin > 0 => {
@@ -178,7 +183,8 @@ impl Http2 {
         Some(consumed)
     }
 
-    /// Frames that let the server send so many more bytes on a stream; `None` while the caller is within a frame.
+    /// Forges frames that let the server send `bytes` more on a stream, for a reply that a fault withholds from the
+    /// caller. Returns `None` while the caller is within a frame, since they can't be inserted there.
     pub fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
         let Side { header, frame, block, .. } = &self.sides[CALLER];
         if !header.is_empty() || frame.is_some() || block.is_some() {
@@ -186,6 +192,7 @@ impl Http2 {
         }
 
         // Both windows have to grow: that of the connection, which is stream 0, and that of the stream.
+        // Each frame has the length 4, its type, no flags, the stream id, and the increment.
         let frames = [0, stream & !MESSAGE]
             .map(|id| [&[0, 0, 4, WINDOW_UPDATE, 0][..], &id.to_be_bytes(), &bytes.to_be_bytes()].concat());
         Some(frames.concat())
@@ -265,6 +272,7 @@ impl Side {
     fn read_header(&mut self, bytes: &[u8]) -> usize {
         let count = bytes.len().min(HEADER - self.header.len());
         self.header.extend(&bytes[..count]);
+        // A header has a 24-bit length, the type, the flags, and a reserved bit before the 31-bit stream id.
         if let Some(&[a, b, c, kind, flags, ref stream @ ..]) = self.header.first_chunk::<HEADER>() {
             let frame = Frame { kind, flags, stream: u32::from_be_bytes(*stream) & (u32::MAX >> 1) };
             self.frame = Some((frame, u32::from_be_bytes([0, a, b, c]) as usize));

@@ -6,6 +6,11 @@
 //!
 //! Faults select calls by name, and a name may come from the body, as in GraphQL. So a request is held back until its
 //! name is known.
+//!
+//! The proxy passes each side's bytes to `Parser::request` or `Parser::reply`. It calls `flush` when a side closes, or
+//! when bytes have been held back for too long. A simple HTTP call yields `Call`, `Payload`, `Request`, `RequestEnd`,
+//! `Reply` (the head), `Answer`, `Reply` (the body) and `ReplyEnd`. `Body` tracks the framing of a body: its `take`
+//! returns how many of the given bytes belong to it.
 
 mod databases;
 mod framing;
@@ -37,7 +42,7 @@ const HEAD_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 200;
 const METHOD_MAX: usize = 12;
 const OPEN_MAX: usize = 4_096;
-/// The longest body that is read for the name and the shape of its call.
+/// The longest body that is read for its call's name and shape (a hash of its structure, without the values).
 const BODY_MAX: usize = 32 << 10;
 
 /// A call that begins.
@@ -124,7 +129,8 @@ pub(super) struct Parser {
     has_had_request: bool,
 }
 
-/// A request whose body may name its operation.
+/// A request that is held back because its body may name the call. `bytes` is all of it so far, and `payload` is the
+/// body without framing.
 #[derive(Debug)]
 struct Unnamed {
     head: Head,
@@ -219,6 +225,7 @@ impl Parser {
         if self.bodies[SERVER].take().is_some() {
             sink(Piece::ReplyEnd);
         }
+        // `Turns` is told how many HTTP calls are still unanswered.
         self.turns = Some(Turns::new(self.open.len()));
         let held = std::mem::take(&mut self.heads[CALLER]);
         self.feed_turns(CALLER, &held, sink);
@@ -264,6 +271,7 @@ impl Parser {
         };
 
         let (method, target) = request.method.zip(request.path)?;
+        // The second argument applies if the headers give no framing: such a request has no body.
         let body = Body::of(request.headers, Body::Sized(0))?;
         let head = Head {
             identity: names::of_request(method, target, request.headers),

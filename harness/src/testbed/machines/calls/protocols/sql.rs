@@ -4,6 +4,10 @@
 //! Each call gets an [`Operation`]: a name such as `COMMIT (INSERT, UPDATE)`, whether it may write, and two hashes. The
 //! *shape* ignores values, and so finds the same call in another run. The *fingerprint* includes them, and so
 //! recognizes a retry. This is no SQL parser: what is not known to only read counts as a write.
+//!
+//! The parsers of the database protocols pass each query's text to `Statement::all_in`, and each call's statements to
+//! `Transaction::run`. `of_bytes` hashes bytes, `mix` combines hashes, and `listed` joins the first few distinct names
+//! with commas. `Access` is ordered: `Reads`, `Stages`, `Writes`.
 
 use std::collections::BTreeSet;
 
@@ -62,6 +66,7 @@ impl Statement {
             "START" => "BEGIN",
             "END" => "COMMIT",
             "ABORT" => "ROLLBACK",
+            // A rollback to a savepoint does not end the transaction.
             "ROLLBACK" if words.any(|word| word == "TO") => "SAVEPOINT",
             "WITH" => words.find_map(|word| find_word(CHANGES, word)).unwrap_or("SELECT"),
             first => {
@@ -131,6 +136,7 @@ impl Transaction {
         self.has_begun
     }
 
+    /// Remembers a statement for the name and the fingerprint of the next COMMIT.
     fn stage(&mut self, statement: Statement) {
         if statement.may_write {
             self.fingerprint = mix(self.fingerprint, &[statement.fingerprint]);
@@ -164,6 +170,7 @@ fn tokens(mut rest: &[u8], is_mysql: bool) -> Vec<String> {
             [b'-', b'-', ..] => length_through(rest, 2, b"\n"),
             [b'/', b'*', ..] => length_through(rest, 2, b"*/"),
             [b'#', ..] if is_mysql => length_through(rest, 1, b"\n"),
+            // The flag of `quoted_length` says whether backslashes escape, as they do in PostgreSQL's E'...'.
             [b'E' | b'e', b'\'', ..] => 1 + quoted_length(&rest[1..], true),
             [b'\'', ..] => quoted_length(rest, is_mysql),
             [b'"', ..] if is_mysql => quoted_length(rest, true),
