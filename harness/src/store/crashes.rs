@@ -174,19 +174,19 @@ pub(super) fn ends_in_crash(status: Option<&str>, error: Option<&ErrorLine>) -> 
 /// The errors of the exits among the events of the run in this folder, in order. A mere kill has none.
 pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
     let mut errors = Vec::new();
-    let mut starts_ns = BTreeMap::new();
+    let mut starts_ns: BTreeMap<&String, u64> = BTreeMap::new();
     for event in events {
         let Event::Node(NodeEvent { node, change, daemon, status, time_ns, .. }) = event else { continue };
         if *change == Change::Start {
-            starts_ns.insert(node, *time_ns);
+            // The first life also has the lines from before its recorded start.
+            let is_restart = starts_ns.contains_key(node);
+            starts_ns.insert(node, if is_restart { *time_ns } else { 0 });
         }
         if !matches!(change, Change::Exit | Change::DaemonExit) || errors.len() == EXITS_MAX {
             continue;
         }
 
-        // The first life also has the lines from before its recorded start.
-        let has_ended_before = errors.iter().any(|error: &ExitError| error.node == *node);
-        let begin_ns = if has_ended_before { starts_ns.get(node).copied().unwrap_or(0) } else { 0 };
+        let begin_ns = starts_ns.get(node).copied().unwrap_or(0);
         let error = error_at_exit(run, node, daemon.as_deref(), &(begin_ns..*time_ns), status.as_deref());
         let is_crash = ends_in_crash(status.as_deref(), error.as_ref());
         if is_crash || error.is_some() {
@@ -297,5 +297,44 @@ impl Crash {
     pub(crate) fn error_beyond(&self, sentence: &str) -> Option<String> {
         let error = Vec::from_iter(self.error.as_ref()?.split_whitespace()).join(" ");
         (!sentence.contains(&String::from_iter(error.chars().take(100)))).then(|| clipped(&error, 300))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::{Change, Event, NodeEvent, errors_at_exits, logs};
+
+    fn event(time_ms: u64, change: Change, status: Option<&str>) -> Event {
+        Event::Node(NodeEvent {
+            index: time_ms,
+            time_ns: time_ms * 1_000_000,
+            node: "n1".to_owned(),
+            change,
+            daemon: None,
+            status: status.map(str::to_owned),
+            lines: Vec::new(),
+        })
+    }
+
+    #[test]
+    fn an_error_from_before_a_kill_does_not_explain_a_later_exit() {
+        let run = tempfile::tempdir().unwrap();
+        let nodes = run.path().join("nodes");
+        let first_life = "ERROR peer unreachable\n";
+        fs::create_dir(&nodes).unwrap();
+        fs::write(nodes.join("n1.stderr"), format!("{first_life}bad checksum\n")).unwrap();
+        fs::write(nodes.join(logs::TIMES), format!("250 {} n1.stderr\n", first_life.len())).unwrap();
+
+        let events = [
+            event(100, Change::Start, None),
+            event(200, Change::Exit, Some("signal 9")),
+            event(300, Change::Start, None),
+            event(400, Change::Exit, Some("code 1")),
+        ];
+        let errors = errors_at_exits(run.path(), &events);
+        assert_eq!(errors.len(), 1);
+        assert_eq!(errors[0].line.as_deref(), Some("bad checksum"));
     }
 }
