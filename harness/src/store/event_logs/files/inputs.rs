@@ -89,7 +89,10 @@ impl Inputs {
             self.add_directory(path)?;
             match &mut self.logs[first..] {
                 _ if name.is_empty() => {}
-                [only] => name.clone_into(&mut only.name),
+                [only] => {
+                    name.clone_into(&mut only.name);
+                    only.is_named = true;
+                }
                 _ => return Err(io::Error::other(format!("write {name}=FILE for each of its logs, oldest first"))),
             }
             return Ok(());
@@ -213,4 +216,19 @@ fn may_number_node(suffix: &str) -> bool {
 fn uncompressed(path: &Path) -> String {
     let name = path.to_string_lossy();
     COMPRESSED.iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(&name).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Inputs;
+
+    #[test]
+    fn the_only_log_of_a_named_directory_counts_as_named() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("server.log"), "").unwrap();
+
+        let inputs = Inputs::from_arguments(&[format!("n3={}", folder.path().display()).into()]).unwrap();
+        assert_eq!(inputs.logs[0].name, "n3");
+        assert!(inputs.logs[0].is_named);
+    }
 }
