@@ -335,3 +335,18 @@ fn a_series_is_inconclusive_only_if_many_of_its_runs_tested_little() {
     let line = last_line("run best-effort --plan plan.json -x sim --runs 2", 3);
     assert!(line.ends_with("because `partition` never had an effect"), "{line}");
 }
+
+#[test]
+fn a_node_keeps_its_exit_code_without_containment_if_sigchld_was_ignored() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new("env")
+        .args(["--ignore-signal=CHLD", "TEMBLOR_CONTAINMENT=none", env!("CARGO_BIN_EXE_temblor")])
+        .args("run -w echo --nodes 1 --executor processes --bin /bin/sh -- -c".split(' '))
+        .arg("read line; exit 7")
+        .current_dir(folder.path())
+        .output()
+        .unwrap();
+
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(text.contains("n1 exited by itself (code 7)"), "{text}");
+}

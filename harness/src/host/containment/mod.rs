@@ -104,7 +104,10 @@ pub fn contain(mode: ContainmentMode, controller: impl FnOnce() -> u8) -> u8 {
             outer::run(Shelter::namespace(), &mut run).unwrap_or_else(|reason| failed(&reason))
         }
         ContainmentMode::Guardian => outer::run(Shelter::Guardian, &mut run).unwrap_or_else(|reason| failed(&reason)),
-        ContainmentMode::None => run(),
+        ContainmentMode::None => match process::heed_children() {
+            Ok(()) => run(),
+            Err(error) => failed(&Unavailable::because("failed to reset SIGCHLD", error)),
+        },
     }
 }
 
