@@ -75,9 +75,15 @@ impl Property for EventualLeadership {
         let follows_itself =
             matches!(report.what, ReportContent::Follows(_, leader) if leader == ledger.members.first(node));
 
+        let may_end_claim = match report.what {
+            ReportContent::StepsDown(_) | ReportContent::Follows(..) => true,
+            ReportContent::Term(term) => ledger.replicas.get(node).leads.is_some_and(|led| led < term),
+            _ => false,
+        };
+
         // This must come first, while a node that steps down is still among the claimants.
         if let Some(sigterm_line) = ledger.logs.stopped
-            && matches!(report.what, ReportContent::StepsDown(_) | ReportContent::Follows(..))
+            && may_end_claim
             && self.leads(ledger, node)
         {
             self.has_resigned |= !follows_itself;
