@@ -26,8 +26,8 @@ const WRITES_MAX: u64 = 10;
 const SIZE_MAX: u64 = 1 << 20;
 /// The numbers of keys that a run may use.
 const KEYS: [u64; 3] = [8, 24, 64];
-/// The limits of the values of a batch, in bytes: in a run with small ones, with all kinds, and with enough to force
-/// compactions.
+/// Limits on the size of a value, in bytes. A run draws one list, and each batch one limit from it. The lists are
+/// small, mixed (twice as likely), and large enough to force compactions.
 const LIMITS: [&[u64]; 4] = [&[30, 300], MIXED, MIXED, &[30_000, 400_000]];
 const MIXED: &[u64] = &[100, 100, 4_000, 4_000, 30_000, 400_000];
 /// One request in so many is a scan, and one write in so many a delete.
@@ -36,7 +36,8 @@ const DELETES: u32 = 4;
 /// The limit of substitute keys. It is low, because every scan returns their values.
 const SUBSTITUTES_MAX: usize = 32;
 
-/// The request that writes. `sent` finds its values, and `batches-survive` is the property that checks it.
+/// The request that writes, checked by the property `batches-survive`. `sent` finds the value of each `[key, value]`
+/// row, where a large value of `size` bytes stands in for the number.
 pub(super) const BATCH: RequestType = RequestType {
     fields,
     substitute,
@@ -46,11 +47,14 @@ pub(super) const BATCH: RequestType = RequestType {
 };
 /// The request that reads all keys. `returned` finds the values in its reply.
 pub(super) const SCAN: RequestType = RequestType {
+    // A success shows that the system serves reads of key 0, which stands for the whole store.
     effect: Effect::ReadKey,
+    // The reply has its result in this field, and the history never shortens it.
     result: Some("entries"),
     record: Record::Exact,
     returned: |entries| entries.as_object_mut().into_iter().flat_map(|all| all.values_mut()).collect(),
     size,
+    // Validate the result, or the checkers would take a malformed one for absent data.
     form: Some((Value::is_object, "a map from keys to values")),
     ..request!("scan", "batches-survive")
 };
@@ -74,6 +78,7 @@ pub(super) const BATCHES: Workload = Workload {
         has_named_keys: true,
         // Only a scan shows which of several concurrent writes came last.
         has_blind_writes: true,
+        // Defaults for the other fields, with a scan as the way to read any key.
         ..Storage::cumulative(|key| SCAN.with(0, key))
     }),
     ..BASE
@@ -134,7 +139,7 @@ fn substitute(fields: &mut Value, substitutes: &Substitutes) {
     }
 }
 
-/// The bytes of the value with this number.
+/// The size in bytes of the value with this number: 0 for a probe, which is not in the plan, and `None` for a delete.
 fn size(plan: &Plan, value: u64) -> Option<u32> {
     let Some(body) = plan.bodies.get(&(value / WRITES_MAX)) else { return Some(0) };
     body["writes"][(value % WRITES_MAX) as usize][1].as_u64().map(|size| size as u32)

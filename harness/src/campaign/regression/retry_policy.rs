@@ -97,7 +97,8 @@ struct Saved {
     /// A hash of the plan, under which its passes are saved.
     key: String,
     template: Try,
-    /// The tries that are under way. The next four fields count the finished ones by their result.
+    /// The tries that are under way. The next four fields count the finished ones: clean, passed without testing
+    /// anything, missed the fault's step, or gave no verdict on this failure.
     running: u32,
     clean: u32,
     untested: u32,
@@ -134,11 +135,12 @@ struct NewPlans {
 /// The tries of one saved failure.
 pub(crate) struct RetryPolicy {
     pub regression: Regression,
+    /// What identifies the failure: the violated property, the kind of violation, and any error message.
     pub(super) cause: Cause,
     effort: Effort,
     /// Whether the program has changed since the failure was saved.
     build: Build,
-    /// What earlier campaigns have found out.
+    /// The saved progress from earlier campaigns (searches for failures). Passes add up across them.
     earlier: RegressionState,
     saved: Vec<Saved>,
     /// The keys of the saved plans that are out of this campaign's scope. Only their passes in other campaigns count.
@@ -153,10 +155,11 @@ pub(crate) struct RetryPolicy {
     returned: Option<(Try, Return)>,
     /// The violation of the run without faults.
     without_faults: Option<Cause>,
-    /// Another failure that may hide this one, and those that can't.
+    /// Another failure that came in place of this one, and may hide it.
     hidden_by: Option<Cause>,
+    /// Other failures in the tries, which don't keep this one open.
     pub beside: Vec<Cause>,
-    /// Whether a try was stopped before its verdict. Failing runs wait longest, so the others prove nothing then.
+    /// Whether a try was stopped before its verdict. Failing runs take longest, so it may have been the one to fail.
     pub(super) was_cut: bool,
     /// Whether the system failed to start in one of the tries.
     pub has_failed_to_start: bool,
@@ -185,11 +188,13 @@ impl RetryPolicy {
         earlier: RegressionState,
         effort: Effort,
     ) -> Self {
+        // The regression's own plan comes first, then any others saved for this failure, with their file names.
         let mut plans = vec![(None, Ok(regression.plan.clone()))];
         let others = folder.into_iter().flat_map(|folder| situations::others(folder, &regression));
         plans.extend(others.map(|(file, plan)| (Some(file), plan)));
 
-        // Earlier releases saved no signature of a failed test or assertion, so it is derived from the sentence.
+        // A signature has the details by which a failed test or assertion is recognized in another run. Earlier
+        // releases saved none, so it is then derived from the sentence that describes the violation.
         let signature = earlier
             .signature
             .clone()
@@ -270,7 +275,8 @@ impl RetryPolicy {
             return;
         }
 
-        // A pass must match the failed run: only the same faults may miss, and the same extra load must succeed.
+        // A clean pass must test as much as the failed run did. Each fault must take effect, unless it was idle then
+        // too, and the kinds of background requests that succeeded then must still succeed.
         let needed = Needed::AsBefore {
             idle_faults: self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default(),
             background: self.earlier.background.get(&plan.seed).cloned().unwrap_or_default(),
@@ -327,7 +333,7 @@ impl RetryPolicy {
             return None;
         }
 
-        // A new plan comes before the other steps: only with it do the steps that have passed count in the next search.
+        // New plans go before the other steps, because passed steps are only saved if a saved or new plan was clean.
         if self.lacks_new_plan(priority)
             && let Some(new) = self.next_new()
         {
@@ -348,6 +354,8 @@ impl RetryPolicy {
             Priority::OfFixed => saved.begun() == 0,
             Priority::Required => passes == 0,
             Priority::Optional => {
+                // `allowed` caps the passes of this campaign. The goal over all campaigns is `enough`, or `allowed` if
+                // that is higher.
                 let allowed = self.effort.passes.unwrap_or(self.enough());
                 let missing = self.enough().max(allowed) - self.earlier_passes(saved);
                 passes < allowed.min(missing)
@@ -404,15 +412,16 @@ impl RetryPolicy {
 
         self.new.begun += 1;
         self.new.running += 1;
+        // A new plan needs only some fault to take effect, and dequeues if a saved plan has them.
         let needed = Needed::in_place_of(self.saved.iter().map(|saved| &*saved.template.plan));
         Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed })
     }
 
-    /// The next try of the failed plan without its faults. If a failure once needed its faults and now comes without
-    /// them, another bug violates the same property.
+    /// The next try of the failed plan without its faults (`calm`), up to `attempts` times: once in virtual time. If a
+    /// failure once needed its faults and now comes without them, another bug violates the same property.
     fn next_without_faults(&mut self) -> Option<Try> {
         let (failed, _) = self.returned.as_ref()?;
-        // The same error is the same failure, whatever it needs today.
+        // A failure with an error message is identified by that message, with or without faults.
         let may_differ = self.regression.needs_faults && self.cause.error.is_none() && self.without_faults.is_none();
         let is_saved = matches!(failed.purpose, Purpose::Saved(_));
         if !self.effort.checks_faults

@@ -62,6 +62,7 @@ impl Capture {
 impl ProcessExecutor<'_> {
     /// Begins or ends the capture if its time has come. `starting` is the node that is about to start.
     pub(super) fn advance_capture(&mut self, starting: Option<usize>) {
+        // Go on only if a capture was requested and has no result yet.
         let Some(Capture { wanted, begun, captured: captured @ None }) = self.capture.as_deref_mut() else { return };
         let Some((node, _)) = begun else {
             // `AfterFault` begins in `capture_after` instead. `node_in_scenes` resolves the victim's name, and is
@@ -71,11 +72,12 @@ impl ProcessExecutor<'_> {
                 && (!*from_start || starting == Some(node))
                 && let Some(disk) = self.disks.of(node)
             {
-                // This file exists while the node's data directory is still being prepared.
+                // Start recording, with no earlier disk calls (`&[]`). The disk takes no crash points while the marker
+                // file exists, which means that the node is still being prepared.
                 let marker = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
                 disk.record(CrashPoints::after(&[], marker));
-                // The disk only takes points while a period is set; `Service` is normal operation. `false`: don't begin
-                // to count calls for faults that target the n-th one.
+                // The disk also takes none until it is told the period of the run; `Service` is normal operation.
+                // `false`: this is not the moment from which faults at "the nth disk call" count.
                 disk.set_progress(Progress { period: Some(Period::Service), ..Progress::default() }, false);
                 *begun = Some((node, disk.copy()));
             }
@@ -89,6 +91,7 @@ impl ProcessExecutor<'_> {
         };
         if is_over && let Some((node, first)) = begun.take() {
             let disk = self.disks.of(node).expect("it has been copied");
+            // `AfterFault` records no crash points, so it only gets a final copy.
             let (points, last, memory) = disk.take_points().unwrap_or_else(|| (CrashPoints::default(), disk.copy(), 0));
             *captured = Some(Captured { node, members: self.conductor.view().clone(), first, last, points, memory });
         }

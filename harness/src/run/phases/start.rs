@@ -20,8 +20,8 @@ use crate::run::order::Lateness;
 use crate::run::recorder::Type;
 use crate::store::record::facts::Blame;
 
-/// The least time that an unhealthy node gets after the last progress of the start, in ns. Many nodes share few cores
-/// here.
+/// How long an unhealthy node is tolerated after a group of nodes last started or a set-up step succeeded, in ns. Nodes
+/// may be slow, because they share the host's cores.
 const GRACE_NS: u64 = 5_000_000_000;
 
 impl Conductor<'_> {
@@ -43,8 +43,8 @@ impl Conductor<'_> {
         state.failed_check = Some(how);
     }
 
-    /// Records that a `ready` command has used up its retries. That fails the first start, unless a daemon of the node
-    /// has exited and may succeed after its restart, or the start has recently made progress.
+    /// Records that a `ready` command has used up its retries. While the cluster first starts, that fails the run,
+    /// unless a daemon of the node has exited and may succeed after its restart, or there was recent progress.
     pub(in crate::run) fn became_unhealthy(&mut self, now_ns: u64, node: usize, how: String) {
         let what = format!("is unhealthy: {how}");
         self.check_failed(now_ns, node, how);
@@ -64,10 +64,12 @@ impl Conductor<'_> {
     /// Ends the start, because all nodes are ready or have ended, or because the deadline has passed.
     pub(super) fn end_start(&mut self) {
         if self.has_started() {
+            // Success: compare the replicas' initial state if the run does that, and go on to the user's tests.
             return self.compare_at_start();
         }
 
-        // A busy host can explain a missing answer, but not a refusal.
+        // A busy host can explain a missing answer or a pending set-up step (a command that prepares the system), so
+        // request the lateness. It can't explain that a node refused `init`.
         if self.is_setting_up() || self.starting_nodes().any(|node| self.nodes[node].refusal.is_none()) {
             self.await_lag_report(Phase::LagAfterStart);
             return;
@@ -78,7 +80,8 @@ impl Conductor<'_> {
 
     /// Ends the run, because these nodes were not ready in time.
     fn fail_start(&mut self, nodes: &[usize]) {
-        // A real system has had its time limit twice if it got an extension.
+        // For the message: a real system has had its time limit twice if it got its one extension. `extensions_left`
+        // counts down from `EXTENSIONS_MAX`.
         let spans = if self.task.is_real && self.phases.extensions_left < EXTENSIONS_MAX { 2 } else { 1 };
 
         // A pending set-up step is reported instead of the nodes, which often just wait for it.
@@ -97,6 +100,7 @@ impl Conductor<'_> {
             if self.task.is_real {
                 first.get_or_insert((node, reason.clone()));
             } else {
+                // `requests` counts the unanswered requests, here only `init`.
                 self.recorder.node(self.name(node), "silent", &json!({ "reason": reason, "requests": 1 }));
             }
             self.explain(node, reason);
@@ -128,8 +132,8 @@ impl Conductor<'_> {
         let missing: Vec<usize> = self.starting_nodes().collect();
         let span_ns = self.task.init_timeout_us.saturating_mul(1_000);
 
-        // After the last extension, the lag of the host's other processes no longer counts: the scripts that start a
-        // node are over by then.
+        // Lateness includes the waits of all processes on the host, because start-up scripts exit before they can be
+        // measured. After the last extension those are over, so only the waits of the nodes and the harness count.
         let lateness = if self.phases.extensions_left == 0 { lateness.of_settled_nodes() } else { lateness };
 
         // A real system gets only one extension, since it is not blamed for never starting.
@@ -137,6 +141,7 @@ impl Conductor<'_> {
             if self.grant_more_time() {
                 return self.prolong_start();
             }
+            // The host is still busy, but no extension is left.
             self.blame_busy_host(&missing, lateness);
             self.heal();
         } else {
@@ -149,8 +154,8 @@ impl Conductor<'_> {
         // A real node may count as ready, because its client program is, before its server has failed.
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
 
-        // If the plan began during the first start, no fault may have taken effect or killed this node. A crash that
-        // still waits for its moment doesn't count.
+        // A plan can begin before the cluster is up. An exit then still blames the set-up if no fault can explain it:
+        // none has taken effect or killed this node, and the only running ones are crashes that wait for their moment.
         let is_untouched = self.phases.is_in_first_start()
             && !self.recorder.has_effect
             && self.nemesis.has_only_crashes()
@@ -162,7 +167,8 @@ impl Conductor<'_> {
         (self.phases.is_starting() || is_untouched || is_untested) && is_early && !self.nodes[node].is_expelled
     }
 
-    /// Records a failed start, and ends the run unless the user's script can look for the cause.
+    /// Records a failed start, and ends the run. If the user's script runs in place of a plan, the run goes on, so that
+    /// the script can look for the cause.
     pub(in crate::run) fn never_started(&mut self, node: usize, what: &str) {
         let mut value = json!({ "reason": format!("{} {what}", self.name(node)) });
 

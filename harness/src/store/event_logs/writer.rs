@@ -87,12 +87,13 @@ impl EventLogs {
         quotes: &Quotes,
     ) -> io::Result<Vec<u32>> {
         let RecordedMessages { has_requests, has_numbers } = self.scan_history(path, header)?;
-        // Decide which message each log line means. `true`: the run has already recorded the nodes' claims to lead.
+        // Decide which message each log line means. The promised guarantees (FIFO, at most once) narrow that down.
+        // `true`: the history already has the nodes' claims to be leader from before the final SIGTERM.
         let resolved = self.resolve(Promised::of(header), has_requests, true);
         let mut draft = Draft::of(path)?;
 
-        // The summary tells the checker what the logs leave open. Where a node has spread one kind of event over
-        // several files, it quotes a line as an example.
+        // The summary is an op that tells the checker what the logs can't prove. If a node has spread one kind of event
+        // (`key`) over several files, the summary quotes one such stray line as an example.
         for (key, (node, quote)) in &self.stray_lines {
             if let Some(Quote { file, line, text }) = quotes.get(*quote).pop() {
                 let line = format!("{file}:{line}: {text:?}");
@@ -106,7 +107,8 @@ impl EventLogs {
             let line = line?;
             let op: Recorded<'_> = serde_json::from_str(&line)?;
             writer.events_until(index, op.time)?;
-            // `drained` ends the run. The lines that programs flushed after the final SIGTERM go just before it.
+            // `drained` ends the run. Before it go a `STOP` op for the final SIGTERM, the events that programs logged
+            // after that signal, and the summary.
             if op.is_nemesis("drained")
                 && let Some(summary) = summary.take()
             {
@@ -134,6 +136,7 @@ impl EventLogs {
         for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
             let op: Recorded<'_> = serde_json::from_str(&line)?;
+            // The heal lifts the faults. `resolve` may excuse missing deliveries of messages sent after it.
             if op.is_nemesis("heal") {
                 self.heal = Some(index);
             }
@@ -173,6 +176,7 @@ impl<'a> Writer<'a> {
             }
         }
         let nodes = logs.nodes.iter().map(|node| json!(node.name).to_string());
+        // If ids must be numbers, one that is not a number below `NUMBERED` gets a unique substitute.
         let ids = (NUMBERED..).zip(messages).map(|(substitute, name)| {
             let id = logs.id_of(name);
             if has_numbers {
@@ -202,8 +206,8 @@ impl<'a> Writer<'a> {
         self.end(&format!(r#"{},"type":"{kind}","f":"{f}","value":{value}}}"#, json!(process)))
     }
 
-    /// Writes the events that had arrived when the history had so many ops. Nodes take turns, and a delivery waits for
-    /// its broadcast, so that logs which arrive at once still read like one run.
+    /// Writes the events that had arrived when the recorded history had the length `ops`. Nodes take turns, and a
+    /// delivery waits for its broadcast, so that logs which arrive at once still read like one run.
     pub fn events_until(&mut self, ops: u32, latest_ns: u64) -> io::Result<()> {
         let mut previous = None;
         while let Some(node) = self.next_node(ops, latest_ns, previous) {
@@ -243,9 +247,11 @@ impl<'a> Writer<'a> {
                 ("broadcast", &self.ids[message as usize])
             }
             Op::Deliver(message) => ("deliver", &self.ids[message as usize]),
+            // Log lines are missing here. With `anywhere`, they may also be missing before each later line.
             Op::Gap { is_anywhere: true } => (GAP, &json!({ "anywhere": true }).to_string()),
             Op::Gap { is_anywhere: false } => (GAP, &json!({}).to_string()),
             Op::Applied(message, applied) => return self.write_applied(node, message, &applied),
+            // Any other op is already a pair of `f` and value.
             Op::Other(other) => (other.0, &other.1.to_string()),
         };
 

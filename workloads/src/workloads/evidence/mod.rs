@@ -30,10 +30,10 @@ use crate::plan::{Ask, Plan};
 
 /// Substitutes lie a power of ten apart, within these limits. So all keys fit into 32 bits.
 const STRIDES: [u32; 4] = [1_000, 10_000, 100_000, 1_000_000];
-/// How many keys follow those of the plan: probes have their own.
+/// How many keys above the plan's are reserved for probes, the extra requests that test whether the system serves.
 const PROBED_KEYS: u64 = 2;
-/// How often a node that stops answering counts as a disruption between two others. An overloaded system would do so
-/// all the time.
+/// How many outages of one node count as disruptions, until the next call of `disrupted`. An overloaded system has
+/// outages all the time.
 const OUTAGES_MAX: u8 = 2;
 
 /// The state of the stored keys in one run.
@@ -174,8 +174,8 @@ impl Evidence {
             return route;
         }
 
-        // Find the keys that the operation may write. A client that knows a value and an offset sends a `cas` or a
-        // commit, and does not read first.
+        // Find the keys that the operation may write. The client's value and log offset are dummies: without them,
+        // `Asked::of` would turn a `cas` or an offset commit into a read.
         let asked = Asked::of(ask, number, key, &RequestContext { value: Some(0), offset: 1, ..NOTHING });
         let accesses = self.accesses(plan, asked);
         let Some(stride) = self.stride else {
@@ -187,8 +187,10 @@ impl Evidence {
         route.substitutes.stride = stride;
         for (((key, _), access), generation) in accesses.into_iter().zip(&mut route.substitutes.generations) {
             *generation = if access.replaces() { self.keys.writable(key) } else { self.keys.current(key) };
+            // Read the two generations written last before the disruption, and the oldest one in use if it is unread.
             self.due.extend(self.keys.worth_reading(key).into_iter().map(|key| (node, key)));
         }
+        // A plain request has its only key at position 0. A body gets its substitutes later, in `Route::apply`.
         if ask.is_keyed() && !matches!(asked, Asked::Body(_)) {
             route.key = route.substitutes.key(0, key);
         }
@@ -322,8 +324,8 @@ impl Evidence {
         self.retire_last_writes();
     }
 
-    /// Retires the keys of the last put and the last delete. Other bugs need overwrites of old values, so one such key
-    /// stays in use, unless a failover could then hide the loss of the last write, or of all.
+    /// Retires the keys of the last put and the last delete since the previous disruption. Some bugs only show when old
+    /// data is overwritten, so either key may stay in use if few were changed.
     fn retire_last_writes(&mut self) {
         let mut changed = Vec::from_iter(std::mem::take(&mut self.changed));
         changed.sort_by_key(|(_, nth)| std::cmp::Reverse(*nth));
@@ -332,6 +334,7 @@ impl Evidence {
             changed.into_iter().map(|(key, _)| key).partition(|key| self.keys.state(*key).has_value);
         let has_other_put = puts.len() > 1;
 
+        // A single node keeps its only put key in use. With replicas, an overwrite could hide that one lost the put.
         if (self.has_replicas || has_other_put)
             && let Some(put) = puts.first()
         {
@@ -351,6 +354,7 @@ impl Evidence {
         for (key, access) in accesses.iter().filter(|(_, access)| *access != Access::Read) {
             self.serving.insert(node);
             self.keys.acknowledge(*key);
+            // `has_value` says whether the last acknowledged write left a value. Deleting an absent key is no change.
             let had_value = std::mem::replace(&mut self.keys.state(*key).has_value, *access != Access::Delete);
             if had_value || *access != Access::Delete {
                 self.changes += 1;
@@ -378,6 +382,7 @@ impl Evidence {
     fn end_write(&mut self, key: Key, end: RequestEnd) {
         let state = self.keys.state(key);
         state.open_writes -= 1;
+        // `has_data` means that some write, even a delete, may have taken effect.
         state.has_data |= matches!(end, RequestEnd::Served | RequestEnd::Unknown);
 
         // When the last of several overlapping writes ends, a read has to show which one won. That is needed only if
@@ -403,6 +408,7 @@ impl Evidence {
     /// The key of the plan and the generation for the key `number`, which has this position in its request.
     fn resolve_key(&self, number: u64, position: usize, substitutes: &Substitutes) -> Key {
         match self.stride.map(u64::from) {
+            // A named key's `number` is a hash, so it does not encode the generation as a numeric key does.
             Some(stride) if self.storage.has_named_keys => (number % stride, substitutes.generation(position)),
             Some(stride) => (number % stride, (substitutes.key(position, number) / stride) as u8),
             None => (number, 0),
