@@ -72,7 +72,7 @@ pub(super) fn read(line: &[u8], context: &mut Context) -> Result<Op, String> {
     let text = text(line)?;
     let mut line: Line = serde_json::from_str(text).map_err(|error| malformed(&error, text))?;
 
-    // Parse huge integers again with our own parser, which keeps them exact.
+    // Parse huge integers again with our own parser, which keeps them exact. `form(0)` reads one value at depth 0.
     if is_rounded(&line.value) && !line.is_header() {
         line.value = Parser::new(text.as_bytes(), Dialect::Json).form(0)?["value"].take();
     }
@@ -112,6 +112,7 @@ fn is_rounded(value: &Value) -> bool {
 /// Interprets a failed request. For a register, a missing key or a failed comparison says something about its value, so
 /// the op is kept. Any other error only shows that the node was unavailable.
 fn refused(mut event: Event, code: Option<u32>, context: &mut Context) -> Result<Event, String> {
+    // `Event::refused` handles compact events. The others keep the code in their value, since an `Op` has no error.
     let Event::Other(other) = &mut event else { return Ok(event.refused(code)) };
     if let (Some(code @ 1..), Some(value)) = (code, other.value.as_object_mut()) {
         value.insert(ERROR_CODE.to_owned(), code.into());
@@ -186,12 +187,14 @@ fn request(f: &str, mut value: Value, context: &mut Context) -> Result<Event, St
     }
 }
 
-/// The keys of which a request to a built-in object needs one. Nothing is required in a history without a header.
+/// The keys of which a request to a built-in object (a set, counter, log, lock and so on) needs one. Nothing is
+/// required in a history without a header.
 fn required_keys(f: &str, context: &Context) -> Option<&'static [&'static str]> {
     let header = context.header.as_ref()?;
     match objects::find(f)?.needs {
         Needs::OneOf(keys) => Some(keys),
         Needs::Lately(keys) => needs_later_objects(header).then_some(keys),
+        // `No` only names a key that would make this a request to a register.
         Needs::Nothing | Needs::No(_) => None,
     }
 }
@@ -245,7 +248,8 @@ fn register_value(value: &Value, field: &str) -> Option<u64> {
     }
 }
 
-/// Checks that a client's op names a node, and has one of the keys in `needs`. Replies of nodes may contain anything.
+/// Checks that a client's op names a node, and has one of the keys in `needs`. Their values are not checked, because
+/// they may come from a faulty node's reply.
 fn validate_request(f: &str, needs: &[&str], value: &Value, context: &mut Context) -> Result<(), String> {
     if let Some(node) = value.get("node").and_then(Value::as_str)
         && needs.iter().any(|key| value.get(key).is_some())
@@ -275,7 +279,8 @@ fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String
 fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
     let mut has_group = false;
     if messaging::takes_group(&f) {
-        // Any report may be called `session`, so only a valid group gives it a meaning.
+        // `session` marks a reconnection, but a node may use that name for an event of its own. So an invalid group is
+        // ignored there, and is an error elsewhere.
         context.group =
             messaging::group_of(&value).or_else(|why| if f == messaging::SESSION { Ok(None) } else { Err(why) })?;
         has_group = context.group.is_some();
@@ -305,13 +310,15 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
         }
         "deliver" => Ok(Event::Deliver { message: message(Some(&value), "a delivery")?, pos: None }),
         "start" => {
+            // Once a start names a software version, the header alone no longer describes the nodes.
             context.has_changing_nodes |= value.get("version").is_some();
             let needed = "a start needs an incarnation, a whole number up to 2^32 - 1";
             let incarnation = u32_in(&value, "incarnation");
             let incarnation = incarnation.ok_or_else(|| format!("{needed}; found {}", json(&value)))?;
             Ok(Event::Start { incarnation })
         }
-        // A log may name no term, and each group of a system has terms of its own.
+        // `Event::Leader` needs a term of the whole system. A claim taken from a log line may have no term, and one
+        // with a group has only that group's term.
         "leader" if value.as_object().is_some_and(|claim| claim.is_empty() || claim.contains_key("group")) => {
             Ok(other(f, value))
         }

@@ -99,12 +99,14 @@ impl History {
             return Self::new(file, "the history on stdin".to_owned()).convert_if_foreign(&settings);
         }
 
+        // Fail with a usage error if there is no history. An archive of a run is extracted to a temporary folder.
         present(path)?;
         if let Some(unpacked) = unzipped(path)? {
             let inside = Self::open_with(unpacked.path(), settings)?;
             return Ok(Self { name: path.display().to_string(), _unpacked: Some(unpacked), ..inside });
         }
 
+        // If the path is a folder, find the history's file in it.
         let path = locate(path);
         let name = path.display().to_string();
         // Another tool may have left its log and its results beside the history.
@@ -163,6 +165,7 @@ impl History {
             return Err(needs_virtual_time());
         }
 
+        // If the header names a checker program, `check_with` calls this to run it on the first `ops` lines.
         let run_checker = |checker: &OwnChecker, ops| {
             Some(Program::of(&self.checker_to_run(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
         };
@@ -222,7 +225,7 @@ impl History {
         self.latest_verdict().as_ref()?.definition(property)
     }
 
-    /// The effects of the faults, by class and name. Judges the history if necessary.
+    /// How many ops record an effect of a fault, by the fault's class and name. Judges the history if necessary.
     pub(crate) fn effects(&self) -> BTreeMap<(String, String), u64> {
         let is_judged = self.latest_verdict().is_some();
         if !is_judged && self.judge(&Options::default()).is_err() {
@@ -236,11 +239,12 @@ impl History {
         self.latest_verdict().as_ref()?.outages.clone()
     }
 
-    /// Reads the history from its beginning, as JSON lines.
+    /// Reads the history from its beginning, as JSON lines. `Lines` drops the blank ones.
     pub fn bytes(&self) -> Result<Box<dyn Read + '_>> {
         Ok(Box::new(Lines::new(self.text().with_context(|| self.failed())?)))
     }
 
+    /// The history in temblor's format, decompressed and transcoded to UTF-8.
     fn text(&self) -> io::Result<impl Read + '_> {
         unpacked(self.converted.as_ref().map_or(&self.file, |converted| &converted.file)).map(Utf8::new)
     }
@@ -288,8 +292,8 @@ impl History {
                 .collect());
         }
 
-        // temblor writes one op per line. A history with a trace beside it is its own, and may be long, so only others
-        // are scanned for ops on other lines.
+        // Op i is on line i + 1, unless the file has blank lines. A history with a trace beside it is temblor's own,
+        // which has none and may be long, so `last` is 0 to skip the scan.
         let mut found: Vec<u64> = indices.iter().map(|index| index + 1).collect();
         let last = if self.trace.is_some() { 0 } else { indices.iter().max().map_or(0, |last| last + 1) };
         let mut lines = Lines::new(self.text()?);
@@ -307,6 +311,7 @@ impl History {
     /// The options with which the run was judged, from the history's header.
     pub fn options(&self) -> Result<Options> {
         let mut reader = Reader::new(self.bytes()?);
+        // The reader knows the header once it has read the first op.
         reader.next().with_context(|| self.failed())?;
         Ok(reader.header().map(Header::options).unwrap_or_default())
     }
@@ -318,7 +323,8 @@ impl History {
         Ok(reader.header().and_then(|header| Some(self.checker_to_run(header.checker.as_ref()?))))
     }
 
-    /// The copy of a checker to run: the one that came in the run's archive, unless the user has run the original here.
+    /// The copy of a checker to run: the one from the run's archive, unless the original is trusted and unchanged
+    /// (`is_ready`).
     fn checker_to_run(&self, checker: &OwnChecker) -> OwnChecker {
         match self.archived_checker(checker) {
             Some(archived) if !Program::of(checker).is_ready() => archived,
@@ -326,6 +332,7 @@ impl History {
         }
     }
 
+    /// The checker's copy in the `SYSTEM` folder of an extracted archive, as the archive's manifest describes it.
     fn archived_checker(&self, checker: &OwnChecker) -> Option<OwnChecker> {
         let folder = self.folder.as_ref()?.canonicalize().ok()?;
         Manifest::read(&folder).ok()??.checker(checker, &folder.join(SYSTEM))
@@ -414,6 +421,7 @@ pub fn options(args: &JudgeArgs) -> Result<Options> {
         Gaps::Allowed => FifoGaps::Allowed,
     });
     let options = Options { require: args.require.clone(), fifo_gaps, availability_ppm: args.availability_ppm };
+    // This judge is built only to validate the names of the properties.
     Judge::new(None, &options).map_err(|error| usage(unknown_property(&error)))?;
     Ok(options)
 }
@@ -427,7 +435,7 @@ pub(crate) fn unknown_property(error: &JudgeError) -> String {
     }
 }
 
-/// The command line's options or, if there are none, those of the run.
+/// The options for judging a run as it was judged originally, except where the command line overrides them.
 pub fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
     let then = History::open(run)?.options()?;
     let fifo_gaps = then.fifo_gaps.map(|gaps| match gaps {

@@ -63,13 +63,13 @@ pub(in crate::campaign) enum TryResult {
 #[derive(Clone, Debug)]
 pub(in crate::campaign) struct Return {
     pub cause: Cause,
-    /// Everything that the run has violated.
+    /// The property and shape of each violation in the run.
     pub symptoms: BTreeSet<Symptom>,
     /// Whether the user has declared the failure as expected.
     pub is_expected: bool,
 }
 
-/// What has to happen in a try.
+/// What has to happen in a try. Its *plan* (schedule of requests and faults) is the saved one, or a random one.
 #[derive(Clone, Debug)]
 pub(in crate::campaign) enum Needed {
     /// For a saved plan: all that happened when it failed.
@@ -119,8 +119,8 @@ impl Probe<'_> {
             return TryResult::Returned(failure);
         }
 
-        // A violation that the user expects is this failure only if its `[[expected]]` entry is about this failure.
-        // So look again without those entries. Any unexpected violation takes precedence.
+        // The failure may be among the expected violations. Drop the entries that describe the saved failure, and
+        // search the violations that no other entry matches. Any unexpected violation takes precedence.
         if unexpected.is_empty() {
             expected.retain(|entry| !describes(entry, self.saved));
             let uncovered = sort(&expected, &record.judged, record.path()).others;
@@ -147,6 +147,7 @@ impl Probe<'_> {
 
     /// Whether a violation of this property may hide the failure. After a crash or outage, a run may not reach it.
     fn may_be_hidden_by(&self, property: &str) -> bool {
+        // A crash violates `survives`, and an outage violates the properties in `OF_SERVICE`.
         property == self.saved.property || property == "survives" || OF_SERVICE.contains(&property)
     }
 
@@ -205,7 +206,7 @@ impl Probe<'_> {
         }
 
         // A test that runs as load may fail during faults, unless its message matches `fail-on`. A reworded message
-        // would therefore look like a fix.
+        // would therefore look like a fix. `reached` has the run's coverage, including these tolerated failures.
         let tolerated =
             run.record.facts().reached.as_ref().map(|reached| reached.load_failures.clone()).unwrap_or_default();
         for LoadFailure { test, case, message, .. } in tolerated.assertions() {
@@ -219,7 +220,8 @@ impl Probe<'_> {
             }
         }
 
-        // The case is gone if its test has passed with other cases only.
+        // The case is gone if its test has passed with other cases only. `tests` lists only the cases that passed, so
+        // after a tolerated failure, a missing case may still have run.
         let tests = observed_in(run, &self.plan.nodes).tests;
         let has_other_cases =
             tests.iter().any(|(test, cases)| !cases.is_empty() && shape.starts_with(&format!("{test}: ")));
@@ -255,18 +257,20 @@ impl Probe<'_> {
         if self.needed.lacks_requests(self.plan) {
             return Some("no client dequeued during the faults".to_owned());
         }
+        // `down.properties` are violated only because some node was still down at the end.
         if run.record.judged.down.properties.contains(property) {
             return Some("a node stayed down after another failure".to_owned());
         }
 
         let observed = || observed_in(run, &self.plan.nodes);
         let is_exercised = match property.as_str() {
+            // A promise may also be out of force in one run, for example if the faults exceeded the system's model.
             _ if judged.standing != Standing::Promised || judged.judgement == Judgement::Unknown => false,
             TESTS_PASS => {
                 let has_run = observed().tests.iter().any(|(test, cases)| has_run(shape, test, cases));
                 return (!has_run).then(|| format!("`{shape}` was skipped or did not run"));
             }
-            // A correct run never evaluates such an assertion.
+            // A correct run never evaluates an assertion that marks unreachable code.
             ASSERTIONS_HOLD if signature.as_ref().is_some_and(|signature| signature.is_unreachable) => true,
             ASSERTIONS_HOLD => {
                 let is_checked = observed().assertions.iter().any(|message| is_shape_of(shape, message));
@@ -308,6 +312,7 @@ fn has_run(shape: &str, test: &str, passed: &BTreeSet<String>) -> bool {
         return true;
     }
 
+    // Earlier releases saved `test: [suite] case` without the suite, so both forms match.
     passed.iter().map(|case| format!("{test}: {case}")).any(|now| {
         is_shape_of(shape, &now) || without_suite(TESTS_PASS, &now).is_some_and(|now| is_shape_of(shape, &now))
     })
@@ -332,6 +337,7 @@ fn is_shape_of(shape: &str, text: &str) -> bool {
 fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
     let (from_us, awaited_node) = match &fault.when {
         When::AtUs(at_us) => (*at_us, None),
+        // The fault waits for the next event of some kind, from `from_us` on, and perhaps at one node.
         When::After(Anchor { seen: Seen::Next { from_us, node, .. }, .. }) => (*from_us, node.as_ref()),
         When::After(_) => (0, None),
     };

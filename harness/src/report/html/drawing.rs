@@ -28,8 +28,10 @@ const LOST_AT: f64 = 0.8;
 /// Where the label of a frame that arrived is on its way, from 0 to 1.
 const LABEL_AT: f64 = 0.4;
 
-/// The whole drawing. `number` distinguishes the names of its patterns from those of other drawings on the page.
+/// The whole drawing. `number` distinguishes the names of its patterns from those of other drawings on the page, and
+/// `about` describes it for screen readers.
 pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
+    // The layout maps columns to x and lanes to y, in pixels. The lanes begin at `TOP`, and each is `LANE` high.
     let layout = Layout::of(diagram);
     let width = layout.width;
     let height = layout.height();
@@ -69,7 +71,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
     }
 }
 
-/// The number of the step above, the time below, and a coloured background for the violation.
+/// The number of the step above, the time below, and a coloured background if the event is the violation (`wrong`).
 fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
     let x = layout.x(at);
     let bottom = layout.bottom();
@@ -102,6 +104,8 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
     }
     path.push_str(&format!("M{from} {y}H{}", layout.end()));
 
+    // `harmless` escapes control characters; `safe_text` also limits the length. `role_from` is `Some` at the first
+    // lane of a role.
     html! {
         path class="lane" d=(path) {}
         text class="name" x="8" y=(y + 5.0) { (clipped(&harmless(&diagram.lanes[at]), NAME_MAX)) title { (safe_text(&diagram.lanes[at])) } }
@@ -114,9 +118,10 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
     }
 }
 
-/// A link fault: a hatched background over all lanes, with its name at the top.
+/// A link fault: a hatched background over all lanes, with its name below them.
 fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> Markup {
     let (from, to) = layout.span(span);
+    // Names that would overlap go on separate lines of text.
     let line = layout.label_line(span);
     let top = TOP - 6.0;
     let bottom = layout.bottom();
@@ -209,6 +214,7 @@ fn arrow(arrow: &Arrow, layout: &Layout, number: usize) -> Markup {
     };
     let head = (!lost).then(|| format!("url(#head{number})"));
 
+    // The frame's content and what disturbed it, as in "m17 dropped by partition #3".
     let words = [arrow.carries.as_str(), arrow.why.as_str()];
     let words = words.iter().filter(|word| !word.is_empty()).copied().collect::<Vec<_>>().join(" ");
     // The label is beside the arrow, or beside the cross at its end, on the side of the next column.
@@ -244,6 +250,7 @@ fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Markup {
 
 /// The words at a mark: in the middle if they are short, else from the mark to the right, where there is room.
 fn mark_label(label: &str, wrong: bool, (x, y): (f64, f64)) -> Markup {
+    // `columns` is the width of a text in characters, as is `SHORT`.
     let class = match (columns(label) > SHORT, wrong) {
         (false, false) => "label",
         (false, true) => "label wrong",

@@ -1,5 +1,5 @@
 //! Checks that a system serves again after its faults are healed: clients retry during the *drain*, its time to settle.
-//! This applies to systems that are not temblor's own.
+//! This applies to third-party servers and to users' own node programs, but not to temblor's bundled algorithms.
 //!
 //! The system *owes* one write and one read, and a read of every key. The write is a *probe*: a request that is not in
 //! the plan. It could repair what a fault left behind, so it waits until the nodes have shown all the data that they
@@ -60,7 +60,7 @@ pub(in crate::run) struct Recovery {
     next_ns: u64,
     /// When a further write succeeded or a backlog shrank, in ns. The time to settle begins again then.
     pub written_ns: u64,
-    /// What was owed when a busy machine first gave it more time.
+    /// What was still owed when the drain was first extended because the machine was busy.
     pub overdue: Option<Overdue>,
 }
 
@@ -76,6 +76,7 @@ impl Extent {
     /// Collects the numbers and keys of a plan.
     pub fn from_plan(plan: &Plan, workload: &Workload) -> Self {
         let numbers = plan.operations.iter().map(|operation| operation.number);
+        // A rule reacts to a delivery by broadcasting a further message, whose number is `rule.broadcast`.
         let last_number = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
         Self {
             last_number,
@@ -103,6 +104,7 @@ impl Recovery {
         } else if pending.asked.is_read() {
             self.readers.insert(pending.node);
         } else if effect != Effect::Other {
+            // `Other` is excluded because such a request may succeed without changing anything.
             self.record_write(now_ns, pending);
         }
     }
@@ -120,6 +122,7 @@ impl Recovery {
     }
 }
 
+// `self.task` is the run's input: its plan of requests and faults, the history's header, and its time limits.
 impl Conductor<'_> {
     /// Whether clients keep asking after the heal. Only then does the history's header state the time to settle.
     pub(super) fn must_recover(&self) -> bool {
@@ -128,6 +131,7 @@ impl Conductor<'_> {
 
     /// Decides what the system owes, at the beginning of the drain.
     pub(super) fn begin_recovery(&mut self) {
+        // The time to settle counts from here.
         self.phases.readiness.drain_ns = self.now_ns;
         let plan = self.task.plan;
         if plan.operations.is_empty() {
@@ -144,7 +148,8 @@ impl Conductor<'_> {
             return;
         }
 
-        // If reads show what a node has, every node must show all its data again.
+        // If the checks rely on reads of a node's whole contents, or on polls of a Kafka-style log, every node must
+        // show all its data again.
         if self.judges_contents() || self.task.is_real && self.tracks_log_polls() {
             self.obligations.reopen();
         }
@@ -156,8 +161,9 @@ impl Conductor<'_> {
         } else {
             self.serving().iter().all(|node| self.phases.recovery.readers.contains(node))
         };
-        // `key_read()` is `Some` if the workload ends by reading each key. A run that `ends_early` stops as soon as
-        // nothing is outstanding, and has no minimum pause.
+        // `self.key_read()` is a function that builds the read of a key, if the workload ends by reading each key.
+        // `may_read_in_drain` covers writes too: some workloads allow no extra request, which could help a node to
+        // catch up. A run that `ends_early` stops as soon as nothing is outstanding, and has no minimum pause.
         self.phases.recovery = Recovery {
             since: self.requests.clients().latest(),
             owes_write: self.is_probed_at_heal() || are_writes_in_doubt && self.may_read_in_drain(),
@@ -256,8 +262,8 @@ impl Conductor<'_> {
         (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.phases.ends_early { 0 } else { PAUSE_NS })
     }
 
-    /// Whether a node has an open request after the one with this number. Renewals don't count: their holders keep
-    /// retrying, so at a node that hangs, one is always open.
+    /// Whether a node has an open request after the one with this number. Renewals of leases don't count: their holders
+    /// keep retrying, so at a node that hangs, one is always open.
     pub(super) fn is_busy_since(&self, node: usize, since: u64) -> bool {
         let mut open =
             self.requests.clients().awaited().filter(|pending| !matches!(pending.asked, Asked::Renew { .. }));
@@ -290,12 +296,15 @@ impl Conductor<'_> {
             self.phases.extent.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
 
-        // Routing may divert the write from a key that must be read first, to keep a lost write visible.
+        // `asks` is the workload's kind of write. Routing may divert it from a key that must be read first, to keep a
+        // lost write visible.
         let route = self.route(node, self.workload.asks, number, key);
         let plan = self.task.plan;
+        // The workload builds the request for this client's turn, and `ask_as` sends it.
         let turn = Turn::probe(client, node, route.ask, number, route.key);
         let asked = self.workload_clients().request(plan, turn);
         self.ask_as(client, node, route.apply(asked));
+        // Send the reads that routing is waiting for, if any are due.
         self.send_evidence_reads();
     }
 

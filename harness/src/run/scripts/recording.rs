@@ -90,6 +90,7 @@ impl Recording {
     }
 }
 
+// The `Conductor` is the run's state machine. Its `recorder` writes the history, and `task.header` is the first line.
 impl Conductor<'_> {
     /// Validates and records an `invoke`. Returns the reply for the program.
     pub(super) fn record_invocation(&mut self, connection: u64, invocation: Invocation) -> Result<Value, String> {
@@ -100,7 +101,7 @@ impl Conductor<'_> {
         let node = value.entry("node").or_insert_with(|| self.name(self.layout.roles[0].nodes[0]).into());
         *node = self.name(self.node_named(node.as_str().unwrap_or_default(), 0)?).into();
         if f == "broadcast" {
-            // `true`: the node sends this message, as opposed to delivering it.
+            // The message's id must be valid. `true` marks a send, which also claims the id for this node.
             self.check_message(value["node"].as_str().unwrap_or_default(), &value["message"], true)?;
         }
 
@@ -120,6 +121,7 @@ impl Conductor<'_> {
 
         // The value is counted twice, because the completion repeats it.
         recording.bytes += 2 * (LINE_OVERHEAD + json!(value).to_string().len());
+        // Append the op to the history, without an error.
         self.recorder.any_client(process.client, Type::Invoke, &f, &json!(value), None);
         process.open = Some((f, value));
         Ok(json!({}))
@@ -146,7 +148,9 @@ impl Conductor<'_> {
         let (example, reports): (_, &[&str]) = match f {
             "txn" => ("serializable", &[]),
             "broadcast" | "deliver" => ("fifo-order", &["deliver"]),
+            // A node has installed a snapshot, or reports the hash of its state.
             INSTALLED | STATE => ("gap-free-order", &["deliver"]),
+            // A program that temblor did not start reports its own start.
             START => ("gap-free-order", &["deliver", "leader"]),
             "leader" | "follows" | "steps-down" | "term" | "vote" => {
                 ("one-leader-per-term", &["leader", "term", "vote"])
@@ -171,6 +175,7 @@ impl Conductor<'_> {
                 "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()
             );
         }
+        // In `LagAfterTests`, the final tests have already ended.
         if matches!(self.phases.current(), Phase::LagAfterTests(..) | Phase::Over) {
             return Err("the run is over".to_owned());
         }
@@ -203,6 +208,7 @@ impl Conductor<'_> {
 
         let error = completion.error.as_deref().unwrap_or_default();
         let error = (kind != Type::Ok).then_some((if kind == Type::Fail { "refused" } else { "unknown" }, error));
+        // The result may have enlarged the value, which is counted again in full. So `bytes` is an overestimate.
         recording.bytes += json!(value).to_string().len();
         self.recorder.any_client(process.client, kind, &f, &value.into(), error);
 
@@ -230,11 +236,14 @@ fn check_value(f: &str, value: &Map<String, Value>) -> Result<(), String> {
     if f == "txn" && !value["txn"].as_array().is_some_and(|steps| steps.iter().all(is_txn_step)) {
         return Err(r#"write a txn as [["r",KEY,null],["w",KEY,VALUE],["append",KEY,VALUE]]"#.to_owned());
     }
+    // A line of the history limits the size and the nesting of its value.
     truncate::excess(&json!(value)).map_or(Ok(()), |why| Err(format!("the value {why}")))
 }
 
 /// Whether a property checks ops with this `f`, or the events that nodes report under these names.
 fn also_checks(property: &str, f: &str, reports: &[&str]) -> bool {
+    // Each isolation level checks `txn`. The table of checkers (`find`) lists only one report for a property; for
+    // `state-machine-safety` that is `commit`, so its deliveries are a special case.
     (property == "state-machine-safety" && reports.contains(&"deliver"))
         || (f == "txn" && is_level(property))
         || find(property).and_then(|checker| checker.report()).is_some_and(|report| reports.contains(&report))

@@ -28,18 +28,20 @@ type User<'a> = (&'a Service, &'a Mount);
 
 /// What becomes of a shared folder.
 struct Substitute {
+    /// The new source of the folder's mounts, such as a named volume or a host path.
     source: Source,
     /// The jobs that are useless without the sharing.
     dropped_jobs: Vec<String>,
 }
 
-/// Replaces each folder that starts empty and that several containers mount.
+/// Replaces each folder that starts empty and that several containers mount. `sources` gives access to the files in the
+/// Compose file's folder.
 pub(super) fn unshare(project: &mut Project, sources: &Sources, remarks: &mut Remarks) {
     remove_chown_jobs(project, remarks);
     report_private_copies(project, sources, remarks);
     lend_volumes(project, sources, remarks);
 
-    // Find the folders that are still shared, if only among the replicas of one service.
+    // Find the folders that are still shared, if only among the replicas of one service. Two replicas prove that.
     let mut shared: Vec<Source> = Vec::new();
     for mount in project.services.iter().flat_map(|service| &service.mounts) {
         let count = users(project, &mount.source).map(|(user, _)| user.replicas.clamp(1, 2)).sum::<usize>();
@@ -67,13 +69,15 @@ fn remove_chown_jobs(project: &mut Project, remarks: &mut Remarks) {
             && programs.iter().any(|program| program == "chown");
         if is_needless {
             let text = "the whole service (it only changes ownership, and daemons already own their files)";
+            // `replace` also removes the earlier remarks about the service.
             remarks.replace(Level::Dropped, &service.name, text);
         }
         !is_needless
     });
 }
 
-/// Warns of each job that may write to a copy of a host folder that another service also mounts.
+/// Warns of each job that may write to a copy of a host folder that another service also mounts. Unlike an `Open`
+/// remark, a `Guessed` one does not require the user to act.
 fn report_private_copies(project: &Project, sources: &Sources, remarks: &mut Remarks) {
     for job in project.services.iter().filter(|service| service.kind == Kind::Job) {
         for mount in job.mounts.iter().filter(|mount| !mount.is_read_only && !mount.starts_empty(sources)) {
@@ -87,7 +91,8 @@ fn report_private_copies(project: &Project, sources: &Sources, remarks: &mut Rem
     }
 }
 
-/// Gives the test, and the jobs that work on a daemon, read access to its volumes in place of their own mounts.
+/// Gives the test (the service that `--test` names), and the jobs that work on a daemon, read access to that daemon's
+/// volumes in place of their own mounts.
 fn lend_volumes(project: &mut Project, sources: &Sources, remarks: &mut Remarks) {
     for index in 0..project.services.len() {
         let borrowed = borrowable_volumes(project, &project.services[index], sources);
@@ -130,11 +135,12 @@ fn borrowable_volumes(project: &Project, reader: &Service, sources: &Sources) ->
 
 /// Whether a mount is writable, and either a volume or at a path that doesn't look like configuration.
 fn may_hold_data(mount: &Mount) -> bool {
+    // `is_written` guesses from the mount's path whether the container writes there; `None` if that is unclear.
     !mount.is_read_only && (matches!(mount.source, Source::Volume(_)) || mount.is_written() != Some(false))
 }
 
 /// Decides what replaces a shared folder: a private one for each container, a volume that a job fills on each node, or
-/// a folder that the user has to fill (`Unfilled`). `is_written` is a guess from a mount's path; `None` if unclear.
+/// a folder that the user has to fill (`Unfilled`).
 fn choose_substitute(project: &Project, source: &Source, remarks: &mut Remarks) -> Substitute {
     // Writers are the jobs that may write to the folder. Fillers are the writers for which one of its nodes waits.
     let (nodes, others): (Vec<_>, Vec<_>) = users(project, source).partition(|(user, _)| user.kind.is_node());
@@ -143,7 +149,7 @@ fn choose_substitute(project: &Project, source: &Source, remarks: &mut Remarks) 
         Vec::from_iter(writers.iter().filter(|(job, _)| nodes.iter().any(|(node, _)| waits_for(project, node, job))));
     let shown = source.shown();
 
-    // If no job fills the folder before the nodes start, each container gets its own.
+    // If no job fills the folder before the nodes start, the mounts stay as they are: each container gets its own.
     if fillers.is_empty() {
         let all = [&nodes[..], &others[..]].concat();
         let has_reader_and_writer =
@@ -169,10 +175,11 @@ fn choose_substitute(project: &Project, source: &Source, remarks: &mut Remarks) 
         for (job, _) in fillers {
             remarks.add(Level::Guessed, &job.name, &text);
         }
+        // A job is later placed on the nodes with which it shares a volume, so a host folder has to become one.
         return Substitute { source: Source::Volume(shown), dropped_jobs: Vec::new() };
     }
 
-    // The user has to supply what the jobs would have written.
+    // The user has to supply what the jobs would have written, at `place` within the folder of copied files (`COPIES`).
     let place = source.place();
     let fill =
         format!("Put the contents at {COPIES}/{} next to the description; each service gets a copy", place.display());

@@ -122,7 +122,8 @@ impl Switch {
 
     /// Connects or disconnects a machine, and forgets its old connections.
     pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
-        // A disconnected machine has lost its power, so neither it nor its twin will close its connections.
+        // A disconnected machine has lost its power: it can't resend lost FINs and resets (`forget_ends`), and its twin
+        // won't close its connections either.
         if tap.is_none() {
             self.connections.forget_ends(machine);
         }
@@ -151,7 +152,7 @@ impl Switch {
         }
     }
 
-    /// Whether this is the current veth pair of a machine.
+    /// Whether this is still the tap at this position. A twin's tap always is.
     pub fn has_plugged(&self, machine: usize, tap: &Arc<Tap>) -> bool {
         machine >= self.taps.len() || self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
     }
@@ -186,7 +187,8 @@ impl Switch {
         packet.segment.is_some() && self.diversion.as_ref().is_some_and(|diversion| diversion.has(caller, server))
     }
 
-    /// Whether a server that has just begun to listen accepts a connection which it has refused to the proxy.
+    /// Whether a server accepts a caller directly. If it refuses the proxy, it gets the caller's SYN to refuse too, but
+    /// it may have begun to listen in between.
     fn escapes_proxy(&self, packet: &PacketHeaders) -> bool {
         packet.segment.is_some_and(|segment| !segment.resets && !segment.opens)
             && self.diversion.as_ref().is_some_and(|diversion| diversion.was_refused(packet.to, packet.from))
@@ -222,7 +224,7 @@ impl Switch {
         let what = match (mode, &mut self.diversion) {
             (PartitionMode::Reset, _) | (_, None) => {
                 self.reset(packet, Some((id, at)));
-                // The caller may have no connection yet, so the proxy has to see this one.
+                // The caller may have no connection to reset yet, so the proxy still has to see this frame.
                 return self.pass_behind_proxy(from, to, frame);
             }
             (_, Some(diversion)) => {
@@ -231,7 +233,7 @@ impl Switch {
             }
         };
 
-        // Count the frame as a hit of the fault, and log it.
+        // Count the frame as a hit of the fault, and log its size without the virtio and Ethernet `HEADERS`.
         let in_ns = self.clock.now_ns();
         let bytes = (frame.len() - HEADERS) as u64;
         self.links[at].policy.count_hits(id, 1);
@@ -265,7 +267,7 @@ impl Switch {
         if let Some(traffic) = &mut self.traffic {
             traffic.note(&packet, in_ns);
         }
-        // `connections` also remembers lost frames, for `wake_connections` to deliver when the fault ends.
+        // `note` tracks the packet's connection, and returns false if that has been reset.
         let is_open = self.connections.note(&packet, in_ns);
 
         // Unlike messages, packets have no keys (names), so random decisions depend on how many came before.
@@ -273,6 +275,7 @@ impl Switch {
         let forwarding = self.links[at].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
         let (what, fault, out_ns) = match forwarding {
             Forwarding::Lost(id) => {
+                // Keep the frame for `wake_connections` to deliver when the fault `id` ends.
                 self.connections.lost(&packet, frame);
                 (FrameOutcome::Dropped, Some(id), None)
             }
@@ -315,7 +318,7 @@ impl Switch {
         out_ns
     }
 
-    /// Sends all waiting frames that are due. Returns when to check again, in ns.
+    /// Sends the waiting frames that are due, and records those dropped meanwhile. Returns when to check again, in ns.
     pub fn release(&mut self) -> Option<u64> {
         if self.waiting.is_empty() {
             return None;
@@ -345,7 +348,7 @@ impl Switch {
 
     /// Begins a fault on these links.
     pub fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
-        // A silent drop is one of the newer (`Added`) faults, which only `view` tells apart from a partition.
+        // A silent drop is like half-open, but the opener is reset only when it next sends. Only `view` identifies it.
         let is_silent = matches!(kind.view(), View::Added { effect: Effect::SilentDrop(_), .. });
         for (from, to) in links {
             let fault = ActiveFault::on_link(id, kind, (&self.names[*from], &self.names[*to]));
@@ -365,12 +368,13 @@ impl Switch {
                 _ => continue,
             };
             let closed = self.break_connections(Some(id), (*from, *to), target);
+            // `close` only counts the connections as effects of the fault.
             self.links[at].policy.close(id, closed);
         }
     }
 
-    /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns its effects on
-    /// each link.
+    /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns the list of
+    /// its effects on each link (`Bites`).
     pub fn lift(&mut self, id: u32) -> Bites {
         let count = self.taps.len();
         let mut impacts = Bites::new();

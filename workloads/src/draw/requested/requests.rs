@@ -31,7 +31,7 @@ const BEFORE: &[&str] = &["kill", "pause", "stutter", "partition", "connection",
 const FLURRY: u64 = 16;
 /// A call over HTTP has been open for this long when its connection is reset, us.
 const OPEN_US: u64 = 30_000;
-/// This many nodes are tried as sender.
+/// The most nodes that are tried as the target of a fault, or as the sender on its links.
 const SENDERS: usize = 16;
 
 /// A time for a fault, and a node that is running then.
@@ -41,6 +41,8 @@ struct Placement {
     lasts: u64,
 }
 
+// A `Draft` is a plan (a run's schedule of requests and faults) under construction. Its `setting` describes the system,
+// and its `options` are the user's, such as the `rate` of requests per second.
 impl Draft<'_> {
     /// Adds each requested fault that the plan lacks, or has only where it may miss.
     pub(in crate::draw) fn add_requested_faults(&mut self) {
@@ -61,7 +63,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Sorts crashes with a restart first, then the faults in [`BEFORE`], then the rest.
+    /// Sorts crashes first if the system's nodes restart (`recovers`), then the faults in [`BEFORE`], then the rest.
     fn placement_order(&self, name: &str) -> usize {
         if self.recovers() && FAULTS.iter().any(|fault| is_crash(fault, name)) {
             return 0;
@@ -79,9 +81,10 @@ impl Draft<'_> {
             // Where the leader is known, it is paused until the others have replaced it.
             "pause" if self.may_depose() => self.depose(Kind::Pause { node: LEADER.to_owned() }),
             _ if is_there => {}
+            // `wanted` may name a class of faults, of which one is picked at random.
             _ => match self.any_of(&self.faults_named(wanted)).name {
                 ACTION => {
-                    // An operator's command runs before any other fault can be in its way.
+                    // An operator's command runs before any other fault can be in its way. `None` prefers no node.
                     let kind = self.action(Some(wanted), None);
                     self.add(When::AtUs(0), None, kind);
                 }
@@ -100,7 +103,9 @@ impl Draft<'_> {
 
         let end = begin.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
         match &fault.fault {
+            // These need a write to lose, and a node that stores little may write only at the beginning.
             Kind::LoseUnsynced { .. } | Kind::PowerFailure { .. } => begin == 0,
+            // Other faults on temblor's own disk depend on I/O that the plan does not show.
             kind if kind.needs_disk() => false,
             kind if kind.ends_lives() => {
                 let is_up = |node: &String| !self.is_down_besides(node, begin..begin + 1, fault.id);
@@ -109,6 +114,7 @@ impl Draft<'_> {
             }
             Kind::Pause { node } | Kind::Stutter { node, .. } => {
                 let seen = begin.saturating_add(SEEN_US);
+                // The pause must name a node, rather than whoever leads, and find it up.
                 let known = self.plan.nodes.contains(node) && !self.is_down(node, begin..seen);
                 // A pause of the leader may have stopped this node already.
                 let known = known && !self.is_paused(LEADER, begin..begin + 1);
@@ -140,7 +146,9 @@ impl Draft<'_> {
     /// Adds a fault of this name that finds its nodes alive, and requests for it to disturb.
     fn add_surely(&mut self, name: &str) {
         match name {
+            // A crash with a restart.
             _ if self.reboots(name) => self.reboot_surely(name),
+            // A lasting fault of a disk or a clock.
             _ if self.degrades(name) => self.add_sure_degradation(name),
             "kill" => self.begin_kill(self.plan.length_us / 10 * 9),
             "pause" | "stutter" => self.add_sure_pause(name),
@@ -241,7 +249,7 @@ impl Draft<'_> {
             }
         }
 
-        // No time is free, so other faults are removed.
+        // No time is free, so `make_room` removes other faults, and returns when the freed time begins.
         let lasts = (length / 4).max(1);
         Placement { node: first, begin: self.make_room(length, lasts), lasts }
     }
@@ -254,6 +262,7 @@ impl Draft<'_> {
     /// A time and a sender without other faults in the way: no fault can hit a frame that a partition drops.
     fn place_link_fault(&mut self, name: &str) -> Placement {
         let survivors = self.plan.nodes.iter().filter(|node| self.survives(node)).count();
+        // `victims` has each crashed node with the time at which it is killed for good; `u64::MAX` if it restarts.
         let first_death = self.victims.iter().map(|(_, since)| *since).min();
         // Where only one node survives, everything has to happen before the first death.
         let horizon = first_death.filter(|_| survivors < 2).unwrap_or(self.plan.length_us);
@@ -333,8 +342,8 @@ fn is_crash(fault: &FaultEntry, name: &str) -> bool {
     fault.ends_lives() && (fault.name == name || fault.class == name)
 }
 
-/// Whether `wanted` names this fault, its class or its command. Faults that were added to a class after its release
-/// don't count for it.
+/// Whether `wanted` names this fault, its class or its command. A class excludes the faults that later versions of
+/// temblor added (`is_added`), so that old seeds keep their plans.
 pub(in crate::draw) fn is(wanted: &str, kind: &Kind) -> bool {
     wanted == name_of(kind)
         || wanted == class_of(kind) && !kind.is_added()
