@@ -3,8 +3,9 @@
 //!
 //! Besides faults and changes of members or versions, these ops carry the harness's notes and the phases of the run:
 //! `run` is the header, `heal` lifts the faults, and `drained` ends the time in which the system could settle.
-//! `self.follows` is set if the system must serve again after the heal, and `self.conducted` once a heal shows that
-//! temblor made the run. In an op's value, `of` is the id of the fault that caused it.
+//! `self.follows` is set if the system must serve again after the heal; only then are its requests and its recovery
+//! tracked. `self.conducted` is set once a heal shows that temblor made the run. In an op's value, `of` is the id of
+//! the fault that caused it.
 //!
 //! An op arrives as `Other`: its `f`, such as `restart`, and its JSON value, such as `{"node":"n2","of":3}`. A *daemon*
 //! is one of a node's processes. Once `self.quotes_errors` is set, the error texts of requests are kept for the
@@ -45,6 +46,7 @@ impl Judge {
         }
         if let Some(transition) = self.ledger.members.record_op(op.kind, other, names) {
             if let (Transition::Joins(_), Some(name)) = (transition, other.value["node"].as_str()) {
+                // A new member may reuse a name. The pending kills of its predecessor don't apply to it.
                 self.ledger.faults.forget_kills(name);
             }
             self.transition(transition);
@@ -64,12 +66,12 @@ impl Judge {
                 let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
                 self.ledger.service.late.push((op.time.saturating_sub(during_ns), op.time));
             }
-            // The final writes begin, so the replicas have to be compared anew.
+            // After the final reads, the harness writes the keys again, so the replicas have to be compared anew.
             "rewrite" if self.follows => {
                 self.ledger.copies.restart_final_rounds();
                 self.ledger.parts.rewrite = Some(self.last);
             }
-            // The nodes that the heal left out come back.
+            // The nodes that the heal left down or cut off come back, which also ends their faults.
             RETURN if self.follows && self.conducted => {
                 self.take_return(value, names);
                 self.follow_fault(op.kind, other, names);
@@ -77,6 +79,7 @@ impl Judge {
             // Faults may hit the system's first start, so note whether that is still under way.
             "first-start" if self.follows => self.ledger.service.is_first_start = value["complete"] == false,
             "impaired" => self.impairment(value, names),
+            // A disk reports that its failed calls have left no file incomplete.
             FILES_INTACT => {
                 if let Some(node) = node_in(&value["node"], names) {
                     self.recover(node, RecoveryStep::FilesIntact);
@@ -99,16 +102,20 @@ impl Judge {
         match (f.as_str(), op.kind) {
             ("run", _) if op.index == 0 => {
                 self.first_line(value, names);
+                // If nodes may return after the heal, start a second judge for the history up to their return, because
+                // their data could repair a loss and so hide it.
                 self.expect_return(op, value, names);
             }
             ("drained", Kind::Ok) => {
                 // The importer of another tool's history notes here why that may prove less than it seems to.
+                // `unsettled` concerns only liveness, and `guess` is an assumption that the importer had to make.
                 self.limits.doubt = value["doubt"].as_str().map(str::to_owned);
                 self.limits.unsettled = value["unsettled"].as_str().map(str::to_owned);
                 self.guess = value["guess"].as_str().map(str::to_owned);
                 self.drained(Close::Drained, value, names);
             }
-            // The harness was late, so missing events prove nothing.
+            // The harness was late, or a node was still `overloaded` with old requests, so missing events prove
+            // nothing.
             ("drained", Kind::Info) => {
                 let late_us = value["late_us"].as_u64().unwrap_or_default();
                 self.ledger.service.overloaded = value["overloaded"].as_str().and_then(|name| names.find(name));
@@ -129,8 +136,8 @@ impl Judge {
             let FaultChange::Ended(fault, by) = change else { continue };
             self.ledger.nodes.end_fault(fault.id);
 
-            // Time the recovery after a resume, or after a fault that had an effect. That from a kill counts from the
-            // kill.
+            // Start timing the system's recovery when a paused node resumes, or a fault that had an effect completes.
+            // The recovery from a kill is timed from the kill itself, not from here.
             if by == EndedBy::Resume || by == EndedBy::Completion && fault.effect == Effect::Observed {
                 self.ledger.recovery.over(&fault.f, self.last.time);
             }
@@ -149,13 +156,15 @@ impl Judge {
                 self.ledger.nodes.get_mut(node).error = Some(quoted(error));
             }
         }
+        // Nodes whose readiness check failed, nodes whose silence may be due to load, and an unanswered final request.
         let unready = value["unready"].as_object().into_iter().flatten();
         let unready = unready.filter_map(|(name, reason)| Some((names.find(name)?, quoted(reason.as_str()?))));
         self.ledger.service.failed_checks = unready.collect();
         self.ledger.service.maybe_silent = nodes_in(&value["maybe_silent"], names).collect();
         self.ledger.service.unanswered_final = value["unanswered"].as_str().map(str::to_owned);
 
-        // How long replicas lagged beyond the time to settle, and which events the nodes were able to report.
+        // How long after the faults replicas still lagged and reads still failed, if that exceeded the time to settle;
+        // and which events the nodes were able to report.
         self.limits.behind_us = value["behind_us"].as_u64();
         self.limits.unread_us = value["unread_us"].as_u64();
         self.limits.offered = Vec::deserialize(&value["offered"]).unwrap_or_default();
@@ -168,7 +177,7 @@ impl Judge {
 
         // No more broadcasts will come, so pass on the deliveries that were held back for theirs.
         self.close = Some(close);
-        // The argument is only for a judge of one group of messages, which needs the whole history's ledger.
+        // `None`: this judge has the whole history's ledger. Only the judge of one group of messages is handed it.
         self.release_all(None);
     }
 
@@ -200,6 +209,7 @@ impl Judge {
         let service = &mut self.ledger.service;
         if service.unready.insert(node, self.last).is_some() || service.is_first_start {
             let state = self.ledger.nodes.get_mut(node);
+            // The incarnation's number counts the node's starts, plus those that its own program reported.
             state.unready_lives.push(state.lives.saturating_add(state.program_starts));
         }
     }
@@ -262,9 +272,11 @@ impl Judge {
         let fault = id.and_then(|id| Some((id, ledger.faults.name(id)?)));
         // An unknown fault may have done anything to the files.
         let (id, name) = fault.unwrap_or_default();
+        // The node is excused until it has restarted, serves, and has intact files.
         state.disk_excuse.begin(id, name);
 
         // A fault that the system claims to recover from excuses the node only until it restarts after the fault.
+        // `passing_errors` lists those transient faults; any other one marks the node as damaged.
         let is_claimed =
             |f: &str| ledger.guarantees.iter().flat_map(|guarantees| &guarantees.recovers_from).any(|name| name == f);
         match fault.filter(|(_, f)| is_claimed(f)) {
@@ -281,7 +293,8 @@ impl Judge {
     fn fault_of_node(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {
         let change = VersionChange::of(f, value);
         match (f.as_str(), kind) {
-            // The node stays up, but may lose all that a crash loses.
+            // The node stays up, but may lose all that a crash loses, such as its unsent broadcasts
+            // (`daemon_restarts`). The crash counts from the invocation, and is taken back if the kill fails.
             ("kill-process", Kind::Invoke) => self.ledger.nodes.get_mut(node).crashes += 1,
             ("kill-process", Kind::Ok | Kind::Info) => self.ledger.daemon_restarts(node),
             ("kill-process", Kind::Fail) => {
@@ -300,13 +313,17 @@ impl Judge {
         match transition {
             Transition::Leaves(node) | Transition::Joins(node) | Transition::Joined(node) if node.at() >= MAX_NODES => {
             }
+            // A node can hand over what it has acknowledged only if no fault has put it out of action.
             Transition::Leaves(node) => ledger.nodes.get_mut(node).left_in_order = !ledger.is_broken(node),
             Transition::Joins(node) => {
-                // Checkers forget a message once all nodes have it, unless they expect new ones.
+                // `size` is set if the header announced a fixed cluster. Checkers then forget a message once all nodes
+                // have it, so tell them that they may lack what they need to judge the new node.
                 if ledger.size.take().is_some() {
                     ledger.joined_unannounced = self.counts.deliveries > 0;
                     self.orders.joined_unannounced();
                 }
+                // Decide whether the node owes the old messages, and give it the log patterns of the first node that
+                // had its name.
                 ledger.expect_join(node);
                 ledger.logs.inherit(ledger.members.first(node), node);
             }

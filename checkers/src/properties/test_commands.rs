@@ -38,6 +38,7 @@ impl Property for TestsPass {
         let (excused, failures): (Vec<_>, Vec<_>) =
             executions.failures.iter().partition(|failure| is_timeout_on_busy_machine(failure, end));
 
+        // Each failure is a violation of its own (`First`), filed under no sender (`None`) and sorted by its last line.
         let mut tally = Tally::keeping_all();
         for failure in &failures {
             tally.add(None, Rank::First, failure.ended.index, || proof(failure, end));
@@ -52,9 +53,11 @@ impl Property for TestsPass {
         let busy = excused
             .first()
             .map(|failure| format!("{} reached its limit while the machine was busy", shortened(&failure.name)));
+        // `doubt` is the harness's reason why an execution that neither passed nor failed leaves the verdict open.
         let undecided = executions.doubt.clone().or(busy);
         let faults = Vec::from_iter(end.ledger.faults.all());
         let judged = count_judged_after_fault(executions, &faults);
+        // The finding reports `judged` as the number of times that the property could have failed.
         let mut finding = Finding::of_safety(tally, judged).or_unknown(setup_mistake).or_unknown(undecided.clone());
         // If the property is promised and the run reached the heal or has a judging test, an OK also needs evidence.
         let needs_evidence =
@@ -74,6 +77,7 @@ impl Property for TestsPass {
 
 /// Whether a test reached its time limit while the harness or a node was waiting for a processor.
 fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
+    // A test case that failed is not excused by a later timeout of its execution.
     if !failure.is_timeout() || matches!(failure.part, Part::Case(..)) {
         return false;
     }
@@ -115,8 +119,9 @@ fn missing_evidence(
         return Some(why.into());
     }
 
-    // Some test must have judged the run, unless temblor's own requests did and the tests were only load. A judging
-    // test without an outcome matters if no other ended, or if it had no second chance (`lacks_final`).
+    // Some test must have judged the run, unless temblor's own requests did and the tests were only load. `undecided`
+    // describes the latest judging test without an outcome. That matters if no other ended, or if it had no second
+    // chance (`lacks_final`).
     match &executions.undecided {
         Some(which) if judged == 0 || executions.lacks_final => {
             return Some(format!("a test that judges {which}").into());
@@ -128,6 +133,7 @@ fn missing_evidence(
         _ => {}
     }
 
+    // Faults have to hit a running test only if tests supply some or all of the load.
     if faults.is_empty() || (!has_only_tests && !executions.has_load) {
         return None;
     }
@@ -276,6 +282,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         Part::Whole => (format!("the test {test}"), test.clone()),
     };
     Proof {
+        // `how()` is a text like "failed (code 1)", and `words()` appends the error message or signal, if any.
         sentence: format!("{what} {} on {place} {when}{}", failure.how(), failure.words()),
         points,
         // A test may have used any node.

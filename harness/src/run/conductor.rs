@@ -161,6 +161,7 @@ impl<'a> Conductor<'a> {
         match event {
             Event::Started(node) => self.record_node_start(node),
             Event::NotStarted { node, why } => self.not_started(node, &why),
+            // The node has answered `init`. If it reports its disk syncs, only the synced data counts as durable.
             Event::Ready { node, reports_syncs } => {
                 self.nodes[node].stage = Stage::Ready;
                 self.nodes[node].reports_syncs = reports_syncs;
@@ -168,10 +169,12 @@ impl<'a> Conductor<'a> {
                 self.note_possible_data_loss();
                 self.with_nemesis(|nemesis, cx| nemesis.on_node_ready(node, cx));
             }
+            // The node has refused `init`.
             Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
             Event::Said { node, said } => self.handle_output(node, said),
             Event::Misbehaved { node, misdeed } => self.misbehaved(node, misdeed),
             Event::Exited { node, status, why } => self.exited(node, &status, why),
+            // This client's request could not be sent.
             Event::Unsent { client, why } => self.unsent(client, why),
             // These events report the progress of a fault, which the nemesis tracks by its id.
             Event::Stopped(Signalled { fault, .. })
@@ -185,6 +188,7 @@ impl<'a> Conductor<'a> {
             | Event::Restored { fault, .. }
             | Event::Impaired { fault, .. }
             | Event::Administered { fault, .. } => self.with_nemesis(|nemesis, cx| nemesis.on_event(fault, &event, cx)),
+            // A simulated disk takes too much memory. The run ends, and the system is not blamed.
             Event::Overflowed { node, what } => self.end_by_harness(&format!("the disk of {} {what}", self.name(node))),
             // A network message that an entry of the plan waits for has been seen.
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
@@ -257,7 +261,8 @@ impl<'a> Conductor<'a> {
         self.recorder.failure().is_none()
     }
 
-    /// Schedules an entry that an input of the executor has triggered. A fault without a delay begins at once.
+    /// Schedules an entry that waited for a node to take its n-th input, in a run in virtual time. A fault without a
+    /// delay begins at once.
     pub(super) fn follow_input(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
         self.set_time(now_ns);
         match due {
@@ -282,6 +287,7 @@ impl<'a> Conductor<'a> {
 
     /// Ends the run. Returns the history and the other facts.
     pub fn into_parts(mut self) -> (Recorder, Report) {
+        // Add notes for the user on daemons that exited, and on nodes that are still not ready.
         self.note_restarts();
         (self.recorder, self.report)
     }
@@ -326,6 +332,7 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Lift(id) => self.with_nemesis(|nemesis, cx| nemesis.lift(id, cx)),
             // A running fault is due to change its state, as a flapping link does.
             ScheduleEntry::Turn(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
+            // A slow request stays open until its timeout, but another client may step in meanwhile.
             ScheduleEntry::Overdue(client, msg_id) => self.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
         }

@@ -14,13 +14,15 @@ use crate::isolation::search::Refutation;
 use crate::isolation::versions::Versions;
 use crate::ledger::transactions::{Access, NONE};
 
-/// The account of a cycle that breaks a rule, and no weaker one.
+/// Explains a cycle that breaks an isolation rule, and no weaker one.
 pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) -> Account {
     // A refutation has a cycle for each order of writes that it rules out. `Cases` picks the mildest one to show.
+    // `phenomenon` is the anomaly, such as G1c, and `timing` the session or real-time order that it relies on, if any.
     let Cases { cycle, others, phenomenon, timing } = Cases::of(versions, rule, refutation);
     let cycle = contracted(versions, cycle);
 
     // If the cycle has inferred edges, `others` are the cycles that the other orders of those writes would close.
+    // `is_cut` means that the search kept only some of them.
     let mut narrator = Narrator::new(versions);
     narrator.add_cycle(&cycle);
     narrator.rule_out(&cycle, others, refutation.grounds.is_cut);
@@ -119,6 +121,8 @@ fn joined(versions: &Versions<'_>, [first, second, third]: [Edge; 3]) -> Option<
 impl Narrator<'_> {
     /// Adds the transactions of a cycle, and those that its edges rely on.
     pub(super) fn add_cycle(&mut self, cycle: &[Edge]) {
+        // Each `add` appends to `self.parts`; its sentence is filled in below. The source of an rw edge missed a write,
+        // so it is marked as the transaction with the wrong read.
         for edge in cycle {
             let role = if edge.dependency == Dependency::Rw { Role::Misreading } else { Role::Involved };
             self.add(edge.from, role, String::new());
@@ -140,7 +144,7 @@ impl Narrator<'_> {
         }
     }
 
-    /// The first read of the list of a micro-operation that reaches a position.
+    /// The first read of `op`'s list that includes `position`. `Prefix(n)` is a read of the first n elements.
     pub(super) fn first_reader(&self, op: u32, position: u32) -> u32 {
         let history = self.versions.history;
         let mut ops = self.versions.by_key.get(history.op(op).key).iter().copied();
@@ -160,7 +164,8 @@ impl Narrator<'_> {
         Some(self.first_reader(first, ranks.into_iter().find(|rank| *rank != NONE)?))
     }
 
-    /// Adds the transactions that an edge relies on.
+    /// Notes that the sentences mention an edge's micro-operations, and adds the transactions that the edge relies on.
+    /// `cite` adds that of a micro-operation, with a sentence, unless the witness already has it.
     pub(super) fn cite_evidence_for(&mut self, edge: &Edge) {
         let Some((first, second)) = edge.ops else { return };
         self.mentioned.extend([first, second]);
@@ -179,7 +184,7 @@ impl Narrator<'_> {
         }
     }
 
-    /// Why one transaction comes before the other one.
+    /// Why an edge's source comes before its target. `reading` gives a clause like `T1 read key 5 as [1 4]`.
     pub(super) fn reason(&self, edge: &Edge) -> String {
         let from = self.name(edge.from);
         let to = self.name(edge.to);

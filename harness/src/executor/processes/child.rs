@@ -72,8 +72,8 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts the process, in its own machine if it has a sandbox. Call this on the controller's own thread, within a
-    /// `LocalSet`.
+    /// Starts the node's program or, given a `sandbox` (a machine's network, disk and clock), its machine. Call this
+    /// within a `LocalSet` on the thread of the *controller*, the loop that executes the run and receives `events`.
     pub fn start(
         launch: &Launch,
         place: &LifeSetup,
@@ -85,11 +85,12 @@ impl NodeProcess {
             Some(sandbox) => sandbox.command()?,
             None => command(launch),
         };
+        // Only a machine gets a control channel: a pipe for requests, and a task that forwards the responses.
         let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
         let connected = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
         let (control, responses) = connected.unzip();
         configure_node(&mut command, launch, place);
-        // A family tracks all descendants of the process, even those that leave its process group.
+        // Create a *family*, which tracks all descendants of the process, even those that leave its process group.
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
         let raw = child.id().expect("a child that was just started has a pid");
@@ -129,7 +130,7 @@ pub(super) fn configure_node(command: &mut Command, launch: &Launch, place: &Lif
     if launch.real.is_some()
         && let Some(logs) = data.parent()
     {
-        // The directory has another path inside a machine.
+        // Inside a machine, the parent folder (`logs`) may have a short alias that is safe in configuration files.
         data = seen_inside(logs, &data);
     }
     command.envs(&launch.environment).env("TEMBLOR_DATA_DIR", data);
@@ -226,7 +227,7 @@ async fn watch(mut child: Child, family: Family, listener: Listener, readers: Ve
     let (gone, is_gone) = oneshot::channel();
     let wait = async {
         let status = child.wait().await;
-        // No process of this life may meet a later one.
+        // Kill the leftover descendants, so that none of them is still running in the node's next life.
         signals::clear(family).await;
         let _ = gone.send(());
         status
@@ -264,6 +265,7 @@ async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
             break;
         }
 
+        // If the node misbehaves while this is set, the user gets a hint that its last line lacks a newline.
         output.is_unended.set((1..=LINE_MAX).contains(&lines.len()));
         if lines.len() > LINE_MAX {
             let _ = events.send(ControllerEvent::Flood { node, bytes: lines.len() as u64 }).await;

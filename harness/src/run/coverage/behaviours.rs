@@ -46,7 +46,8 @@ pub(crate) struct Observed {
     pub start_us: Option<u64>,
     /// Whether faults kept the first start from being completed.
     pub is_unstarted: bool,
-    /// Whether a test has failed before any fault, and had never passed.
+    /// Whether the set-up seems wrong: a test that never passed failed before any fault, or the replicas never agreed
+    /// before any load.
     pub has_mistake: bool,
     /// Whether some write that was acknowledged before a fault was not read afterwards.
     #[serde(default)]
@@ -153,8 +154,8 @@ impl Conductor<'_> {
     pub(in crate::run) fn called(&mut self, now_ns: u64, node: usize, (call, path): (Call, &str), times: u64) {
         self.set_time(now_ns);
 
-        // A disk call shows that a test uses the system only if there are no servers, or a fault affects this node's
-        // disk or clock. Otherwise the files are only the test's notes.
+        // Record that the tests on this node used the system at this instant. A disk call shows that only if there are
+        // no servers, or a fault affects this node's disk or clock. Otherwise the files are just the test's own.
         if self.layout.roles.iter().all(|role| !role.has_daemons) || self.own_tests.is_degraded(node) {
             self.own_tests.used(node, now_ns, now_ns);
         }
@@ -176,6 +177,7 @@ impl Conductor<'_> {
     fn records_steps(&self) -> bool {
         self.task.is_real
             && !self.phases.has_heal_begun()
+            // Look at two scenes, because a search's plan may open with one that only waits until the system works.
             && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
     }
 
@@ -191,6 +193,8 @@ impl Conductor<'_> {
         *latest_ns = last_ns.max(*latest_ns);
 
         if begins_burst {
+            // Every burst counts as the same step, `packets:1`. `count_burst` triggers the plan's entries that wait for
+            // the n-th burst.
             self.record_step(node, &Behaviour::Burst(1).to_string(), 1);
             self.count_burst(node);
         }
@@ -207,6 +211,7 @@ impl Conductor<'_> {
 
     /// The name by which the plan now refers to a node. A scene may swap two names, so that one means the leader.
     fn name_in_plan(&self, node: usize) -> &str {
+        // `meant` gives the node that a name stands for now. A swap is its own inverse, so it works both ways.
         self.name(self.cluster().meant(self.name(node)))
     }
 
@@ -234,11 +239,13 @@ impl Conductor<'_> {
         let state = &self.nodes[node];
         let stage = match (state.stage, state.incarnation) {
             (state::Stage::Ready, _) => Stage::Service,
+            // A node that is still joining the cluster counts as recovering, even in its first incarnation.
             (_, 1) if self.cluster().is_member(node) => Stage::FirstStart,
             _ => Stage::Recovery,
         };
 
         let key = (stage, behaviour);
+        // The current scene's start in the plan and the time since it began, in us.
         let scene = self.present_scene();
         if let Some(known) = self.sightings.first.get_mut(&key) {
             known.spot.times += times;
@@ -272,7 +279,8 @@ impl Conductor<'_> {
     /// What a real system has shown to a search.
     pub(crate) fn observed(&self) -> Observed {
         // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
-        // tests or a set-up event have to come before any fault.
+        // tests or a set-up event have to come before any fault. It is unknown if the plan began without waiting for
+        // the nodes to be ready (`from_first_start`), or never began.
         let is_prepared = self.layout.awaits_setup || self.layout.tests.iter().any(|test| test.when == When::Before);
         let has_plain_start =
             !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
@@ -383,7 +391,8 @@ impl Sequences {
         Some(self.kinds.len() - 1)
     }
 
-    /// Records a message. Its kind is the beginning of its key or, if that is a hash, its type.
+    /// Records a message. `key` is the sender's name for it, such as `vote/17`, which is of the kind `vote`. An unnamed
+    /// message has a hash as its key, and the `type` in its body as its kind.
     pub fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
         if !crate::testbed::proxy::frames::is_hash(key.as_bytes()) {
             let kind = key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit());

@@ -116,11 +116,13 @@ impl Conductor<'_> {
         self.phases.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         self.reread_logs();
 
-        // Keys that were held back from writes, so that a lost write stays visible, may still need their read.
+        // The workload stops writing some keys (*holds them back*), so that no later write hides a lost one. Read those
+        // that the final requests below leave out.
         self.read_remaining_evidence();
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
-            // A run that ends as early as it can relies on the drain, which has just read every key.
+            // `ends_early` runs stop once nothing is outstanding. If the system has served all that it owes, the drain
+            // has just read every key.
             Finals::Keys(_) if self.phases.ends_early && self.has_recovered() => {}
             Finals::Keys(read) => self.read_keys(read),
             _ => self.read_contents(),
@@ -130,7 +132,8 @@ impl Conductor<'_> {
     /// Makes each node's adapter (client program) read the replicated log again, which alone reveals an entry that was
     /// replaced after it was reported.
     fn reread_logs(&mut self) {
-        // Only in the crash-recovery model does the checker accept a repeated position as no duplicate.
+        // This needs deliveries that report their positions in the log. Only in the crash-recovery model does the
+        // checker accept a repeated position as no duplicate.
         if !self.task.is_real || !self.obligations.has_positions() || self.task.header.crashes != Crashes::Recover {
             return;
         }
@@ -144,7 +147,7 @@ impl Conductor<'_> {
 
     /// Sends a fixed list of `(node, request)`. Reads of parts beyond a node's first batch are queued.
     fn read_each(&mut self, all: Vec<(usize, Asked)>) {
-        // A request that is meant for another role (group of like nodes) is left out.
+        // Leave out a request that would be redirected, because only another role (group of like nodes) takes it.
         let requests =
             Vec::from_iter(all.into_iter().filter(|(node, asked)| self.node_for_request(*node, *asked) == *node));
 
@@ -272,6 +275,7 @@ impl Conductor<'_> {
     fn read_series(&mut self, first: fn(u64) -> Asked) {
         for key in self.keys() {
             for node in (0..self.nodes.len()).filter(|node| self.cluster().takes_requests(*node)).collect::<Vec<_>>() {
+                // Only the first poll is sent here. The workload marks the client, and continues from each reply.
                 let client = self.take_client(node);
                 self.workload_clients().begin_series(client);
                 self.ask_as(client, node, first(key));
@@ -297,11 +301,13 @@ impl Conductor<'_> {
         // The probes after the heal write `probed_key()`, and those between scenes the key before it.
         let scene_probe_key =
             (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
+        // `extent.keys` are the keys that the plan uses.
         self.phases.extent.keys.iter().copied().chain(scene_probe_key).collect()
     }
 
     /// Whether a checked property needs a read of all that each node has.
     pub(in crate::run) fn judges_contents(&self) -> bool {
+        // The history's header lists the properties that the system promises, and any that the user requires instead.
         let header = self.task.header;
         let mut promised = header.promises.keys();
         let mut required = header.require.iter().flatten();
@@ -318,11 +324,13 @@ impl Conductor<'_> {
 
     /// Whether the system still has some of its time after the heal.
     pub(super) fn has_time_to_settle(&self) -> bool {
+        // The time to settle counts from `drain_ns`, when the drain began.
         let drain_ns = self.phases.readiness.drain_ns;
         self.must_recover() && self.now_ns < drain_ns + self.task.bound_ms * 1_000_000
     }
 
-    /// Whether the polls of logs show what is owed, so that the drain can end before its bound.
+    /// Whether the workload appends to logs (`Ask::Send`) and its polls are tracked, so that the drain can end as soon
+    /// as they have returned all that is owed.
     pub(in crate::run) fn tracks_log_polls(&self) -> bool {
         self.workload.asks == Ask::Send && (self.task.is_real || self.task.plan.settle_us.is_some())
     }
@@ -337,13 +345,16 @@ impl Conductor<'_> {
         }
     }
 
-    /// Whether nodes may be asked during the drain. Maelstrom reads counters once; further requests could help a node
-    /// to catch up.
+    /// Whether nodes may be read during the drain.
     pub(super) fn may_read_in_drain(&self) -> bool {
         match self.task.plan.settle_us {
+            // Polling whole logs is of use only if it can end the drain early.
             None => !matches!(self.workload.finals, Finals::Series(_)) || self.tracks_log_polls(),
-            // In extra time, only a read can tell a node that is behind from one that was not asked.
+            // A busy host has earned the system extra time (`overdue`). Only a read can then tell a node that is behind
+            // from one that was not asked.
             Some(_) if self.phases.recovery.overdue.is_some() => true,
+            // These are the counter workloads. Maelstrom reads counters once, and more reads could help a node catch
+            // up.
             Some(_) => self.task.is_real || !matches!(self.workload.asks, Ask::Increment | Ask::Change),
         }
     }

@@ -14,7 +14,7 @@ use crate::run::conductor::Conductor;
 use crate::run::order::{Lateness, Order};
 use crate::run::recorder::Type;
 
-/// How long a sample is in a run with tests, which have limits, in ns.
+/// The sampling interval in a run with the user's test commands, which have time limits, in ns.
 const TEST_SAMPLE_NS: u64 = 5_000_000_000;
 
 /// The state of the periodic sampling.
@@ -28,7 +28,7 @@ pub(in crate::run) struct Samples {
     is_awaited: bool,
     /// The time limit of a test that hung, if the awaited sample was taken for that test, in ns.
     limit_ns: Option<u64>,
-    /// The longest delay of the whole run, in ns. It excuses nothing, but explains why a plan's timing was missed.
+    /// The run's longest wait for a CPU, in ns. It excuses nothing, but explains why a plan's timing was missed.
     delay_ns: Option<u64>,
 }
 
@@ -67,6 +67,7 @@ impl Conductor<'_> {
         if !self.phases.samples.is_awaited {
             self.phases.samples.is_awaited = true;
             self.phases.samples.limit_ns = Some(limit_ns);
+            // No `Watch` follows, so the measurement that is under way continues.
             self.orders.push(Order::Weigh);
         }
     }
@@ -98,7 +99,8 @@ impl Conductor<'_> {
 
     /// Records the lateness since a time, if it excuses a system that was silent for `span_ns`.
     pub(in crate::run) fn record_lateness(&mut self, lateness: Lateness, since_ns: u64, span_ns: u64) {
-        // The lag of the host's other processes does not count.
+        // Drop the host-wide lag, which only stands in for the short-lived processes of starting nodes. The rest is an
+        // excuse if the harness lagged for a tenth of the span, or a node for a third.
         let lateness = lateness.of_settled_nodes();
         if lateness.excuses(span_ns) {
             let value = json!({ "late_us": lateness.worst_us(), "during_us": (self.now_ns - since_ns) / 1_000 });
@@ -113,6 +115,7 @@ impl Conductor<'_> {
             // 1,000 ns per us, divided by 4.
             return Some(within_us.saturating_mul(250));
         }
+        // In a scripted run, the user's script replaces the plan. That script is listed among the tests.
         (!self.layout.tests.is_empty() && !self.is_scripted()).then_some(TEST_SAMPLE_NS)
     }
 }

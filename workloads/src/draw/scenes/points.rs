@@ -40,6 +40,7 @@ const TRIES: usize = 6;
 /// Of so many points, a search takes the one whose pairs it has tried least.
 const CANDIDATES: usize = 4;
 
+// A `Draft` is the plan being drawn. Its `setting` describes the system, and `chance` is its random generator.
 impl Draft<'_> {
     /// The point of the next scene; `None` if no fault is possible at this time.
     pub(super) fn choose_point(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> Option<Point> {
@@ -73,6 +74,7 @@ impl Draft<'_> {
 
         // Nothing fitted, so fall back to a main fault with nothing before or after it.
         let situation = fixed.first().copied().unwrap_or(InService);
+        // `requested` names a fault that the user asked for. It has to have an effect, so it lasts long.
         let length = if slot.requested.is_some() { Long } else { Short };
         let plain = [situation, length, WholeLinks, NoSequel].into_iter().filter(|value| value.fits(Some(fault), &[]));
         let mut point = self.complete(swarm, slot, fault, plain.collect());
@@ -83,6 +85,7 @@ impl Draft<'_> {
         Some(point)
     }
 
+    /// Whether the slot has time for the scene. `percent` converts a percentage of the pace to microseconds.
     fn fits_slot(&self, point: &Point, slot: &Slot<'_>) -> bool {
         self.percent(span(point)) <= slot.time.end.saturating_sub(slot.time.start)
     }
@@ -95,12 +98,14 @@ impl Draft<'_> {
         if slot.is_first_start {
             return None;
         }
-        // Without a fault to aim at the spot, the scene would only be repeated.
+        // Without a fault to aim at the spot, the scene would only be repeated. One of the *auxiliaries* (faults that
+        // may accompany the main one) must crash or cut off a node, and neither hit all nodes nor damage synced data.
         let is_aimable = |fault: &&FaultEntry| fault.has(CRASHES.or(ISOLATES)) && !fault.has(ON_ALL.or(DAMAGES));
         if revisit.spot.is_some() && !self.auxiliaries(swarm, slot.time.start).iter().any(is_aimable) {
             return None;
         }
 
+        // A swarm has only some of the allowed faults, and may lack that of the earlier scene, so choose among all.
         let all = Swarm { faults: self.faults.clone(), ..swarm.clone() };
         let faults = self.main_faults(&all, slot);
         let mut fault = find(&earlier.fault).filter(|fault| faults.iter().any(|other| other.name == fault.name))?;
@@ -163,6 +168,7 @@ impl Draft<'_> {
         for (value, odds) in &mut fitting {
             // A single node gets more short faults, because no peer would react to a long absence.
             let factor = if *value == Short && self.plan.nodes.len() == 1 { 4 } else { 1 };
+            // `value.odds` scales the usual weight by how well the value suits the main fault.
             *odds = value.odds(*odds, fault) * factor * swarm.factor(*value);
         }
         self.by_odds(&fitting).unwrap_or(fallback)
@@ -175,11 +181,13 @@ impl Draft<'_> {
         let nodes = self.plan.nodes.len();
         // Whether a fault with any of these traits is available to accompany the main one.
         let has = |traits: Traits| self.auxiliaries(swarm, slot.time.start).iter().any(|fault| fault.has(traits));
-        // `linked` is set if the scene's links may lead to other kinds of node.
+        // `linked` lists the nodes at the other end of the scene's links, if they include other kinds of node.
         let has_links = self.linked.as_ref().map_or(nodes > 1, |linked| !linked.is_empty());
         let is_requested = slot.requested.is_some();
-        // Where the user's requested faults are added afterwards, the times of all others have to be certain.
+        // Unless the system is a real one, the user's requested faults are added after the scenes. They need free time,
+        // so the times of all other faults have to be certain.
         let needs_fixed_times = self.adds_requested_later();
+        // `setting.leader` means that the nodes report who leads.
         let knows_leader = self.setting.leader && nodes > 1;
         let rate = self.guide.map_or(Rate::Usual, |guide| guide.rate);
 
@@ -190,17 +198,23 @@ impl Draft<'_> {
             SaturatingRate => rate == Rate::Saturating,
             FirstStart => slot.is_first_start,
             Leader => self.setting.leader,
+            // A requested fault is aimed at the leader rather than a follower, if the leader is known.
             Follower => !is_requested || !self.setting.leader,
+            // Cutting a node off makes its replica lag. A requested fault gets these values only if it loses unsynced
+            // data (`FORGETS`) or adds or removes a member (`ON_MEMBERS`).
             CopyLags | CompleteCopy => {
                 nodes > 2 && has(ISOLATES) && (!is_requested || fault.has(FORGETS.or(ON_MEMBERS)))
             }
             SlowBefore => has_links && has(SLOWS),
             CutAround => has_links && self.allows_fault("partition"),
             SlowThenCut => has_links && self.allows_fault("partition") && has(SLOWS),
+            // This fault waits for a disk call by itself.
             AtCall if fault.has(AT_CALL) => true,
             AllAreAsked => nodes > 1 && !needs_fixed_times,
+            // The node has to come back: either crashed nodes restart (`recovers`), or the fault kills none.
             SameNodeAgain | DuringRecovery => !needs_fixed_times && (self.recovers() || !fault.ends_lives()),
             AnotherNode => nodes > 1 && !needs_fixed_times,
+            // Moving the leadership takes an isolation, a network fault or an operator's command (`actions`).
             GetsToLead => {
                 knows_leader && !needs_fixed_times && (has(ISOLATES.or(ON_LINKS)) || !self.actions.is_empty())
             }
@@ -208,6 +222,7 @@ impl Draft<'_> {
             // A fault that the user requested has to have an effect, so it gets only the values above.
             _ if is_requested => false,
             Short | NearPatience | VeryLong | Burst => true,
+            // `Acquire` is the request of the lock workload.
             NearLease | BeyondLease => is_real && self.setting.asks == Ask::Acquire,
             // `rules` are broadcasts that deliveries trigger.
             Quiet => !needs_fixed_times && self.plan.rules.is_empty() && self.options.rate > 0,
@@ -216,10 +231,12 @@ impl Draft<'_> {
             Joining => has(ON_MEMBERS),
             ActionRuns => !self.actions.is_empty(),
             OthersAct => nodes > 1 && !self.actions.is_empty(),
+            // The leader is cut off, so a majority must be able to go on without it (`consensus`).
             NoLeader | FormerLeader => knows_leader && nodes > 2 && self.setting.consensus && has(ISOLATES),
             AtWrite => !needs_fixed_times,
             AtEvent => !needs_fixed_times && (!features.events.is_empty() || knows_leader),
             AtLogLine => is_real,
+            // Disk calls are visible only if the nodes run on temblor's simulated disks.
             AtCall => is_real && self.serves_disks(swarm),
             Majority | AllNodes => nodes > 1,
             OneFile => self.guide.is_some_and(|guide| !guide.files.is_empty()),
@@ -235,17 +252,21 @@ impl Draft<'_> {
 
 /// The time that a scene needs, in percent of the pace.
 fn span(point: &Point) -> u64 {
+    // `LONG` is the range of a long fault's duration, and `CATCH_UP` that of a node's time to catch up. `PRELUDE` is
+    // the usual time for a situation to come about.
     let lead = match point.value_on_axis_of(InService) {
         Quiet => *LONG.end(),
         InService | ActionRuns if point.is(WholeLinks) => 0,
         _ => PRELUDE,
     };
+    // A former leader has to be deposed first, unless the situation already does that.
     let deposal = if point.is(FormerLeader) && !point.is(NoLeader) { *LONG.end() } else { 0 };
     let sequel = match point.value_on_axis_of(NoSequel) {
         NoSequel => 0,
         GetsToLead => CATCH_UP.start() + LONG.end(),
         _ => *CATCH_UP.end(),
     };
+    // `BEFORE` and `AFTER` are calm margins, and `lengths` is the range of the main fault's duration.
     BEFORE + deposal + lead + lengths(point).end() + sequel + AFTER
 }
 

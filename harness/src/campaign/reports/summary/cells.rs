@@ -48,6 +48,7 @@ pub(super) fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> 
         let has_started = is_searched || all.iter().any(|runs| !runs.line.outcome().never_started());
 
         // An untested cell is left out if another workload of its search was tested, or another shard may test it.
+        // An idle cell waits for other shards only if its runs were idle themselves, not made so by `mark_in_cell`.
         let mark = match all.iter().map(|runs| mark_in_cell(runs.line, has_started)).reduce(combine) {
             None | Some(RunMark::Idle) if is_searched => continue,
             None if is_complete && scheduled.contains(&place) => RunMark::Missed,
@@ -72,6 +73,7 @@ pub(super) fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> 
 fn sum_up((system, under): Place<'_>, mark: RunMark, all: &[Runs<'_>], example: Option<&RunLine>) -> CellSummary {
     let mut reached = Reached::sum(all.iter().map(|runs| &runs.line.reached));
     if let Some(reached) = &mut reached {
+        // The coverage record also carries the kind of reason; `why` below has it in words.
         reached.reason = example.and_then(RunLine::reason).filter(|reason| *reason != MarkReason::Other);
     }
     CellSummary {
@@ -99,7 +101,9 @@ fn sum_by_name<'a>(maps: impl Iterator<Item = &'a BTreeMap<String, u64>>) -> BTr
 /// because whether there are too many of them is decided for the whole campaign.
 fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
     match run.outcome() {
+        // The run has violations, but the user has declared all of them as known failures.
         RunOutcome::Expected => RunMark::Held,
+        // The run proves nothing, because the host was late or for a reason that the user has declared.
         RunOutcome::Undecided(Doubt::Host | Doubt::Expected) => RunMark::Idle,
         outcome if outcome.never_started() && has_cell_started => RunMark::Idle,
         _ => run.mark,
@@ -117,17 +121,20 @@ pub(super) fn without_run(
         return Vec::new();
     }
 
+    // Map the finished run numbers to the indexes of their combinations in `outline.cells`.
     let ran = finished.cells(outline.cells.len());
     let searched = searched_places(outline, runs);
     let mut missing = Vec::new();
     for (at, cell) in outline.cells.iter().enumerate() {
         if !ran.contains(&at) && !searched.contains(&any_workload(cell.place())) {
+            // `row` is the system, `under` the faults, and `on` the cluster sizes and the executor.
             missing.push(format!("{} under {} ({})", cell.row, cell.under, cell.on));
         }
     }
     missing
 }
 
+/// Whether the results of all shards are present. `shard.of` is their total number.
 fn has_all_shards(shards: &[Shard]) -> bool {
     shards.first().is_some_and(|shard| shards.len() as u64 == shard.of)
 }

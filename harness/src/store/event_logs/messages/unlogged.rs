@@ -1,15 +1,13 @@
-//! Explains deliveries whose broadcast is in no log.
+//! Explains deliveries whose broadcast is in no log, for the `Resolver`, which matches the nodes' log lines to
+//! messages.
 //!
 //! The line may have been lost at the end of a *segment* (what a node logged from one start to the next), or in a *gap*
 //! (lines missing in the middle of a log). If the message's number shows where, its broadcast is inferred there. If
 //! not, the message stays *anonymous*. If no missing lines can explain it, it is an *invention*, which violates "no
 //! creation".
 //!
-//! An *epoch* is a range of a sender's segments that share one series of numbers. A *position* identifies a message.
-//!
-//! A message's `Name` is its `origin` (sender and epoch) and its `key` (number or id), and `at` is when its delivery
-//! was read. `lost_in` and `gap_with` return the segment whose lost end or gap could hold the broadcast. The `summary`
-//! passes the counts to the checker.
+//! An *epoch* is a range of a sender's segments that share one series of numbers. A message's `Name` is its `origin`
+//! (sender and epoch) and its `key` (number or id). Its *position* is its index in the resolver's list of messages.
 
 use super::{Name, Origin, Resolver};
 use crate::store::event_logs::Arrival;
@@ -17,15 +15,20 @@ use crate::store::event_logs::senders::Sender;
 
 impl Resolver<'_> {
     /// The position of a delivered message. If no log has its broadcast, this looks for missing lines that could.
+    ///
+    /// `at` is when the delivery was read. It matters if the sender flushes each line, because such a sender can only
+    /// lose the lines of messages from just before its end.
     pub(super) fn delivered(&mut self, name: Name, at: Arrival) -> u32 {
-        // All logged broadcasts have a position by now. Those that clients requested are in the history already.
+        // All logged broadcasts have a position by now, so only a new message lacks one. If clients choose the ids
+        // (`has_requests`), the broadcast of an id without a sender (`Any`) is in the history already, as a request.
         let (position, is_new) = self.position(name);
         if !is_new || self.has_requests && name.origin == Origin::Any {
             return position;
         }
 
         let is_explained = match name.origin {
-            // The line names no sender, so the lost end of any node's first epoch (0) will do.
+            // The line names no sender, so the lost end of any node's first epoch (0) will do, or else any gap.
+            // `lost_in` returns the first segment whose lost end could hold the broadcast; `gap_with` does so for gaps.
             Origin::Any if self.senders.iter().any(|sender| sender.lost_in(0, name.key, at).is_some()) => true,
             Origin::Any => {
                 let has_gaps = self.senders.iter().any(Sender::has_gaps);
@@ -62,6 +65,8 @@ impl Resolver<'_> {
             }
         };
         if is_explained {
+            // The summary tells the checker how many messages missing lines explain (`unlogged`), and how many of those
+            // only a gap explains (`in_gaps`).
             self.anonymous.insert(position);
             self.logs.summary.anonymous = true;
             self.logs.summary.unlogged += 1;
@@ -79,8 +84,10 @@ impl Resolver<'_> {
 
     /// If all logs count up by one, the number before this one was broadcast too, though perhaps no node delivered it.
     fn infer_previous(&mut self, node: usize, epoch: usize, segment: usize, number: u64, at: Arrival) {
-        // The logs must begin at 0 or 1, and this number must not be the first.
+        // A sender's `base` is its first logged number. All must be 0 or 1, and this number must be above them.
         let base = self.senders.iter().filter_map(Sender::base).max().filter(|base| *base <= 1 && *base < number);
+        // `base` describes only first segments. If that is also its epoch's only segment, the previous number can't
+        // belong to another. That number must fit the lost end too, and be a new message (`true`).
         let is_certain = segment == 0 && base.is_some() && self.senders.iter().all(|sender| sender.is_consecutive);
         if is_certain
             && self.senders[node].epochs[epoch].len() == 1
