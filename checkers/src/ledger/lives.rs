@@ -35,24 +35,29 @@ impl Ledger {
     /// Prepares for a node that will join later. If the system keeps no old messages that it could hand over, the node
     /// owes no deliveries until it has joined. Otherwise it owes them all.
     pub fn expect_join(&mut self, node: Node) {
-        // With `Taken`, the `ok` of a broadcast promises no delivery. `owes_from` is the id of the first message owed.
+        // With `Taken`, the `ok` of a broadcast promises no delivery. `owes_from` is the id of the first message owed,
+        // so `usize::MAX` means no message, and `None` means all.
         let keeps_no_messages = self.crashes == Crashes::Stop && self.ok == Acknowledges::Taken;
         self.nodes.get_mut(node).owes_from = if keeps_no_messages { Some(usize::MAX) } else { None };
     }
 
     /// Records the beginning of a life. Returns whether it is a restart.
     pub fn record_start(&mut self, node: Node, at: Moment) -> bool {
+        // If deliveries are parsed from logs, keep the start among the events of those logs.
         self.logs.record(node, at, EventKind::Start);
         let state = self.nodes.get_mut(node);
         state.lives += 1;
         state.started = at.index;
+        // A pending upgrade or downgrade takes effect with this life.
         state.version = state.next_version.take().or(state.version);
 
-        // Clear the failures of the previous life. Disk errors that are over no longer excuse the node.
+        // Forget that the previous life lost a daemon, or exited although its disk faults were over (`gave_up`).
         state.lacks_process = false;
         state.gave_up = None;
+        // A start is one step of recovering from a disk fault (`recover`), and from an unexcused failure (`comeback`).
         state.recover(RecoveryStep::Started);
         state.comeback.restart();
+        // Transient disk faults that are over no longer excuse the node.
         state.passing_errors.retain(|id| self.faults.is_in_force(*id));
 
         let was_down = state.down.take().is_some();
@@ -70,6 +75,7 @@ impl Ledger {
 
     /// Records the end of a life, as soon as its line is read.
     pub fn record_exit(&mut self, node: Node, cause: ExitCause) {
+        // A real system may lose the broadcasts that this node had neither acknowledged nor resent.
         self.lose_unsent(node);
 
         let state = self.nodes.get_mut(node);
@@ -107,6 +113,7 @@ impl Ledger {
     /// Whether a node may exit or fall silent now: a fault has hit its disk or cost it a daemon, or it is not a member.
     pub fn may_stop(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
+        // `impairment` is the latest disk error or file damage from which the node has not recovered.
         state.impairment.is_some() || state.lacks_process || !self.members.has(node)
     }
 
@@ -114,6 +121,7 @@ impl Ledger {
     /// was killed (and, under crash-recovery, not restarted).
     pub fn is_broken(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
+        // Only damaged files and transient disk errors excuse a node from serving.
         let has_disk_fault = state.is_excused();
         if state.unhealed || has_disk_fault && self.fails_to_serve(node) {
             return true;

@@ -91,6 +91,7 @@ impl Property for Validity {
                 Some(_) if ledger.is_open(id) => absences.add(Absence::Abandoned),
                 Some((breach, Absence::Proven)) => {
                     exercised += 1;
+                    // The tally keeps the earliest messages of each sender. `First`: no other violation caused this.
                     tally.add(Some(sender), Rank::First, id.at() as u64, || (id, sender, breach));
                 }
                 Some((_, absence)) => absences.add(absence),
@@ -108,12 +109,13 @@ impl Property for Validity {
 impl Receivers {
     fn new(end: &Ending<'_>) -> Self {
         let mut all = end.processes.to_vec();
+        // A node `serves` if it gets client requests.
         all.retain(|node| end.ledger.members.serves(*node) && end.ledger.is_receiver(*node));
         let must_agree = end.promises.contains_key("agreement") || end.promises.contains_key("uniform-agreement");
         Self { correct: end.correct_receivers(), all, must_agree }
     }
 
-    /// How sure it is that none of these nodes delivered a message; `None` if one did.
+    /// How sure it is that none of these nodes delivered a message; `None` if one did, in any of its incarnations.
     fn absence(&self, nodes: &[Node], id: Id, end: &Ending<'_>) -> Option<Absence> {
         if nodes.iter().any(|node| end.ledger.nodes.get(*node).ever(id)) {
             return None;
@@ -133,7 +135,8 @@ impl Receivers {
         }
 
         // Under gap-free order all nodes deliver prefixes of one sequence, so a node without an excuse must have
-        // stopped just short of the message. That weakens the best excuse, but to `Implausible` at most.
+        // stopped just short of the message. That is suspicious but possible, so it weakens the best excuse to
+        // `Implausible` at most.
         let weakened = most_certain.min(Absence::Implausible);
         Some(least_certain.max(weakened))
     }
@@ -146,6 +149,7 @@ fn is_owed(id: Id, end: &Ending<'_>) -> bool {
         return true;
     }
 
+    // `group` has the nodes that are members at the end and get client requests.
     let is_correct_member = end.group.contains(&entry.sender) && !end.ledger.faulty(entry.sender);
     is_correct_member && end.ledger.counts_as_broadcast(id)
 }
@@ -171,7 +175,7 @@ fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breac
         return Some((Breach::Forgotten, receivers.absence(&receivers.correct, id, end)?));
     }
 
-    // A missing report of the broadcast counts only if no crash or kill can have lost it.
+    // A missing report of the broadcast counts only if the node never crashed, and no kill has cut lines off its log.
     let state = ledger.nodes.get(sender);
     let is_unreported = ledger.stream(sender).reporting == Reporting::Reports && !entry.is(MessageFlag::Broadcast);
     if is_unreported && state.crashes == 0 && !ledger.logs.has_cut(sender) {

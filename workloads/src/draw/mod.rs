@@ -84,7 +84,7 @@ pub struct Wishes {
     pub length_us: u64,
     /// Broadcasts a second, over all nodes, answers included.
     pub rate: u32,
-    /// How many answers each chain of a `chat` has.
+    /// The number of answers in each chain of the `chat` workload, where nodes answer messages with new broadcasts.
     pub chain_depth: u32,
     /// How many broadcasts each burst has.
     pub burst_size: u32,
@@ -150,7 +150,7 @@ struct Draft<'a> {
     linked: Option<Vec<String>>,
     /// The operator's commands to choose from.
     actions: Vec<Action>,
-    /// The unit of time in scenes, us.
+    /// The unit of time in scenes, us. It starts as `patience_us`: how long a node must be silent before others react.
     pace_us: u64,
     /// The nodes that count towards the model's limit on crashes, each with the earliest time at which it is killed for
     /// good, us. That is `u64::MAX` for one that restarts.
@@ -177,8 +177,8 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     Ok(draw_with(setting, wishes, seed, None)?.0)
 }
 
-/// Draws a plan for a search, and says which scenes it has. It requests no fault: the search as a whole has to have
-/// each.
+/// Draws a plan for a search, and returns its scenes too. Only upgrades are marked as requested: other faults need an
+/// effect somewhere in the search, not in every plan.
 ///
 /// # Errors
 /// As for [`draw`].
@@ -202,7 +202,8 @@ pub fn scenes_need_us(setting: &Setting, wishes: &Wishes) -> Option<u64> {
         return None;
     }
     let scenes = requested.iter().filter(|name| targets.iter().any(|target| target.name == **name));
-    // `SCENE_MAX` is the length of a scene in percent of the pace, which is the system's failure time-out here.
+    // `SCENE_MAX` is the length of a scene in percent of the pace, which is the system's failure time-out here. As in
+    // the scenes themselves, one percent is at least 10 us.
     Some((pace_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
 }
 
@@ -227,7 +228,8 @@ fn draw_with(
         draft.plan.requested = requested;
     }
 
-    // Draw the requests, for the nodes that serve clients. Single-value consensus gets competing first proposals.
+    // Requests are drawn for `plan.nodes`, so narrow that to the nodes that serve clients meanwhile. Single-value
+    // consensus gets competing first proposals.
     draft.plan.nodes = setting.serving();
     draft.draw_operations(workload.pattern);
     draft.plan.nodes.clone_from(&setting.nodes);
@@ -237,6 +239,7 @@ fn draw_with(
 
     draft.add_base_latency();
     draft.draw_faults();
+    // Fit the requests and the run's settings to the faults, for example by redirecting requests from dead nodes.
     draft.finish();
 
     draft.draw_upgrades(&upgrades);
@@ -343,6 +346,7 @@ impl<'a> Draft<'a> {
 
     /// Whether only the user's own tests make the load.
     fn has_no_requests(&self) -> bool {
+        // With `Ask::Own`, clients send the requests that the description defines, which are in `features.requests`.
         self.workload.requests.is_empty() && self.setting.asks == Ask::Own && self.setting.features.requests.is_empty()
     }
 
@@ -385,7 +389,8 @@ impl<'a> Draft<'a> {
 
     /// Adds a fault that lasts this long, unless it ends by itself or never.
     fn add_for(&mut self, when: When, lasts_us: u64, fault: Kind) -> u32 {
-        // A crash (`ends_lives`) counts as instant, but its length is the time until the restart.
+        // A crash (`ends_lives`) counts as instant, but its length is the time until the restart. `down_us` returns
+        // `lasts_us`, except for a crash that is for good or restarts its node by itself.
         let for_us = if fault.is_instant() && !fault.ends_lives() { None } else { self.down_us(&fault, lasts_us) };
         self.add(when, for_us, fault)
     }
@@ -394,6 +399,7 @@ impl<'a> Draft<'a> {
         1 + self.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0)
     }
 
+    /// Adds a fault that is not limited to a part of the cluster (`on`), and returns its id.
     fn add(&mut self, when: When, for_us: Option<u64>, fault: Kind) -> u32 {
         let id = self.next_id();
         self.links += fault.links().len();

@@ -14,6 +14,7 @@ use crate::plan::{Anchor, AroundLeader, Bite, Fault, Kind, LEADER, Link, Plan, P
 pub(super) struct Names<'a> {
     plan: &'a Plan,
     nodes: BTreeSet<&'a str>,
+    /// The numbers of the messages that clients ask nodes to broadcast, and of the plan's other requests.
     messages: BTreeSet<u64>,
     faults: BTreeMap<u32, &'a Fault>,
 }
@@ -136,11 +137,12 @@ impl<'a> Names<'a> {
             }
             Kind::Bites { frames, silent } => self.check_listed_frames(frames, silent, place),
 
-            // Some newer ("added") faults are only stored as partitions, and belong to the last arm.
+            // An "added" fault has no variant of its own. It is encoded as a `Partition`, but belongs to the last arm.
             Kind::Partition { cut, around_leader, .. } if !fault.fault.is_added() => {
                 self.check_partition(cut, around_leader.as_ref(), place)
             }
             kind => {
+                // `check_numbers` checks the ranges of the fault's numeric parameters.
                 kind.check_numbers().map_err(|what| place.flaw(what))?;
                 match kind.target() {
                     Some(node) => self.check_target(node, place),
@@ -209,6 +211,7 @@ impl<'a> Names<'a> {
         Ok(())
     }
 
+    /// Checks that a partition has either links to `cut` or a group around the leader. Its `shape` is only a name.
     fn check_partition(&self, cut: &[Link], around: Option<&AroundLeader>, place: Place) -> Result<(), Flaw> {
         match around {
             Some(_) if !cut.is_empty() => Err(place.flaw("a partition can't have both cut and around_leader")),
@@ -219,7 +222,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Collects the message numbers, which must be unique over operations and rules.
+/// Collects the message numbers, which must be unique over operations and rules. A *rule* has a node broadcast a new
+/// message as soon as it has delivered a given one.
 fn messages(plan: &Plan) -> Result<BTreeSet<u64>, Flaw> {
     let of_operations = plan.operations.iter().enumerate().map(|(at, op)| (Place::Operation(at), op.number));
     let of_rules = plan.rules.iter().enumerate().map(|(at, rule)| (Place::Rule(at), rule.broadcast));

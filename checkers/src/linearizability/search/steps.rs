@@ -6,8 +6,8 @@
 //! effect (*duties*), those that still can change the state (*options*), and the lost ones that it has used (*spent*).
 //! All values that nobody will read are merged (*settled*) into the state [`INDIFFERENT`].
 //!
-//! The result of a step is kept for after the return (`keep`), queued for further steps (`reach`), or pruned. The
-//! parent module says why the pruning rules, quoted here by name, never lose the last valid order.
+//! The result of a step is kept for after the return (`keep`), queued for further steps (`reach`), or pruned by a named
+//! rule. Times, such as `now`, are positions in the order of calls and returns.
 
 use super::{Reached, Search, SearchMode, changes_nothing};
 use crate::linearizability::configuration::Configuration;
@@ -15,7 +15,7 @@ use crate::linearizability::operation::{Action, NEVER};
 use crate::linearizability::slots::Slots;
 use crate::linearizability::states::{INDIFFERENT, Outlook, States};
 
-/// The cost of one operation taking effect, in comparisons of two configurations (about ten nanoseconds each).
+/// What one step costs of the search's effort budget (`spend`), in comparisons of two configurations (about 10 ns).
 const STEP_COST: usize = 8;
 
 /// How an operation takes effect.
@@ -57,7 +57,8 @@ impl<T: States, S: Slots> Search<'_, T, S> {
     ) {
         self.spend(STEP_COST);
 
-        // Rule "Unseen": don't overwrite a step that nothing has noticed.
+        // Rule "Unseen": don't overwrite the last step if no operation has noticed it (`is_unseen`). The same write
+        // without that step is as good.
         let is_write = matches!(action, Action::Write(_));
         if *is_unseen && is_write {
             return;
@@ -65,8 +66,9 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         let Some(state) = self.states.step(from.state, action) else { return };
         let state = self.states.settle(state, self.now);
 
-        // Unless the operation is due, skip a step that gains nothing: it leaves the state as it is, or leads to one
-        // that nobody reads. A cas with a duty can't be hidden behind a write, so it may have to take that step.
+        // Unless the operation is due, skip a step that gains nothing: it leaves the state as it is (a write may still
+        // fulfil duties), or leads to one that nobody reads. A cas with a duty can't be hidden behind a write, so it
+        // may have to take that step.
         let is_due = source == Source::Open(due);
         let has_duty = matches!(source, Source::Open(slot) if from.duties.has(slot));
         let must_be_seen = has_duty && matches!(action, Action::Cas(..));
@@ -81,8 +83,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
             return;
         }
 
-        // Take the step. It fulfils the duties that a write hides ("Absorb"), and those that fit the new state
-        // ("Duties").
+        // Take the step. A generous search never uses up a lost operation, so an order that it finds may be invalid.
         let mut to = from.clone();
         to.state = state;
         match source {
@@ -90,10 +91,13 @@ impl<T: States, S: Slots> Search<'_, T, S> {
             Source::Lost(_) if self.mode == SearchMode::Generous => self.may_have_reused_lost = true,
             Source::Lost(kind) => to.spent.add(kind),
         }
+        // Rule "Absorb": the open writes and appends (`unconditional`) may have taken effect just before this write,
+        // which hides them.
         if is_write {
             to.duties.subtract(&self.unconditional);
         }
         let Self { states, open, now, .. } = self;
+        // Rule "Duties": an operation that is possible in the new state and leaves it as it is takes effect at once.
         // `retain` returns whether it removed a duty, that is, whether some operation has noticed the new state.
         let is_seen = to.duties.retain(|slot| !changes_nothing(states, state, open[slot].action, *now));
 
@@ -130,7 +134,8 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         }
     }
 
-    /// Whether an open operation with the same effect returns sooner, and can as well take effect now.
+    /// Whether an open operation with the same effect returns sooner. That one goes first, since the two can change
+    /// places in an order where it comes later. That does not hold if only this operation has a duty.
     fn has_sooner_twin(&self, from: &Configuration<S>, source: Source, action: Action, has_duty: bool) -> bool {
         let end = match source {
             Source::Open(slot) => self.end_of(slot),
@@ -152,6 +157,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
         if self.known.insert(point) {
             self.reached.push(reached);
         } else {
+            // The dropped configuration may have had other lost operations left, so finding no order is no proof now.
             self.has_dropped |= ignores_spent && !self.lost.is_empty();
         }
     }
@@ -159,6 +165,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
     /// Whether the operation in this slot, which returns now, can't find what it needs.
     pub(super) fn is_too_late(&mut self, slot: usize, configuration: &Configuration<S>) -> bool {
         let Some(needed) = self.open[slot].action.needs() else { return false };
+        // `made` is the next call that writes the needed value.
         needed != configuration.state
             && self.states.outlook(needed, self.now).made > self.now
             && !self.can_make(needed, configuration)

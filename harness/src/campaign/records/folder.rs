@@ -1,4 +1,5 @@
-//! Creates and opens the folder of a campaign, which has all that is needed to resume it or to report on it.
+//! Creates and opens the folder of a *campaign*, a batch of runs that a TOML file defines. The folder has all that is
+//! needed to resume the campaign or to report on it.
 //!
 //! ```text
 //! campaign.toml    a copy of the campaign file
@@ -112,7 +113,8 @@ impl Invocation {
             )));
         }
 
-        // Early releases did not record the cells, so they are derived from the campaign file.
+        // Early releases recorded neither the cells nor the skipped combinations (`left_out`), so both are derived from
+        // the campaign file. `Purpose::Outline` reads only names, so the user's programs may be absent.
         if fields.get("cells").is_none() && fields.get("left_out").is_none() {
             let name = fields["name"].as_str().unwrap_or_default();
             let base = Path::new(fields["base"].as_str().unwrap_or_default());
@@ -126,6 +128,7 @@ impl Invocation {
 
     /// Reads the campaign file by the rules of earlier releases; `None` unless that yields all cells of the outline.
     fn migrated(&self, text: &str) -> Option<Definition> {
+        // With `Purpose::Resume`, reading the file starts none of its programs: it may come from a stranger.
         let definition = migration::definition(&self.outline.name, text, &self.base, Purpose::Resume).ok()?;
         self.outline.select(&definition).ok()
     }
@@ -144,6 +147,7 @@ impl Invocation {
             Ok(definition) => Ok(definition),
             // An equal count suffices: a real system is named by its file's path, which depends on the current folder.
             Err(_) if today.cells.len() == outline.cells.len() => Ok(today),
+            // These are the cell's system, its faults, and its sizes and executor.
             Err(Combination { row, under, on }) => Err(usage(format!(
                 "campaign.toml: the campaign started with {row} under {under} ({on}), which can't run here; \
                  start a new campaign to see why"
@@ -293,7 +297,7 @@ pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
     let Ok(own) = folder.canonicalize() else { return Vec::new() };
     let Some(Ok(siblings)) = own.parent().map(fs::read_dir) else { return Vec::new() };
 
-    // The names of folders begin with the time, so they sort chronologically.
+    // The names of folders begin with the time, so they sort chronologically. `sort_cold_by_key` is a stable sort.
     let mut paths: Vec<PathBuf> = siblings.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| !path.is_symlink() && name(path) < name(&own));
     paths.sort_cold_by_key(|path| Reverse(name(path)));
@@ -311,7 +315,8 @@ pub(crate) fn regressions_of(folder: &Path) -> Option<PathBuf> {
     let invocation = read_json(folder, "invocation.json")?;
     let recorded = PathBuf::from(invocation["regressions"].as_str()?);
 
-    // A search keeps them in `NAME.regressions`, which `temblor merge` collects beside the merged campaign.
+    // A path with an extension is the `NAME.regressions` of a search. `temblor merge` collects those beside the merged
+    // campaign, so prefer that copy.
     let merged = folder.with_file_name(recorded.file_name()?);
     let path = if recorded.extension().is_some() && merged.is_dir() { merged } else { recorded };
     seen_from(Path::new("."), &path).ok().filter(|path| path.is_dir())

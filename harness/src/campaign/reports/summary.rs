@@ -144,6 +144,7 @@ pub struct Here {
 impl CellSummary {
     /// The result of the cell's runs, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
     pub fn result(&self) -> String {
+        // A mark's `sign` is `ok` for `Held` and `Found`, and otherwise its `name`.
         self.result_as(self.mark.sign())
     }
 
@@ -157,6 +158,7 @@ impl CellSummary {
         }
 
         let matching = match self.mark {
+            // The runs of an idle cell may be listed under other results, such as a failed start.
             RunMark::Idle => all,
             RunMark::Held | RunMark::Found => {
                 self.count(RunMark::Held.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)
@@ -196,6 +198,7 @@ impl Summary {
     /// Like [`Summary::new`], for entries: lines with the typed state behind their sentences.
     pub(crate) fn of_entries(outline: &Outline, seed: u64, entries: &Entries, shards: &[Shard]) -> Self {
         let lines = entries.lines();
+        // Each element is a journal line with the number of runs that it stands for.
         let all = entries.runs();
         let runs = Vec::from_iter(all.iter().map(|runs| runs.line));
         let asked = outline.runs.map(|runs| shards.iter().map(|shard| shard.share(runs)).sum());
@@ -228,7 +231,7 @@ impl Summary {
         };
 
         // Each detail of a failure is stored in the cell of the run that showed it: the faults that triggered it, its
-        // other wordings, and how far it was replayed and shrunk.
+        // other wordings, and how far it was replayed and shrunk. `k` is the number of a run.
         let place_of = |k: u64| runs.iter().find(|run| run.k == k).map(|run| outline.place(run));
         for items in items {
             if let Some(reached) = summary.reached_at(place_of(items.run)) {
@@ -280,7 +283,8 @@ impl Summary {
         let mut triages = self.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.triages);
         match triages.find(|triage| Some(triage.failure) == position) {
             Some(triage) => triage.state.clone(),
-            // The failure has no note, or the summary comes from an earlier release.
+            // No state is stored if the note on shrinking (`unshrunk`) is empty, or an earlier release wrote the
+            // summary. Derive it from the note's text.
             None => migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()),
         }
     }
@@ -329,7 +333,8 @@ fn counts(all: &[Runs<'_>]) -> BTreeMap<String, u64> {
 
 /// The result of each regression, in the order of their names. All shards record a line, but only one runs the plan.
 fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
-    // The most informative line is sorted last, and wins: a result, or else a reason other than "another shard".
+    // `today` is the saved plan's result in this campaign. The most informative line is sorted last, and wins: a
+    // result, or else a reason other than "another shard".
     let mut all = Vec::from_iter(entries.regressions());
     all.sort_cold_by_key(|(line, state)| (line.today != Today::NotRun, *state != RetryState::OtherShard));
 
@@ -337,6 +342,7 @@ fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
     last_by_name(all.into_iter().map(|(line, state)| {
         let mut line = line.clone();
         if state == RetryState::OtherShard && has_all_shards {
+            // Unlike `NotRun`, `Untried` means that this campaign should have run the plan.
             line.today = Today::Untried;
             line.why = "no shard ran it; all shards need the same regressions".to_owned();
         }

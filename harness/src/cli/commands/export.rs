@@ -41,6 +41,7 @@ pub fn export(args: &ExportArgs) -> Result<Exit> {
         Some(path) => {
             write_atomically(path, |file| write(args, &history, &mut BufWriter::new(file)).with_context(failed))?
         }
+        // `data()` is stdout.
         None => match write(args, &history, &mut BufWriter::new(data())) {
             Err(error) if is_broken_pipe(&error) => {}
             other => other.with_context(failed)?,
@@ -53,6 +54,7 @@ pub fn export(args: &ExportArgs) -> Result<Exit> {
 pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
     let mut past = PastRun::open(&args.run)?;
     let history = History::open(&past.folder)?;
+    // Check the history again, with the options that its header has recorded.
     let verdict = history.judge(&history.options()?)?;
     let Some(violation) = violations::violations(&verdict).first().copied() else {
         return Err(usage(format!("{} has no violation to report", args.run.display())));
@@ -70,6 +72,7 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
     // The path of the description is relative to where the run began, so change to that folder while reading it.
     let original_dir = std::env::current_dir()?;
     let folder = past.folder.clone();
+    // The argument is an output path that the call makes absolute. None is needed here, so it gets a dummy.
     let started = past.enter_working_directory(&mut original_dir.clone()).map(|()| started_commands(&past));
     std::env::set_current_dir(original_dir)?;
 
@@ -145,6 +148,7 @@ fn write(args: &ExportArgs, history: &History, out: &mut (impl Write + Send)) ->
         }
         ExportFormat::JepsenEdn => export::edn::edn(history.bytes()?, out)?,
         ExportFormat::Jepsen => {
+            // This format omits the ops that nodes report themselves, such as deliveries.
             let omitted = export::jepsen(|| history.bytes().map_err(io::Error::other), out)?;
             if omitted > 0 {
                 let reports = counted(omitted, "report", "reports");
@@ -174,6 +178,7 @@ fn mermaid(args: &ExportArgs, history: &History) -> Result<String> {
 fn destination(args: &ExportArgs) -> Result<Option<PathBuf>> {
     let ending = match (args.format, &args.out) {
         (ExportFormat::Zip, None) => "zip",
+        // `-` is a history on stdin, which has no name.
         (ExportFormat::Parquet, None) if args.run != Path::new("-") => "parquet",
         _ => return Ok(args.out.clone()),
     };

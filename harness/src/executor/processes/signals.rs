@@ -20,8 +20,7 @@ const STEP: Duration = Duration::from_micros(500);
 /// The number of checks after which the fault counts as unverified.
 const STEPS: u32 = 4_000;
 
-/// Programs that have a daemon or another machine run the service. They fall silent when they are stopped, but it runs
-/// on.
+/// Programs that only relay to a service that a daemon or another machine runs. Stopping them does not stop it.
 const RELAYS: &[&str] =
     &["docker", "docker-compose", "podman-remote", "nerdctl", "ctr", "kubectl", "lxc", "incus", "ssh"];
 
@@ -41,7 +40,9 @@ pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
     // descendants.
     waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)?;
 
+    // A family is recognized by a mark that its members inherit. A process without the mark has none.
     let family = Family::of(pid);
+    // Children continue before their parents, so that no parent sees a stopped child.
     if signal == Signal::SIGCONT {
         if let Some(family) = family {
             family.signal(pid, signal);
@@ -62,6 +63,7 @@ pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
 /// seconds, or the process has ended.
 pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
     let family = Family::of(pid);
+    // `Halt` remembers between polls which members have stopped.
     let mut halt = family.map(|family| Halt::new(family, pid));
     let mut has_leader_changed = false;
     for _ in 0..STEPS {
@@ -74,6 +76,7 @@ pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
             }
         }
         if has_leader_changed {
+            // Both checks also repeat the signal for the members that have not changed yet.
             let have_all_changed = match change {
                 ExpectedState::Stopped => halt.as_mut().is_none_or(Halt::is_complete),
                 ExpectedState::Continued => family.is_none_or(Family::goes_on),

@@ -105,6 +105,8 @@ impl RemoteCalls {
         let calls = Vec::from_iter(self.0.values().filter(|call| scenes.contains(&call.circumstances.scene)));
         let patterns = patterns(&calls);
         let mut numbering = Numbering::new(&patterns);
+        // The ports of servers that may have several clients at once. Elsewhere, a fault that holds a call until
+        // another client writes is unlikely to work, so the search ranks it lower.
         let shared_ports = BTreeSet::from_iter(
             calls.iter().filter(|call| self.may_have_concurrent_client(call)).map(|call| call.seen.route.port),
         );
@@ -131,7 +133,8 @@ impl RemoteCalls {
         BTreeMap::from_iter(in_order).into_values().collect()
     }
 
-    /// A hash of what a call looked like, what came before it on its connection, and its test.
+    /// A hash that is equal for calls that probably run the same code. It covers what the call looked like, the
+    /// previous call on its connection, and the running tests.
     fn context(&self, call: &Recorded) -> u32 {
         let before = call.seen.previous.and_then(|id| self.0.get(&id)).map(|before| &before.seen.identity);
         // `by_first_bytes` is left out, because it depends on how the bytes happened to be split.
@@ -140,7 +143,8 @@ impl RemoteCalls {
         mix(of_bytes(text.as_bytes()), &[call.answer.map_or(0, |(likeness, _)| likeness)]) as u32
     }
 
-    /// Whether another client could write while a call waits for its reply.
+    /// Whether another client could write while a call waits for its reply. That is ruled out only if a single test is
+    /// running, and no other answered call to the same port began meanwhile.
     fn may_have_concurrent_client(&self, call: &Recorded) -> bool {
         let latest = call.answer.map_or(call.seen.id, |(_, latest)| latest);
         let mut meanwhile = self.0.range(call.seen.id..=latest).skip(1);
@@ -215,7 +219,7 @@ impl Recorded {
         let mut kind = RemoteCall::default();
         kind.roles = self.circumstances.roles.clone();
         kind.port = self.seen.route.port;
-        // This is the type of the workload's latest request at the time of the call.
+        // Kinds also differ by `during`, the type of the workload's latest request at the time of the call.
         kind.during = self.seen.during.clone();
         kind.name = name.to_owned();
         kind.exact = exact;
@@ -249,13 +253,15 @@ fn patterns<'c>(calls: &[&'c Recorded]) -> BTreeMap<&'c str, String> {
         Vec::from_iter(names.iter().map(|name| name.split(' ').find(|word| word.starts_with('/')).unwrap_or("")));
 
     let mut patterns = BTreeMap::new();
+    // `folded` returns the paths in order, with `*` for a word that varies among otherwise equal ones. A result is
+    // ignored if a `*` has swallowed a slash.
     for ((name, path), folded) in names.iter().zip(&paths).zip(folded(&paths)) {
         if folded != *path && folded.matches('/').count() == path.matches('/').count() {
             patterns.insert(*name, name.replacen(path, &folded, 1));
         }
     }
 
-    // Siblings that were a `*` from the beginning belong to their pattern too.
+    // A recorded name may already contain `*` and equal one of the patterns. Map it to itself.
     let masked = Vec::from_iter(patterns.values().filter_map(|pattern| names.get(pattern.as_str()).copied()));
     patterns.extend(masked.into_iter().map(|name| (name, name.to_owned())));
     patterns

@@ -39,8 +39,10 @@ pub(in crate::run) struct Phases {
     pub(super) has_request_notes: bool,
     /// Which nodes have been started, and which set-up commands have succeeded.
     pub(super) startup: Startup,
+    /// The progress of the cluster's first start, if the plan has faults during it.
     pub(super) first_start: FirstStart,
     pub(super) scenes: Scenes,
+    /// The checks of whether the nodes are ready, and the time at which the drain began.
     pub(super) readiness: Readiness,
     /// The faults that are repeated after the end of the plan.
     pub(super) overtime: Overtime,
@@ -69,6 +71,7 @@ pub(in crate::run) struct Phases {
 impl Phases {
     pub fn new(plan: &Plan, workload: &Workload) -> Self {
         Self {
+            // A placeholder until the run starts its nodes.
             current: Phase::Over,
             has_heal_begun: false,
             is_interrupted: false,
@@ -123,7 +126,8 @@ impl Phases {
         self.is_interrupted || self.scenes.is_cut_short
     }
 
-    /// Whether the main phase is over, and the plan's faulty nodes have not returned.
+    /// Whether the main phase is over, and the plan's faulty nodes are still left out. A plan may bring them back once
+    /// the others have been read.
     pub fn leaves_faulty_out(&self) -> bool {
         self.has_heal_begun && !self.faulty.have_returned()
     }
@@ -170,6 +174,7 @@ impl Phases {
 
     /// Whether the request with this number was sent after the heal was complete.
     pub fn is_sent_in_drain(&self, msg_id: u64) -> bool {
+        // `since` is the number of the last request before that.
         !self.is_before_drain() && msg_id > self.recovery.since
     }
 
@@ -241,12 +246,12 @@ impl Phases {
         self.finals.answer(node, asked);
     }
 
-    /// Lets the time to settle begin again, because the system has made progress.
+    /// Lets the time to settle, which counts from `written_ns`, begin again because the system has made progress.
     pub fn restart_settling(&mut self, now_ns: u64) {
         self.recovery.written_ns = now_ns;
     }
 
-    /// Gives the requests that are not in the plan numbers above this one.
+    /// Makes probes write or broadcast only values above this one.
     pub fn number_probes_from(&mut self, number: u64) {
         self.extent.last_number = self.extent.last_number.max(number);
     }

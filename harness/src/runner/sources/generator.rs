@@ -126,9 +126,10 @@ fn setting_for(system: &System, nodes: Vec<String>, options: &Wishes) -> Result<
 
 /// Adds what the planner doesn't know of the system and the executor.
 fn adapt_to_system(mut plan: Plan, executor: Executor, system: &System) -> Plan {
+    // A simulated disk gets its *profile*, the file system that it imitates, from the description or the default.
     plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
-    // A user's node gets a disk for a power failure only in real time. Virtual time would refuse a plan with `disk`,
-    // so only the profile is recorded.
+    // A plan without `disk` may still need one in real time, as for a power failure of a user's node. Virtual time
+    // would refuse a plan with `disk`, so only the profile is recorded.
     let needs_disk = plan.surroundings.disk.is_none() && system.disk(&plan, Executor::Processes).is_some();
     plan.surroundings.disk_profile = needs_disk.then(|| system.described_disk(Default::default()).profile);
 
@@ -157,6 +158,7 @@ pub(crate) fn length_us(system: &System, nodes: Vec<String>, options: &Wishes, c
     static WARNED: Once = Once::new();
     let needed_us = scenes_need_us(&system.setting(nodes), options).unwrap_or(0);
     match chosen {
+        // With `interval_us`, the interval sets the length of the scenes, so `needed_us` does not apply.
         Some(length_us) if length_us < needed_us && options.interval_us.is_none() => {
             let text = format!(
                 "this run is too short for scenes on this system; they need a time limit of {} s",
@@ -255,8 +257,9 @@ fn misses_a_fault(system: &System, plan: &Plan) -> Result<bool> {
 pub(crate) fn is_beyond_maelstrom(requested: &str) -> bool {
     // Drop the aim, the part of the request that says where the fault should strike.
     let (name, _) = Aim::split(requested);
-    // Opt-in faults are those that `all` leaves out. A class counts if its name selects one: `disk` also has ordinary
-    // faults, and no class includes the faults that were added to it after its release.
+    // Maelstrom lacks the opt-in faults, which `all` leaves out. A class of faults counts if it selects one of them.
+    // The exception is `disk`, which also has ordinary faults. A class never selects a fault that was added in a later
+    // release (`is_added`), so that old seeds keep their plans.
     FAULTS.iter().any(|fault| {
         fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk" && !fault.is_added())
     })
@@ -277,6 +280,7 @@ pub(crate) fn check_names(names: &[String]) -> Result<(), String> {
 
 /// The system with the transactions that the command line asks for.
 fn with_transaction_args(system: &System, args: &WishArgs) -> Result<System> {
+    // `shaping` yields the names of the transaction flags that were given, such as `--key-count`.
     if system.asks() != Ask::Txn
         && let Some(option) = args.transactions.shaping().next()
     {
@@ -330,6 +334,7 @@ pub fn read(system: &System, options: &WishArgs, path: &Path) -> Result<Plan> {
 
 /// Points a ready-made plan at this system. It was written for one algorithm, but the user may run it on any.
 fn retarget_ready_made(plan: &mut Plan, system: &System) {
+    // `over` is the protocol layer below the algorithm, and `fanout` the number of nodes that gossip forwards to.
     let Setting { algorithm, over, fanout, .. } = system.setting(Vec::new());
     if plan.algorithm != algorithm && plan.requested.is_empty() {
         // On another algorithm the faults may miss, for example without a leader to kill. Marking them as requested
@@ -361,7 +366,7 @@ pub fn workload(path: &Path) -> Option<String> {
     Some(Plan::parse(&read_plan_text(path).ok()?.0).ok()?.workload)
 }
 
-/// The text of a plan, and whether it is a ready-made one. A file of the same name takes precedence.
+/// The text of a plan, and whether it is a ready-made one from `lectures`. A file of the same name takes precedence.
 fn read_plan_text(path: &Path) -> Result<(String, bool)> {
     match (read_named(path, PLAN_MAX), path.to_str().and_then(lectures::plan)) {
         (Ok(text), _) => Ok((text, false)),

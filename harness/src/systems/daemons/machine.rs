@@ -115,6 +115,7 @@ impl Real {
         let role = self.role(&names[node]);
         // `{here}` is the folder with the description's own files.
         let here = self.unpack(&logs)?;
+        // The first of a role's current members founds the cluster. A node that joins sees itself last.
         let is_first = self.members(role, names, view, node).first() == Some(&node);
         let words = self.words(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &here));
         let site = Site { real: self, node: &names[node], data: &data, logs: &logs, words: &words, is_first, is_new };
@@ -164,12 +165,14 @@ impl Real {
     ) -> Option<MemberView> {
         let role = self.role(&names[node]);
         let members = self.members(role, names, view, node);
+        // No node takes over from a `fixed_primary`. `others` is a step's command for all nodes but the first.
         let has_successor = members.len() > 1 && members[0] == node && !self.description.fixed_primary;
         let can_join = self.description.prepare.iter().any(|step| step.role == role.name && !step.others.is_empty());
         if !view.wiped.contains(&node) || !has_successor || !can_join {
             return None;
         }
         let mut joining = view.clone();
+        // The generation, the number of machines that have had this name, stays the same.
         joining.joined.insert(node, view.generation(node));
         Some(joining)
     }
@@ -222,6 +225,7 @@ impl Real {
         if let Some(paths) = self.paths_of_tests() {
             program.environment.insert(PATHS.to_owned(), site.words.fill(&paths));
         }
+        // Any one image will do, since `IMAGES` only has to point into the cache.
         let images = self.description.images().filter_map(|written| self.image(written).ok());
         if let Some(image) = images.last() {
             program.environment.insert(IMAGES.to_owned(), image.root().display().to_string());
@@ -230,7 +234,8 @@ impl Real {
     }
 
     /// The programs that run before a node's first start. They share the volumes of `daemon`, the node's first daemon.
-    /// With `joining`, the node runs `others` with those placeholders.
+    /// Each step runs its command `all`, and then `first` on the first node or `others` on the rest. With `joining`,
+    /// the node runs `others` with those placeholders.
     fn preparations(
         &self,
         site: &Site<'_>,
@@ -308,6 +313,7 @@ impl Real {
             own.extend(table.environment.clone());
         }
 
+        // With `is_first`, any files of the command are written without their extra text for the other nodes.
         let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
         let program = site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)?;
         // `limited` wraps the check so that it ends at its timeout.
@@ -360,8 +366,10 @@ impl Real {
         own: &BTreeMap<String, String>,
         words: &Words,
     ) -> Program {
+        // `with_chosen` and `command` fill in the placeholders and the chosen programs.
         environment.extend(own.iter().map(|(name, value)| (name.clone(), self.with_chosen(value, words))));
         let mut filled = self.command(command, words);
+        // If the command is a Python script, this may put an interpreter in front.
         self.use_python(command, &mut filled, &mut environment);
         Program { name: name.to_owned(), command: filled, environment }
     }
@@ -449,8 +457,8 @@ impl Real {
 
         let adapter_watcher = self.role(node).adapter.as_ref().map(|adapter| {
             let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &words);
-            // After it reports that a daemon exited, the machine quotes that daemon's log, which is not the adapter's
-            // output.
+            // The empty list means no patterns for leader claims. After `EXITED`, its report that a daemon exited, the
+            // machine quotes that daemon's log, which is not the adapter's output.
             Claims::new(stderr, Vec::new()).with_events(&adapter.events, &words).forbidding(forbidden).until(EXITED)
         });
 
@@ -471,8 +479,9 @@ impl Real {
 /// The watchers of a daemon's main `log` and, if it has them, of its separate stdout and its own log file in `data`.
 fn daemon_log_watchers(daemon: &Process, log: PathBuf, data: &Path, words: &Words) -> Vec<Claims> {
     let stdout = daemon.has_ordered_events().then(|| Claims::of_daemon(log.with_extension(STDOUT_LOG), daemon, words));
+    // `on_disk` marks a log that the daemon writes itself, at this path in its data directory.
     let own_file = daemon.log_path(words).map(|path| Claims::of_daemon(data.join(&path), daemon, words).on_disk(path));
-    // If stdout has a log of its own, the main log is stderr alone.
+    // If stdout has a log of its own, the main log is stderr alone, whose lines arrive at once.
     let main = Claims::of_daemon(log, daemon, words).unbuffered(stdout.is_some());
     [Some(main), stdout, own_file].into_iter().flatten().collect()
 }

@@ -49,11 +49,13 @@ struct Runs<'a> {
     interrupts: Interrupts,
     /// The counts of the outcomes, which decide the exit code. Its `failed` runs are those with a violation.
     tally: Tally,
-    /// `--fail-untested` and `--fail-unexercised`.
+    /// `--fail-untested`: a run does not pass if nothing in it could have violated a promised property.
     fails_untested: bool,
+    /// `--fail-unexercised`: the series does not pass if some promised property was exercised by no run.
     fails_unexercised: bool,
     /// Which of the promised properties the runs have exercised.
     promises: Promises,
+    /// The runs that pass only because dequeues without a reply may have taken the missing elements of a queue.
     runs_with_excused_losses: u64,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
@@ -104,6 +106,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         pace: Pace::new(jobs),
         plans,
         interrupts: Interrupts::listen().context("failed to listen for signals")?,
+        // This tolerance lets at most one run in ten test nothing.
         tally: Tally::new(Tolerance::RUNS),
         fails_untested: many.fail_untested,
         fails_unexercised: many.fail_unexercised,
@@ -135,7 +138,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
 }
 
 impl<'a> Runs<'a> {
-    /// Draws the next plan, and creates its folder.
+    /// Draws the next plan, and creates its run's folder with `open`.
     fn begin(&mut self) -> Result<Job<'a, Finished>> {
         let Self { args, runner, begun: at, .. } = *self;
         let plan = self.plans.plan(&runner.settings.system, at)?;
@@ -201,6 +204,7 @@ impl<'a> Runs<'a> {
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
 
         self.count(plan, &mut run, expectation);
+        // The starts are hopeless once so many have failed that further runs would fail to start too.
         let cannot_go_on = run.exit == Exit::Failed || self.tally.starts.is_hopeless();
         if cannot_go_on || is_violation && !args.keep_going {
             self.is_over = true;
@@ -215,6 +219,7 @@ impl<'a> Runs<'a> {
     fn apply_expected_failures(&self, run: &mut FinishedRun) -> Expectation {
         let system = &self.runner.settings.system;
         let expected = if self.args.runs > 1 { system.expected_failures() } else { Vec::new() };
+        // `sort` divides the violations: `met` has 1 or 0 for each expected failure, and `others` has the rest.
         let sorted = sort(&expected, &run.record.judged, run.record.path());
         let is_expected = sorted.are_all_expected();
         let undecided =
@@ -266,6 +271,7 @@ impl<'a> Runs<'a> {
         if why.doubt == Doubt::Host && self.is_alone {
             why = Undecided::blame_the_plan(&why.why);
         }
+        // The reason for the missing verdict may itself be an expected failure. Count it under that failure's label.
         run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
 
         // Late runs are only repeated while they are at most one in `LATE_ONE_IN`.
@@ -346,6 +352,7 @@ impl<'a> Runs<'a> {
         note_reached("reached in total", self.reached.as_ref());
         self.undecided.text(Path::new("")).lines().for_each(note);
 
+        // `always_evaluated` counts how often the system evaluated its own `always` assertions, if it has assertions.
         if exit == Exit::Clean && self.reached.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0)) {
             note(&format!("INCONCLUSIVE: {}.", reached::UNEVALUATED));
             exit = Exit::Inconclusive;
@@ -383,7 +390,8 @@ impl<'a> Runs<'a> {
                 execution => execution?,
             };
 
-            // The first violation counts even after the end, since failed starts of earlier runs may have caused that.
+            // The first violation counts even if the series is over, since earlier runs' failed starts may have ended
+            // it.
             let wants_violation = !self.is_over || self.tally.failed == 0 && self.error.is_none();
             let is_wanted = if execution.exit() == Exit::Violation { wants_violation } else { !is_surplus };
             if is_wanted {

@@ -46,7 +46,7 @@ pub(crate) enum Notice {
     Stopped(u32),
     /// This fault has made a call fail for the first time.
     Failed(u32),
-    /// The calls that have failed so far have left no file incomplete.
+    /// No file is incomplete because of a failed call. The program may have deleted, truncated or rewritten such files.
     Intact,
     /// The disk has frozen for good, because it would take too much memory. The text follows its name in a message.
     Overflowed(String),
@@ -111,6 +111,7 @@ enum Mode {
 
 /// A call that has not been answered yet.
 struct Pending {
+    /// `None` for a call that no fault can hit, such as a lookup.
     io: Option<Io>,
     job: Job,
     stage: Stage,
@@ -166,7 +167,7 @@ impl Server {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        // A panic ends the controller anyway.
+        // Poisoning is ignored, because a panic ends temblor anyway.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -202,6 +203,7 @@ impl State {
 
     /// Replaces the files with those of a copy, and continues that copy's clock.
     pub fn restore(&mut self, copy: DiskState) {
+        // Set the clock's zero back by the copy's age. The copy aged on this host, so that instant exists.
         self.begun = Instant::now().checked_sub(copy.volume.age()).expect("this host has served it for so long");
         self.volume = copy.volume;
         self.protected = copy.protected;
@@ -220,6 +222,7 @@ impl State {
         self.retries = Retries::default();
         self.is_used = false;
         if let Some(mut points) = self.points.take() {
+            // Record the files with which this life begins among the crash points.
             points.restart(self.copy());
             self.points = Some(points);
         }
@@ -265,6 +268,7 @@ impl State {
     pub fn end_life(&mut self) {
         self.release(self.life);
         self.life += 1;
+        // `unmount` completes synchronous writes and closes the files, which a power failure does not.
         if self.has_power {
             self.volume.unmount();
         }
