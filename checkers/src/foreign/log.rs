@@ -44,11 +44,12 @@ pub struct Log<R> {
 pub struct LogFacts {
     /// Whether ops have the prefix of a logger.
     pub is_log: bool,
-    /// Whether the file begins like the logs that Porcupine is tested with.
+    /// Whether the file begins like the test logs of the checker Porcupine. In those, a failed compare-and-set proves
+    /// that the register held another value.
     pub is_porcupine: bool,
     /// The text before the first op, with the test's command line and options.
     pub preamble: String,
-    /// Whether the log says that the final reads began, or that the run ended.
+    /// Whether the log says that the final reads began (`Waiting for recovery`), or that the run ended.
     pub is_finished: bool,
     /// The number of lines that are neither blank nor ops.
     pub others: u64,
@@ -82,6 +83,7 @@ impl<R: Read> Log<R> {
         loop {
             self.text.clear();
             self.line += 1;
+            // `FORM_MAX` is the size limit of an op. One more byte reveals a line that exceeds it.
             let length = self.input.by_ref().take(FORM_MAX as u64 + 1).read_until(b'\n', &mut self.text)?;
             gap += length;
             if length == 0 {
@@ -105,6 +107,7 @@ impl<R: Read> Log<R> {
     fn op(&mut self) -> Result<Option<JepsenOp>, String> {
         let text = without_colours(String::from_utf8_lossy(&self.text));
         let facts = &mut self.facts;
+        // Lines are split at LF, so an op after a CR would be lost.
         if text.trim_end().split('\r').skip(1).any(|line| Row::find(line).is_some()) {
             return Err("its lines end with CR alone; save the file with LF".to_owned());
         }
@@ -162,7 +165,8 @@ impl<'a> Row<'a> {
         let (prefix, process) = before.rsplit_once([' ', '\t']).unwrap_or(("", before));
         let prefix = prefix.trim();
 
-        // A type alone is not enough, since a pretty-printed map in a log may have a line like `:type :ok`.
+        // A type alone is not enough, since a pretty-printed map in a log may have a line like `:type :ok`. Jepsen
+        // separates columns with tabs, so a tab makes up for an unusual process name or an unknown logger.
         let has_tabs = line[..at].ends_with('\t');
         let is_process = process.parse::<i64>().is_ok() || process == ":nemesis";
         let is_op = if prefix.is_empty() {
@@ -190,6 +194,7 @@ impl<'a> Row<'a> {
 
         let error = if error.is_empty() { Value::Null } else { Value::from(excerpt(error)) };
         let time = timestamp_ns(self.prefix);
+        // An op is abridged if Clojure printed `...` for the rest of a long collection.
         let is_abridged = parser.is_abridged;
         Ok(JepsenOp { time, error, is_abridged, ..JepsenOp::new(process, self.kind, f, value) })
     }
@@ -206,7 +211,7 @@ fn without_colours(line: Cow<'_, str>) -> Cow<'_, str> {
     Cow::Owned(first.into_iter().chain(rests.map(|rest| rest.strip_prefix('m').unwrap_or(rest))).collect())
 }
 
-/// The time of `2026-01-05 10:00:00,123` in a prefix.
+/// The time of `2026-01-05 10:00:00,123` in a prefix, in ns since 1968-02-29 (not the Unix epoch).
 fn timestamp_ns(prefix: &str) -> Option<u64> {
     const SHAPE: &[u8] = b"0000-00-00 00:00:00,000";
     let fits = |text: &&[u8]| text.iter().zip(SHAPE).all(|(byte, shape)| byte.is_ascii_digit() == (*shape == b'0'));

@@ -176,6 +176,7 @@ fn violations(level: &Level, anomalies: &[Explained<Anomaly>], cycles: &[Explain
         found.push((Rc::clone(&cycle.account), cycle.count));
     }
 
+    // After the sort, `dedup_by` keeps the smallest account of each kind, and drops each `longer` one after it.
     found.sort_by_key(|(account, _)| (severity(account.shape), account.size()));
     found.dedup_by(|(longer, count), (kept, kept_count)| {
         // A lost update is found twice: directly, and as a cycle of the same transactions.
@@ -264,14 +265,17 @@ fn effort_for(rule: Rule, versions: &Versions<'_>, is_promised: &dyn Fn(&Level) 
 /// writes.
 fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
     let graph = Graph::of(versions, rule);
+    // Find the strongly connected components. `cyclic` counts those with a cycle; without any, `order` is topological.
     let components = Components::of(&graph);
     if components.cyclic > 0 {
-        // The same effort for all, so that a witness does not depend on what is promised.
+        // The effort is fixed, so that a witness does not depend on what is promised. A cycle of certain edges assumes
+        // no order of writes, so it needs no `Grounds`.
         let cycle = components.shortest_cycle(&graph, Effort(EFFORT_COMMON));
         return Decision::Broken(Refutation { cycle, grounds: Grounds::default(), count: components.cyclic });
     }
 
-    // A key is *open* if the reads don't fix the order of its writes.
+    // An `Order` proposes an order of the writes, starting from the topological one, which a search then revises. A key
+    // is *open* if the reads don't fix the order of its writes.
     let order = || Order::new(versions, &graph, components.order, effort);
     let mut open_keys =
         versions.history.keys.iter().zip(&versions.is_open).filter(|(_, is_open)| **is_open).map(|(key, _)| key);
@@ -282,8 +286,8 @@ fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
         Cycles::Vanishing | Cycles::Fractured | Cycles::Causal | Cycles::Single => {
             visibility::decide(&mut order(), rule)
         }
-        // An open register (`is_written`) needs a search. Nobody has read the appends whose order is open, so that
-        // order only matters to snapshot isolation (`Nonadjacent`), which must keep writers apart.
+        // An open register (`is_written`) needs a search. In an open list, only unread appends lack an order. That
+        // matters only to snapshot isolation (`Nonadjacent`), which forbids concurrent writers of a key.
         _ if open_keys.any(|key| key.is_written || rule.cycles == Cycles::Nonadjacent) => search(&mut order()),
         _ => Decision::Holds,
     }

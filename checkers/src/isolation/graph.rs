@@ -75,7 +75,7 @@ pub struct Layout {
     transactions: u32,
 }
 
-/// A graph.
+/// The dependency graph for one rule. A `Groups` is a list of lists, indexed by number.
 pub struct Graph {
     /// How transactions map to vertices.
     pub layout: Layout,
@@ -92,7 +92,7 @@ struct Builder<'a> {
     graph: Graph,
     /// Room for the edges to the start of a transaction, which come after those to its commit.
     to_start: Vec<Link>,
-    /// By client: its last transaction that counts.
+    /// By client: its latest transaction so far.
     last_of_client: NumberMap<u32>,
     /// The versions that have a helper vertex, in the order of those vertices.
     helped: Vec<u32>,
@@ -144,8 +144,8 @@ impl Layout {
 }
 
 impl Graph {
-    /// The graph for a rule. For rules that depend on what a transaction has seen, it has only the edges that they
-    /// share with weaker ones.
+    /// Builds the graph for a rule. Some rules forbid a transaction to miss a write of one that it has seen. For those,
+    /// the graph lacks the rw edges that depend on what was seen, which the module `visibility` checks.
     pub fn of(versions: &Versions<'_>, rule: Rule) -> Graph {
         let history = versions.history;
         let mut layout = Layout { rule, width: 1, transactions: history.transactions.len() as u32 };
@@ -187,6 +187,7 @@ impl Graph {
 fn counts_rw(rule: Rule, versions: &Versions<'_>, read: u32) -> bool {
     match rule.cycles {
         Cycles::Prefix | Cycles::Nonadjacent | Cycles::Any => true,
+        // Both forbid lost updates. `Single` (G-single) leaves its other rw edges to the module `visibility`.
         Cycles::Cursor | Cycles::Single => versions.is_cursor(read),
         _ => false,
     }
@@ -211,6 +212,7 @@ impl Builder<'_> {
             let Some(writer) = versions.writer(base).filter(|writer| *writer != transaction) else { continue };
             let from = layout.commit(writer);
             if is_write && cycles == Cycles::Prefix {
+                // Writers may overlap under this rule, so ww only orders their commits.
                 self.link(from, Some(Dependency::Ww));
             } else if is_write {
                 to_start.push(Link { from, dependency: Some(Dependency::Ww) });
@@ -242,6 +244,7 @@ impl Builder<'_> {
         let layout = self.graph.layout;
         let is_session = layout.rule.timing == Timing::Session;
         let has_returned = transaction.outcome == Kind::Ok;
+        // A transaction is untimed if it has no invocation, and a history if such a transaction may have committed.
         let is_untimed = transaction.sent_after == NONE;
         let needs_clients = is_session || self.versions.history.is_untimed;
         let previous_of_client =
@@ -300,6 +303,7 @@ impl Builder<'_> {
 
         let helper = *self.helpers.entry(version).or_insert_with(|| {
             self.helped.push(version);
+            // Take the next free vertex after those of all transactions. `Graph::of` adds the edges into it.
             layout.commit(layout.transactions) + self.helped.len() as u32 - 1
         });
         self.link(helper, None);

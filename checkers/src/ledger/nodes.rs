@@ -98,9 +98,9 @@ pub struct NodeState {
     pub log: DeliveryLog,
     /// How many lives have begun so far.
     pub lives: u32,
-    /// The lives that a fault ended before they had got ready.
+    /// The lives that a fault ended before they had got ready, each numbered by `lives + program_starts`.
     pub unready_lives: Vec<u32>,
-    /// How many starts the node's own program has reported.
+    /// How many starts the node's program has reported itself, as in its log. They are counted apart from `lives`.
     pub program_starts: u32,
     /// Whether the judged life is not the node's first.
     pub later_life: bool,
@@ -137,7 +137,8 @@ pub struct NodeState {
     pub is_terminating: bool,
     /// How often the node has crashed while joining the cluster.
     pub crashes_in_join: u32,
-    /// The value of `started` at the last crash while joining, unless a daemon has been restarted since.
+    /// The value of `started` at the last crash while joining, so that several reports of one crash count once. A
+    /// daemon's restart clears it.
     pub crashed_life: Option<u64>,
     /// Whether a fault of one daemon has made another one exit. The whole node may then stop.
     pub lacks_process: bool,
@@ -149,13 +150,13 @@ pub struct NodeState {
     pub left_in_order: bool,
     /// The id of the first message that the node must deliver, if it joined a system that keeps no old messages.
     pub owes_from: Option<usize>,
-    /// Whether no more deliveries are expected from the node, usually because its only life with obligations has been
-    /// judged. In mode `recover`: whether it installed a snapshot of deliveries that no node reported.
+    /// Whether the checkers have stopped waiting for the node's deliveries: it crashed in the crash-stop model, serves
+    /// no clients, or installed a snapshot of deliveries that no node reported.
     pub gone: bool,
     /// Whether the history has a line from the node.
     pub seen: bool,
-    /// How many messages were known when the node last delivered one that a fault had disturbed. Those with lower ids
-    /// may have had to wait for that one.
+    /// How many messages were known when the node last delivered one that may have met a fault. A message with an id
+    /// below this count may have waited for that one, so its delivery counts as affected too.
     pub disturbed_before: usize,
 }
 
@@ -168,7 +169,7 @@ impl NodeState {
     /// Records a step of the node's recovery from disk faults. After the last step, they excuse nothing.
     pub fn recover(&mut self, step: RecoveryStep) {
         let has_recovered = self.disk_excuse.advance(step);
-        // A node that has given up keeps the fault on record, because its exit is judged by the preceding error.
+        // A node that has given up keeps the fault on record, because the checkers have yet to judge that exit.
         if has_recovered && self.gave_up.is_none() {
             self.impairment = None;
             self.is_damaged = false;

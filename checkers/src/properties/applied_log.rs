@@ -26,11 +26,16 @@ use crate::text::{quoted, shortened};
 
 /// The properties that indexes decide alone, without senders.
 pub const PROPERTIES: [&str; 7] = [
+    // Any two correct nodes apply their common entries in the same order. The uniform kind includes faulty nodes.
     "total-order",
     "uniform-total-order",
+    // A single sequence contains every node's entries in order.
     "one-order",
+    // Of any two nodes, the entries of one are a prefix of the other's.
     "gap-free-order",
+    // No two nodes commit different entries at the same index.
     "state-machine-safety",
+    // Each index of a node's log keeps its entry for good, and none is skipped.
     "stable-log",
     "no-duplication",
 ];
@@ -45,7 +50,9 @@ struct Wording<'a> {
 impl Comparison {
     /// The finding for a property. `plain` is what its checker found without indexes.
     pub fn finding(&self, property: &str, plain: Finding, end: &Ending<'_>) -> Finding {
+        // `count` takes a filter on senders, so this counts all violations.
         let has_violation = plain.tally.count(|_| true) > 0;
+        // `applied.entries` counts only the deliveries that came with an index.
         let has_unindexed_deliveries = end.deliveries > end.ledger.applied.entries;
 
         match property {
@@ -64,6 +71,7 @@ impl Comparison {
             {
                 self.agreement(property == "agreement", plain, end)
             }
+            // This property's own checker compares the commits that nodes report, so its violation stands.
             "state-machine-safety" if has_violation => plain,
             _ if PROPERTIES.contains(&property) => {
                 let mut finding = self.safety(property, end);
@@ -87,6 +95,7 @@ impl Comparison {
 
     /// The line of the history in which a batch's last entry was applied.
     fn last_line_of(&self, batch: &Batch) -> u64 {
+        // A position past the end selects the last entry. `at.index` is a line, unlike `step.index`, a log index.
         self.batches.step(batch, usize::MAX).step.at.index
     }
 
@@ -104,7 +113,7 @@ impl Comparison {
             tally.add(None, Rank::First, order, || anomaly);
         }
 
-        // One node's entries suffice to test the first two properties. The others take a comparison between nodes.
+        // One node's entries suffice to test the two properties named here. The others take a comparison between nodes.
         let exercised = match property {
             "stable-log" | "no-duplication" => self.batches.entries.len().saturating_sub(1) as u64,
             _ => self.compared,
@@ -152,7 +161,7 @@ impl Comparison {
         let mut tally = Tally::new();
         let mut unknown = None;
         for node in end.correct() {
-            // Skip a node whose text log has no pattern for applied entries.
+            // If entries are read from text logs, skip a node for which the user gave no pattern that matches them.
             if ledger.logs.has_deliveries && !ledger.logs.declares_at("deliver", node) {
                 continue;
             }
@@ -180,7 +189,8 @@ impl Comparison {
             return plain;
         }
         let finding = end.finding_of_liveness(tally, plain.exercised.max(self.compared));
-        // A snapshot is known by its index here, so unreported entries in it raise no doubt.
+        // `finding_of_liveness` doubts violations if a snapshot holds unreported entries, but here its index shows what
+        // it covers. So keep only the doubt of `excuse`: the run was too slow or cut short.
         Finding { doubt: end.excuse().map(Into::into), ..finding }.or_unknown(unknown)
     }
 }
@@ -191,15 +201,17 @@ impl Anomaly {
         let is_of_one_node = self.other.node == self.wrong.node;
         let are_correct = !end.ledger.faulty(self.other.node) && !end.ledger.faulty(self.wrong.node);
 
-        // The first arm that matches decides.
+        // The first arm that matches decides. `Repeated` is one index applied twice without a restart, which a skipped
+        // line may explain. `Duplicate` is one message id twice in the log.
         match (self.kind, property) {
             (AnomalyKind::Repeated, "gap-free-order") => !has_skipped_lines(end),
             (AnomalyKind::Repeated | AnomalyKind::Duplicate, _) => property == "no-duplication",
             (_, "no-duplication") => false,
-            // An entry that seems to be missing may be in a line that we skipped.
+            // A `Gap` is a skipped index, and a `ShortBatch` lacks an entry of another batch at its index. In both
+            // cases, the entry may be in a line that we skipped.
             (AnomalyKind::Gap(_) | AnomalyKind::ShortBatch, _) if has_skipped_lines(end) => false,
             (AnomalyKind::Gap(_), _) => ["gap-free-order", "stable-log"].contains(&property),
-            // A log is stable as long as no node contradicts itself.
+            // A `Fork` is two different entries at one index. A log is stable as long as no node contradicts itself.
             (AnomalyKind::Fork | AnomalyKind::ShortBatch, "stable-log") => is_of_one_node,
             (_, "total-order") => are_correct,
             _ => true,

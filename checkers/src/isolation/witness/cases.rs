@@ -39,10 +39,13 @@ impl Cases {
     /// Chooses the cycle to draw, and names the anomaly.
     pub(super) fn of(versions: &Versions<'_>, rule: Rule, Refutation { cycle, grounds, .. }: &Refutation) -> Cases {
         let mut all: Vec<Vec<Edge>> = Vec::new();
+        // Where `keep_one_miss` assumes an order of two writes, these cycles rule out the opposite order.
         let mut opposites = Vec::new();
         for cycle in grounds.evidence.iter().map(|cycle| &cycle[..]).chain([&cycle[..]]) {
+            // `with_ops` fills in the `ops` of an edge that lacks them.
             let mut cycle = Vec::from_iter(cycle.iter().map(|edge| with_ops(versions, *edge)));
-            // These rules only forbid cycles with one rw edge, so the witness must have that form.
+            // `Cursor` (lost updates) and `Single` (G-single) only forbid cycles with at most one rw edge, so the
+            // witness must have that form.
             if matches!(rule.cycles, Cycles::Cursor | Cycles::Single) {
                 opposites.extend(keep_one_miss(versions, &mut cycle));
             }
@@ -61,7 +64,7 @@ impl Cases {
         }
 
         // If cycles were dropped, one may be milder, so claim only the mildest phenomenon that the rule forbids. A
-        // proof with several cases claims G-single at worst.
+        // proof with several cases never claims G0 or G1c, since without rw edges some order of the writes is valid.
         let phenomenon = match (rule.cycles, grounds.is_cut) {
             (Cycles::Any, true) => Phenomenon::G2,
             (Cycles::Prefix | Cycles::Nonadjacent, true) => Phenomenon::Nonadjacent,
@@ -115,7 +118,8 @@ fn turn_into_ww(versions: &Versions<'_>, edge: &mut Edge) -> Option<Vec<Edge>> {
 impl Narrator<'_> {
     /// Adds the cycles of the other orders of the writes to the account of a cycle.
     pub(super) fn rule_out(&mut self, cycle: &[Edge], mut others: Vec<Vec<Edge>>, is_cut: bool) {
-        // Add all transactions first, since the sentences name them.
+        // Add all transactions first, since the sentences name them. That includes those that an edge relies on, such
+        // as a read that shows the order of two appends.
         for edge in others.iter().flatten() {
             self.cite_transaction(edge.from, "it rules out another order of these writes");
             self.cite_evidence_for(edge);
@@ -127,6 +131,7 @@ impl Narrator<'_> {
             let opposites = (0..others.len()).filter(|at| self.write_orders(&others[*at]).contains(&(later, earlier)));
             if let Some(simplest) = opposites.min_by_key(|at| self.write_orders(&others[*at]).len()) {
                 let why = self.refute_order((later, earlier), others.remove(simplest));
+                // `parts` begins with the cycle's transactions, so edge `at` leads out of part `at`.
                 self.parts[at].fact.push_str(&why);
             }
         }
@@ -170,6 +175,7 @@ impl Narrator<'_> {
         Vec::from_iter(clauses).join(" and ")
     }
 
+    /// Says for each edge why its first transaction comes before its second.
     fn reasons(&self, edges: &[Edge]) -> String {
         Vec::from_iter(edges.iter().map(|edge| self.reason(edge))).join(", and ")
     }
@@ -190,7 +196,7 @@ impl Narrator<'_> {
             return format!("; if {first} came first and {further}, there is another cycle: {reasons}");
         }
 
-        // The first edge is the assumption itself. Only its read, if it has one, needs mentioning.
+        // The first edge is the assumption itself. Only its read, if any, is mentioned: `T1 read key 5 as 3`.
         let read = match cycle[0].ops {
             Some((read, _)) if cycle[0].dependency == Dependency::Rw => format!(", and {}", self.reading(read)),
             _ => String::new(),

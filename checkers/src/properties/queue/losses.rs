@@ -42,6 +42,7 @@ struct Missing {
 /// Checks `acknowledged-survives` for a queue.
 pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
     let (returned, missing) = missing(record);
+    // `or_unknown` keeps the first reason why the result can't be OK. Here that is an op whose element is unreadable.
     let mut finding = Finding::of_safety(Tally::new(), returned as u64).or_unknown(record.unreadable.clone());
     let Some(first) = missing.first() else { return finding };
     let empties = match final_empty_replies(record, end) {
@@ -78,6 +79,7 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
         None
     };
 
+    // This remark only applies if the property held.
     let excused = format!(
         "{} of {total} acknowledged elements never came out, and only dequeues without a reply excuse them",
         gone.len()
@@ -95,6 +97,7 @@ fn is_too_much_missing(returned: usize, gone: usize) -> bool {
 fn missing(record: &Record) -> (usize, Vec<Missing>) {
     let mut returned = 0;
     let mut missing = Vec::new();
+    // `name` is a closure that formats the element's value.
     for (name, element) in record.elements() {
         // A value may be enqueued several times. Its dequeues account for the earliest copies.
         let mut copies: Vec<_> = element.acknowledged().map(|(line, enqueue)| (line, enqueue.node)).collect();
@@ -111,9 +114,10 @@ fn missing(record: &Record) -> (usize, Vec<Missing>) {
 
 /// The dequeues that found the queue empty for good, or why there is no such evidence.
 fn final_empty_replies(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, String> {
+    // The correct nodes are the members that don't count as faulty at the end.
     let correct = end.correct();
     // `close` says how the wait for the healed system to settle ended. `Drained` is the normal end, and is unrelated to
-    // draining the queue.
+    // draining the queue. With `Late`, the run was too slow for missing events to prove anything.
     match end.close {
         _ if correct.is_empty() || end.has_too_many_faulty() => {
             return Err("more nodes are down than the model allows".to_owned());

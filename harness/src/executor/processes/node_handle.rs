@@ -1,6 +1,8 @@
-//! What the executor knows about one node. All of it except `boots` belongs to one *life*, from a start to the exit.
+//! What the executor, which runs the nodes' processes, knows about one node. All of it except `boots` belongs to one
+//! *life*, from a start to the exit.
 //!
-//! A node of a real system is a *machine*: a supervisor process, in namespaces of its own, that runs the daemons.
+//! A node of a real system is a *machine*: a supervisor process, in namespaces of its own, that runs the daemons. Other
+//! nodes are programs that exchange lines of JSON with temblor, as in Maelstrom.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -24,7 +26,7 @@ pub struct NodeHandle {
     pub pid: Option<i32>,
     /// When this life began, in ns.
     pub begun_ns: u64,
-    /// Whether this process got SIGKILL; then it may have been in the middle of a line.
+    /// Whether this process got SIGKILL, which excuses an incomplete last line of output.
     pub is_killed: bool,
     /// Whether a fault has killed the node or cut its power. Errors that it logs from then on are ignored.
     pub is_dying: bool,
@@ -32,19 +34,20 @@ pub struct NodeHandle {
     pub ended_daemon: Option<(String, String)>,
     /// The daemons that have exited with code 0, and so have flushed their logs.
     pub finished: BTreeSet<String>,
-    /// Where the present life of each restarted daemon begins in its log, in bytes.
+    /// By daemon that was restarted within this life: where the output of its latest start begins in its log, in bytes.
     pub log_starts: BTreeMap<String, u64>,
-    /// Where the present life of its machine begins in each log, in bytes, by file name.
+    /// By file name: the length of each log when this life of the whole machine began, in bytes.
     pub life_starts: BTreeMap<OsString, u64>,
     /// How often its machine has lost power.
     pub boots: u64,
     /// The logs of a real system.
     pub logs: Vec<Log>,
-    /// Whether this life has answered `init`.
+    /// Whether this life has answered `init`, temblor's first message.
     pub is_initialized: bool,
     /// Whether the node has offered to read the system's replicated log again on request.
     pub can_reread: bool,
-    /// The `Ready` event, held back until the node answers `topology` or its time for that is over.
+    /// The event that reports the node as ready. It is held back until the node answers `topology`, the message that
+    /// lists its neighbours, or until that times out.
     pub pending_ready: Option<Event>,
     /// The bytes of events and invalid lines that this life has written to stdout, which are limited.
     pub reported: u64,

@@ -75,7 +75,7 @@ pub(in crate::run) struct Replicas {
     is_repeated: bool,
     /// Whether the final writes wait for the current comparison.
     pub is_before_rewrite: bool,
-    /// Whether the final comparison is over. A violation ends it before those writes.
+    /// Whether the comparisons at the end are over. A violation closes them even before the final writes.
     pub is_closed: bool,
     /// Whether the copies never agreed before any load.
     pub has_mistake: bool,
@@ -104,6 +104,7 @@ impl Conductor<'_> {
         self.poll_replicas(None);
     }
 
+    /// Whether a comparison at the end is still of use. A test that failed before any fault points to a broken set-up.
     fn compares_at_end(&self) -> bool {
         self.compares_replicas()
             && !self.phases.replicas.is_closed
@@ -114,7 +115,7 @@ impl Conductor<'_> {
     /// Begins the final writes. If they replace the keys' values, they would repair a wrong copy, so a comparison comes
     /// first.
     pub(super) fn compare_and_rewrite(&mut self, conclusion: Conclusion) {
-        // A comparison also precedes the return of nodes that were left out of the heal.
+        // The heal may have left some faulty nodes down or cut off. A comparison also precedes their return.
         let may_be_repaired = self.rewrite_may_overwrite() || self.will_faulty_nodes_return();
         if !self.compares_at_end() || !may_be_repaired {
             return self.enter_rewrite(conclusion);
@@ -127,8 +128,8 @@ impl Conductor<'_> {
     fn may_postpone_verdict(&self) -> bool {
         let Replicas { comparison, is_before_rewrite, .. } = &self.phases.replicas;
 
-        // With final tests, only divergence counts now: a test may be the operator's repair, to which a stuck node is
-        // entitled. Otherwise, any violation counts that lag cannot explain.
+        // A final test may repair a stuck node, so with such tests only divergence counts now: different states at the
+        // same log position. Otherwise, every violation counts but that of a node that is only behind in the log.
         let is_violated =
             if self.has_final_tests() { comparison.has_diverged() } else { comparison.has_violation_without_lag() };
         *is_before_rewrite && !is_violated
@@ -165,7 +166,7 @@ impl Conductor<'_> {
     /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be
     /// reading from the leader.
     pub(super) fn compare_and_heal(&mut self) {
-        // The heal first waits for the background load.
+        // Background requests that have only just begun get time to run. `Phase::Main` lasts until the given time.
         if let Some(until_ns) = self.background_awaited_ns()
             && !self.phases.is_plan_abandoned()
         {
@@ -175,6 +176,7 @@ impl Conductor<'_> {
 
         // The first call begins the round. The main phase then polls this function until the round is over.
         if !self.is_comparing_before_heal() {
+            // Skip the round if no fault is running, the plan was given up, or the cluster has not yet come up.
             if !self.compares_replicas()
                 || self.nemesis.is_idle()
                 || self.phases.is_plan_abandoned()
@@ -212,11 +214,12 @@ impl Conductor<'_> {
         replicas.round = None;
         replicas.asked.clear();
         if matches!(occasion, Occasion::Start | Occasion::End) {
+            // This lag is the host's, not a replica's: how long processes wait for a CPU.
             self.start_measuring_lag();
         }
     }
 
-    /// Goes on with the rounds. At the end of a run, `conclusion` has the result of its drain.
+    /// Begins or ends a round when that is due, and acts on the comparison once more rounds can't change its result.
     pub(super) fn poll_replicas(&mut self, conclusion: Option<Conclusion>) {
         if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
             self.begin_round();
@@ -229,7 +232,7 @@ impl Conductor<'_> {
 
                 match conclusion {
                     Some(conclusion) if self.may_postpone_verdict() => return self.postpone_verdict(conclusion),
-                    // The comparison stays open for the nodes that return.
+                    // `end_checks` brings the faulty nodes back. `is_closed` stays unset, so they are compared too.
                     Some(conclusion) if has_agreed && self.will_faulty_nodes_return() => {
                         return self.end_checks(conclusion);
                     }
@@ -248,8 +251,10 @@ impl Conductor<'_> {
     pub(super) fn extend_or_end_comparison(&mut self, conclusion: Option<Conclusion>, lateness: Lateness) {
         // `within_us` is the time that replicas have to agree, and `lateness` is how long processes waited for a CPU.
         let within_ns = self.layout.replicas.within_us * 1_000;
+        // Count only the waits of temblor and the nodes, not those of the host's other processes.
         let lateness = lateness.of_settled_nodes();
         let is_late = lateness.excuses(within_ns);
+        // `grant_more_time` uses up one of the run's extensions, and fails if none is left.
         if is_late && self.phases.replicas.extra_until_ns.is_none() && self.grant_more_time() {
             self.phases.replicas.extra_until_ns = Some(self.now_ns + within_ns);
             return self.poll_replicas(conclusion);
@@ -319,6 +324,7 @@ impl Conductor<'_> {
         round.within_us = self.layout.replicas.within_us;
 
         let longest_ns = if round.when == Occasion::Faults { BEFORE_HEAL_NS } else { u64::MAX };
+        // A group is the nodes that run the same command, which may take `limit_us`.
         let groups = self.layout.replicas.groups.iter();
         let nodes = groups.flat_map(|group| group.nodes.iter().map(|node| (*node, group.limit_us * 1_000)));
         for (node, limit_ns) in Vec::from_iter(nodes.filter(|(node, _)| self.has_copy(*node))) {
@@ -345,6 +351,7 @@ impl Conductor<'_> {
         let layout = &self.layout.replicas;
         let group = layout.groups.iter().find(|group| group.nodes.contains(&node)).expect("the node was asked");
         let members = group.nodes.iter().filter(|member| self.cluster().is_member(**member));
+        // `prefix` keeps the parts of different groups apart, and `aliases` maps addresses and host names to nodes.
         let defaults = answers::Defaults {
             members: members.map(|member| self.name(*member).to_owned()).collect(),
             prefix: &group.prefix,
@@ -360,6 +367,7 @@ impl Conductor<'_> {
         let is_there = self.has_copy(node);
         let Replicas { latest, round: Some(round), .. } = &mut self.phases.replicas else { return };
         if has_disk_fault {
+            // The checker allows such a node to stop working.
             round.excused.insert(name.to_owned());
         }
 

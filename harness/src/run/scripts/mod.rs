@@ -52,10 +52,13 @@ enum Request {
     Inject(Box<Injection>),
     Lift { id: u32 },
     Heal {},
+    /// Lifts all faults, and begins no planned one for this time.
     Quiet { for_us: u64 },
     Status {},
+    /// Runs a command on a node. `in` names the daemon in whose container it runs.
     Exec { node: String, command: Vec<String>, limit_us: Option<u64>, r#in: Option<String> },
     Stop {},
+    /// Adds a client's invocation to the history. `Ok`, `Fail` and `Info` complete it.
     Invoke(Invocation),
     Ok(Completion),
     Fail(Completion),
@@ -66,7 +69,7 @@ enum Request {
 /// What a connection waits for.
 #[derive(Debug)]
 enum Wait {
-    /// Until the fault with this id may begin.
+    /// Until the fault with this id may begin. A change of members or versions has to wait for an earlier one.
     Turn(u32),
     /// Until the fault with this id is in force, or already over.
     InForce(u32),
@@ -86,7 +89,7 @@ enum Response {
 /// What the scripts of a run have asked for.
 #[derive(Debug, Default)]
 pub(super) struct Scripts {
-    /// What the system allows, and the plan that collects the scripted faults.
+    /// The faults that the system allows, and the plan that collects the scripted ones. `None` without a socket.
     checked: Option<(Setting, Plan)>,
     /// Whether the nodes have their own clocks, which faults can change.
     has_clocks: bool,
@@ -135,6 +138,7 @@ impl Conductor<'_> {
 
     /// The scripted faults and the length of the main phase, for `run.json`.
     pub(crate) fn scripted_facts(&self) -> ScriptedFaults {
+        // `due_ns(0)` is the run's time at which the plan's clock reads 0.
         let length_us = self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
         ScriptedFaults { faults: self.scripts.planned().to_vec(), length_us }
     }
@@ -152,8 +156,8 @@ impl Conductor<'_> {
     pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
 
-        // Packets normally show whether the user's tests have used the system. Over this socket, a test can reach a
-        // server without any.
+        // Over this socket, a test can reach a server without sending packets. So from now on, a lack of packets does
+        // not show that the user's tests never used the system.
         self.own_tests.note_bypass();
 
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"));
@@ -172,11 +176,12 @@ impl Conductor<'_> {
             Request::Quiet { for_us } => Response::Wait(self.pause_faults(for_us)),
             Request::Status {} => Response::Reply(self.status()),
             Request::Exec { node, command, limit_us, r#in } => {
-                // An empty command is not wrapped for a container, so that `exec` can reject it.
+                // `beside` wraps a command to run in a daemon's container. An empty one is left for `exec` to reject.
                 let container = if command.is_empty() { None } else { r#in.as_deref() };
                 self.exec(connection, &node, crate::testbed::images::beside(container, command), limit_us)?;
                 Response::Running
             }
+            // `temblor up` is the command that runs a script in place of a plan.
             Request::Stop {} if !self.is_scripted() => return Err("only `temblor up` can be stopped".to_owned()),
             Request::Stop {} => {
                 self.end_script();
@@ -213,8 +218,10 @@ impl Conductor<'_> {
         }
 
         let gap = if self.task.plan.faults.is_empty() { 0 } else { ID_GAP };
+        // `unused` gives the nth id that the run's plan does not use.
         let mut ids = (gap + self.scripts.faults.len()..).map(|nth| fault_ids::unused(self.task.plan, nth));
         let id = ids.find(|id| !self.scripts.faults.contains_key(id)).expect("scripts have few faults");
+        // Turn the request's shorthand into a fault as a plan has it, which begins now.
         let fault = self.expand(injection, id, When::AtUs(self.plan_time_us()))?;
         self.check_machines(&fault)?;
 
@@ -316,7 +323,8 @@ impl Conductor<'_> {
         })
     }
 
-    /// Whether these faults are over. If no other fault is running, the command of an upgrade must have ended too.
+    /// Whether these faults are over. If no other fault is running, the nemesis must also be idle, which it is not
+    /// while a command that belongs to an upgrade still runs.
     fn are_lifted(&self, ids: &[u32]) -> bool {
         ids.iter().all(|id| !self.nemesis.is_running(*id))
             && (self.nemesis.running_ids().next().is_some() || self.nemesis.is_idle())
@@ -391,6 +399,7 @@ impl Conductor<'_> {
         if self.own_tests.script_commands() >= COMMANDS_MAX {
             return Err(format!("at most {COMMANDS_MAX} commands can run at a time"));
         }
+        // In `LagAfterTests`, the final tests are over, and the run waits to learn how busy the host was.
         if matches!(self.phases.current(), Phase::LagAfterTests(..) | Phase::Over) {
             return Err("the run is over".to_owned());
         }
@@ -402,7 +411,8 @@ impl Conductor<'_> {
         }
 
         let limit_us = limit_us.unwrap_or(TIME_MAX_US).min(TIME_MAX_US);
-        // The command runs once, regardless of other tests (`Free`), and need not send packets (`is_unseen`).
+        // The command runs once, regardless of other tests (`Free`), and need not send packets (`is_unseen`). Its
+        // failure does not affect the verdict (`judges`).
         let test = TestLayout {
             kinds: Vec::new(),
             name: "exec".to_owned(),

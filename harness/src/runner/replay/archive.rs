@@ -30,13 +30,14 @@ use crate::systems::trust::Consent;
 const UNPACKED: &str = "unpacked";
 
 impl PastRun {
-    /// Opens a run for a command that makes new runs in `out`. Those refer to an archive's packed files, so it stays
-    /// unpacked there. It also stays if `is_written`: the command leaves its result in the run's folder.
+    /// Opens a run for a command that makes new runs in `out`. An archive is unpacked there for good if the new runs
+    /// will refer to its packed files, or if the command writes its result into the run's folder (`is_written`).
     pub(crate) fn open_to_repeat(run: &Path, out: &Path, is_written: bool, consent: Consent) -> Result<Self> {
         let mut past = Self::open(run)?;
         let mut files = Files::Packed;
 
-        // Packed files need the user's consent, while originals that the user has started before do not.
+        // Packed files need the user's consent. The originals, at the paths that the run names, need none if the user
+        // has started them before.
         if past.manifest.is_some() && consent == Consent::Missing && Self::was_made_here(run)? {
             note(&wrap("using your own copy of the system's files; pass --trust to use the ones in the archive", 0));
             files = Files::Original;
@@ -46,6 +47,7 @@ impl PastRun {
         if is_archive(run) && (past.manifest.is_some() || is_written) {
             let folder = unpack(run, &out.join(UNPACKED))?;
             note(&format!("unpacked: {}", folder.display()));
+            // `origin` stays the path that the user named.
             past = Self { origin: run.to_owned(), ..Self::open_with(&folder, files)? };
         }
 
@@ -56,7 +58,8 @@ impl PastRun {
             }
             link_programs(manifest, &past.folder.join(SYSTEM))?;
         }
-        // A run whose working directory doesn't exist here has probably come from elsewhere too.
+        // A run has probably come from elsewhere too if it names a working directory (`started_in`) that
+        // `recorded_start` can't find here.
         let lacks_working_directory = past.started_in.is_some() && past.recorded_start().is_none();
         if is_archive(run) || past.manifest.is_some() || lacks_working_directory {
             past.find_programs();
@@ -69,6 +72,7 @@ impl PastRun {
         let mut past = Self::open_with(run, Files::Original)?;
 
         let here = std::env::current_dir()?;
+        // The clone is a dummy for the output path that `enter_working_directory` makes absolute.
         let is_trusted =
             past.enter_working_directory(&mut here.clone()).is_ok() && past.check_already_trusted().is_ok();
         std::env::set_current_dir(here)?;
@@ -77,6 +81,7 @@ impl PastRun {
 
     /// Fails if the run's programs are missing, or can't be started without new consent.
     fn check_already_trusted(&self) -> Result<()> {
+        // Build the nodes' command without running any of the user's programs, not even to ask for a version.
         let launch = self.system()?.untrusted_launch(self.foreign.as_ref())?;
         self.admit_programs(&launch, Consent::Missing)
     }
@@ -148,6 +153,7 @@ fn unpack(archive: &Path, parent: &Path) -> Result<PathBuf> {
     if !folder.is_dir() {
         let failed = || format!("failed to create {}", folder.display());
         fs::create_dir_all(parent).with_context(failed)?;
+        // Unpack into a temporary folder. The result is `None` if the file can't be opened as an archive.
         let draft = unzipped_in(archive, parent)?.with_context(failed)?;
         // Another process may have been faster.
         fs::rename(draft.path(), &folder)
@@ -170,6 +176,7 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
             place.display()
         );
         fs::create_dir_all(parent).with_context(|| format!("failed to create {}", parent.display()))?;
+        // `root` is the sender's folder that was packed, which may exist here too.
         let original = manifest.root.join(program);
         match find_by_name(program).or(original.exists().then_some(original)) {
             Some(own) => {

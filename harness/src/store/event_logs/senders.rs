@@ -38,7 +38,8 @@ struct Span {
     gaps: Vec<(Option<u64>, Option<u64>)>,
     began: Arrival,
     ended: Arrival,
-    /// Whether broadcasts may be missing at the end.
+    /// Whether broadcasts may be missing at the end. `Killed` is an exit during the run. `Flushed` and `Unflushed` are
+    /// a signal at the end of the run, to a program that flushes each line or may buffer them.
     ending: Ending,
 }
 
@@ -65,6 +66,7 @@ impl Sender {
         let mut numbers: Option<(u64, u64)> = None;
         let mut gaps = Vec::new();
         for event in &segment.events {
+            // A gap is open until a broadcast follows it.
             let is_open = matches!(gaps.last(), Some((_, None)));
             if event.what == What::Gap && !is_open {
                 gaps.push((numbers.map(|(_, last)| last), None));
@@ -84,7 +86,7 @@ impl Sender {
             // Without a pattern for broadcasts, all their lines are missing.
             Ending::Killed
         } else if segment.intact.broadcasts {
-            // Only another daemon of the node has ended.
+            // The daemon that ended is not the one that logs broadcasts, so none of those lines are lost.
             Ending::Complete
         } else {
             segment.ending
@@ -100,7 +102,8 @@ impl Sender {
             return true;
         }
 
-        // Otherwise they begin anew if a later segment starts no higher than the first did, or none has any numbers.
+        // Otherwise they begin anew if a later segment starts at 0, at 1 or no higher than the first did, or if no
+        // later segment has any numbers.
         let base = self.spans.first().and_then(|span| span.numbers).map_or(1, |(first, _)| first.max(1));
         let mut later = self.spans.iter().skip(1).filter_map(|span| span.numbers).peekable();
         later.peek().is_none() || later.any(|(first, _)| first <= base)
@@ -136,7 +139,7 @@ impl Sender {
         1 + self.epochs[1..].partition_point(|epoch| self.spans[epoch.start].began.ops <= at.ops)
     }
 
-    /// The first number of the first segment, if that has several.
+    /// The number at which the node starts counting, if its first segment has enough numbers to show a series.
     pub fn base(&self) -> Option<u64> {
         self.spans.first()?.numbers.filter(|(first, last)| first != last).map(|(first, _)| first)
     }
@@ -170,8 +173,9 @@ impl Sender {
     }
 
     /// Tries to assign epochs to the numbers that one segment of a receiver delivered from this sender, so that each
-    /// epoch is in FIFO order. If that is impossible, returns the most favourable assignment, in which the checker will
-    /// find the violation. `is_first` says that the receiver can't have delivered any number before.
+    /// epoch is in FIFO order. If that is impossible, returns the most favourable epoch for each delivery, and the
+    /// checker will find the violation. Returns `None` if it is possible, if the numbers don't rise, or if the system
+    /// promises no FIFO order. `is_first` says that the receiver can't have delivered any number before.
     pub fn refutation(&self, delivered: &[(u64, Arrival)], promised: Promised, is_first: bool) -> Option<Vec<usize>> {
         if !self.is_rising {
             return None;

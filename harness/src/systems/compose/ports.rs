@@ -45,8 +45,8 @@ pub(super) struct Published {
     is_udp: bool,
 }
 
-/// Reads a service's `expose` and `ports`, whose entries look like `{"target": 6379, "published": "7001"}`. The user is
-/// told of those that can't be translated.
+/// Takes `expose` and `ports` out of a service's unread `keys`. An entry of `ports` looks like
+/// `{"target": 6379, "published": "7001"}`. `drop_key` tells the user what is ignored, and why.
 pub(super) fn read(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     for mut port in keys.take_each("ports")? {
         let protocol = port.take_text("protocol")?.unwrap_or("tcp".to_owned());
@@ -106,6 +106,7 @@ pub(super) fn localhost(roles: &[Role], remarks: &mut Remarks) -> String {
         .iter()
         .flat_map(|role| (1..).zip(&role.nodes).map(|(number, node)| (node_name(&role.name, number), node)));
     for (name, node) in nodes {
+        // A node's services are its main one (`node.service`), and the sidecars that share its network.
         for Published { outside, target, is_udp } in node.services().flat_map(|service| &service.published) {
             let protocol = if *is_udp { ", protocol = \"udp\"" } else { "" };
             let mut dropped = |why: String| remarks.add(Level::Dropped, &node.service.name, why);
@@ -144,8 +145,8 @@ pub(super) fn likeliest(project: &Project, node: &Node) -> Option<u16> {
     let mentioned =
         Vec::from_iter(project.services.iter().flat_map(Service::texts).flat_map(|text| ports_in(text, node)));
 
-    // Nothing may listen on a port under `ports` or `expose`, so the software's default is safer, provided that the
-    // file confirms it or that nothing could have changed it.
+    // A port under `ports` or `expose` may have no listener, so the software's default is safer, provided that the file
+    // confirms it or that nothing could have changed it.
     let is_unchanged = mentioned.is_empty() && has_stock_configuration(service);
     if let Some(port) = default
         && (is_unchanged || service.ports.contains(&port) || mentioned.contains(&port))
@@ -203,7 +204,8 @@ fn port_from_settings(service: &Service, command: &[&str]) -> Option<u16> {
     let usual = usual_port(service.product());
     let is_in_command = |port: &u16| command.contains(&&*port.to_string());
 
-    // Services often share their variables, so a variable counts only for the software that reads it.
+    // Services often share their variables, so a variable counts only for the software that reads it. The usual port
+    // identifies PostgreSQL and MySQL. Other variables name their product, as in `REDIS_PORT_NUMBER`.
     let specific = match usual {
         Some(5432) => port_variable(service, "PGPORT"),
         Some(3306) => port_variable(service, "MYSQL_TCP_PORT"),
@@ -245,7 +247,7 @@ fn expanded_words(service: &Service) -> Vec<String> {
 fn variable_value(service: &Service, reference: &Captures) -> String {
     let name = reference.get(1).or(reference.get(2));
     match name.and_then(|name| service.environment.get(name.as_str())) {
-        // Only ports and paths matter here, so long values are ignored.
+        // Only ports and paths matter here, so long values are ignored. `$` stands in for an unknown value.
         Some(value) if value.len() <= 200 => value.clone(),
         _ => reference.get(3).map_or("$", |default| default.as_str()).to_owned(),
     }

@@ -73,9 +73,11 @@ pub(super) fn enter(container: &Container) -> Result<()> {
         add_own_programs(root).context("failed to make temblor available in the container")?;
     }
 
+    // Create the command's working directory.
     let folder = resolve(root, Path::new(&container.folder)).and_then(fs::create_dir_all);
     folder.with_context(|| format!("failed to create the directory {}", container.folder))?;
     std::env::set_current_dir(root)?;
+    // Pivoting `.` onto itself stacks the old root on the new one, and the unmount then removes the old one.
     pivot_root(".", ".").and_then(|()| umount2(".", MntFlags::MNT_DETACH)).context("failed to enter the image")?;
     Ok(std::env::set_current_dir("/")?)
 }
@@ -138,6 +140,8 @@ fn mount_image(image: &Path, layer: &Path, root: &Path) -> Result<()> {
         copy(image, &draft)?;
         fs::rename(&draft, &copied)?;
     }
+    // Bind-mount the copy at `root`. If the layer has a tmpfs for the top folder, that becomes `/`, so that `/` and the
+    // volumes are different devices.
     Ok(top::mount_copy(layer, root)?)
 }
 
@@ -256,9 +260,11 @@ fn add_own_programs(root: &Path) -> Result<()> {
 
     bind(&program, root, &own.join("lib/temblor"))?;
 
-    // Both commands are scripts that start temblor through that loader.
+    // Both commands are scripts that start temblor through that loader. The libraries are preloaded by path, since
+    // their file names may differ from the names that the loader looks for.
     let options = format!("--library-path {OWN_PROGRAMS}/lib --preload {}", quoted(&preloaded.join(":")));
     let start = loader.map(|loader| format!("{loader} {options} ")).unwrap_or_default() + OWN_PROGRAMS + "/lib/temblor";
+    // `stop-faults` sends the request `quiet`, which lifts all faults and begins no planned one for the time `$1`.
     let quiet = format!("ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet \"$1\" >/dev/null");
     for (name, arguments) in [("temblor", "\"$@\""), (STOP_FAULTS, &quiet)] {
         let script = resolve(root, &own.join(name))?;

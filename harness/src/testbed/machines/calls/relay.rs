@@ -43,7 +43,10 @@ const ENDLESS_NS: u64 = 5_000_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Relay {
+    /// The caller's node, the server's node, and the server's port.
     route: Route,
+    /// Holds back the start of a request until it can name the call: `partial` says which part, and `flush` releases
+    /// it. This is unrelated to a fault's hold. `turns` is `None` while the connection is parsed as HTTP/1.1.
     parser: Parser,
     /// By side: the bytes that have to be sent to it.
     pub output: [Vec<u8>; 2],
@@ -100,6 +103,7 @@ impl Relay {
             self.held_ns = registry.now_ns;
         }
 
+        // The parser numbers turns within the workload's current operation.
         let operation = registry.operation;
         self.parse(registry, |parser, sink| match side {
             CALLER => parser.request(bytes, operation, sink),
@@ -130,7 +134,7 @@ impl Relay {
         self.output[side].clear();
     }
 
-    /// Records that the proxy has reset a side.
+    /// Records that the proxy has reset a side. That counts as a close, so the reset is not passed on to the other.
     pub fn abandon(&mut self, side: usize) {
         self.is_broken[side] = true;
         self.ends[side].get_or_insert(End::Close);
@@ -232,8 +236,8 @@ impl Relay {
             return self.replies > target.number || self.has_ended(SERVER) && self.parser.is_until_close();
         };
 
-        // A stream's end is marked, so it need not be guessed. The exception is a turn within a stream that the caller
-        // keeps open, which only waits for a message.
+        // An HTTP/2 stream marks its own end. But if the fault chose a turn (it has a `number`) within a stream whose
+        // request is still open, the end of the reply has to be guessed from silence.
         let ends_with_stream = target.stream.is_some() && (target.is_request_complete || target.number == UNNUMBERED);
 
         let deadline_ns = if turns.is_of_redis() {
@@ -242,6 +246,7 @@ impl Relay {
         } else {
             (self.last_sent_ns[SERVER] + QUIET_NS).min(answered_ns + UNMARKED_NS)
         };
+        // `owes_reply` means that a database's protocol shows more of the reply to come.
         !ends_with_stream && !turns.owes_reply() && (now_ns > deadline_ns || self.has_ended(SERVER))
     }
 
@@ -263,11 +268,13 @@ impl Relay {
             (Piece::Call(_) | Piece::Request(_), _) if is_cut_off => self.has_dropped = true,
             (Piece::Payload(_), _) if is_cut_off => {}
             (Piece::Call(head), _) => self.begin(head, registry),
+            // A payload is a request's content without framing. It is not forwarded, but kept to recognize a retry.
             (Piece::Payload(bytes), _) => {
                 if let Some(call) = self.open.back_mut() {
                     call.add(bytes);
                 }
             }
+            // A later part of the turn may change the server's data.
             (Piece::Writes, _) => {
                 if let Some(call) = self.open.back_mut() {
                     call.note_write();
@@ -293,12 +300,13 @@ impl Relay {
                 }
                 self.replies += 1;
             }
-            // The work of this turn is only done by the next one, so the fault waits for that reply.
+            // The next turn completes the work, as with the rows of a `COPY`, so the fault waits for that reply.
             (Piece::GoesOn, Some(target))
                 if replies == target.number && !self.open.is_empty() && target.fault.server == Delivery::Now =>
             {
                 target.move_to_next_turn();
             }
+            // A reply has begun, and `reply` is its status.
             (Piece::Answer(reply), target) => {
                 let Some(call) = self.open.pop_front() else { return };
                 registry.answered(&call, &reply, target.as_ref().map(|target| target.id));
@@ -349,6 +357,7 @@ impl Relay {
 
     /// Registers a new call, and makes it the target if a fault chooses it.
     fn begin(&mut self, head: Head, registry: &mut Registry) {
+        // A fault can only choose this call if the connection has no target yet.
         if let Some((id, fault)) = registry.choose(self.route, &head, self.target.is_none()) {
             // The server does not see this request yet, so the proxy has to ask for its body.
             if head.expects_continue && fault.server != Delivery::Now && self.replies == self.calls {
@@ -379,7 +388,8 @@ impl Relay {
             return target.is_request_complete && (is_next || self.has_ended(SERVER));
         }
 
-        // Otherwise it is after the server's reply, unless its end is not needed or can't be awaited.
+        // Otherwise it is after the server's reply, unless its end is not needed or can't be awaited. A fault *runs
+        // out* when it was lifted so long ago that it must act now or never.
         let Some(answered_ns) = target.answered_ns else { return false };
         let cannot_end = self.has_ended(SERVER) || target.is_cancelled || now_ns > answered_ns + ENDLESS_NS;
         target.is_reply_complete || cannot_end || !target.needs_whole_reply() || armed.is_running_out(now_ns)
@@ -414,6 +424,7 @@ impl Relay {
         if !target.has_responded
             && let Some(hit) = &mut armed.hit
         {
+            // Record whether the fault had to act before the reply ended.
             hit.unfinished = is_now && !target.is_reply_complete && target.needs_whole_reply();
         }
 
@@ -434,6 +445,7 @@ impl Relay {
     /// Gives the caller the fault's response, and the server a late call. Returns whether the fault still controls the
     /// connection.
     fn inject(&mut self, target: &mut Target, armed: &mut Armed, now_ns: u64) -> bool {
+        // `advance_fault` has checked that `hit` is set.
         let hit = armed.hit.as_mut().expect("it has one");
         if target.fault.caller == Response::Slices {
             // Record this from the first slice on, since the caller may have all that it needs before the last one.
@@ -460,7 +472,7 @@ impl Relay {
             }
         }
 
-        // A late call arrives after its retry has been answered, or else when the fault is lifted.
+        // A late call arrives after its retry has been answered (`is_repeated`), or else when the fault is lifted.
         let is_late = target.fault.server == Delivery::Late && !self.has_ended(SERVER);
         if is_late && !target.is_delivered && (armed.is_repeated || armed.lifted_ns.is_some()) {
             target.deliver(&mut self.output[SERVER]);

@@ -50,6 +50,7 @@ pub(super) struct Target {
     is_head: bool,
     /// The call's position on the connection, from 0. A stream is [`UNNUMBERED`], unless it was hit as part of a turn.
     pub number: u64,
+    /// The id of the HTTP/2 stream that carries the reply. Such a connection has turns too, so a fault may hit either.
     pub stream: Option<u32>,
     /// Whether all further HTTP/2 frames of the server are withheld. Header compression spans streams, so no frame may
     /// overtake a withheld one.
@@ -76,11 +77,11 @@ pub(super) struct Target {
     pub reply: Vec<u8>,
     /// The length of the reply within those bytes, once it has ended.
     pub reply_length: Option<usize>,
-    /// The number of bytes or slices that the caller has got.
+    /// How much of the reply the caller has got: bytes for `Response::Bytes`, and slices for `Response::Slices`.
     sent: u64,
     /// When the next slice is due, in ns.
     due_ns: u64,
-    /// Whether the caller has got the fault's response, and gets nothing more.
+    /// Whether the caller gets nothing more: it has the fault's response, or the fault has left the connection broken.
     pub has_responded: bool,
     /// How the caller's connection then ends; `None` while it stays open.
     pub end: Option<End>,
@@ -110,19 +111,20 @@ impl Target {
         }
     }
 
-    /// Waits for the reply to the caller's next turn instead, because the call's work goes on there.
+    /// Waits for the reply to the caller's next turn instead, because only that completes the call's work. For example,
+    /// the rows of a PostgreSQL `COPY` follow in a turn of their own.
     pub fn move_to_next_turn(&mut self) {
         self.number += 1;
         self.awaits_turn = true;
         self.is_request_complete = false;
     }
 
-    /// Follows an upgrade to HTTP/2, after which the reply comes on a stream.
+    /// Follows an upgrade to HTTP/2, after which the reply comes on stream 1 (`UPGRADED`).
     pub fn upgrade(&mut self, [to_caller, to_server]: &mut [Vec<u8>; 2]) {
         self.number = UNNUMBERED;
         self.stream = Some(UPGRADED);
         if let Response::Status(_) = self.fault.caller {
-            // The caller must stay with HTTP/1.1 to get its status, so the proxy opens HTTP/2 in its place.
+            // The caller must stay with HTTP/1.1 to get its status, so the proxy sends the HTTP/2 preface in its place.
             self.withholds_frames = true;
             to_server.extend(OPENING);
         } else {
@@ -161,7 +163,8 @@ impl Target {
         }
     }
 
-    /// Whether the server must not learn yet that the caller has gone.
+    /// Whether the server must not learn yet that the caller has gone. It might drop a late call, or a reply whose end
+    /// the fault still waits for.
     pub fn awaits_server(&self) -> bool {
         !self.is_reply_complete
             && (self.fault.server == Delivery::Late || self.answered_ns.is_some() && !self.has_responded)
@@ -202,11 +205,13 @@ impl Target {
         self.withholds_frames |= is_last || self.is_request_complete;
     }
 
-    /// Forwards bytes of the server that belong to earlier calls, and withholds the rest. `replies` have ended so far.
+    /// Forwards bytes of the server that belong to earlier calls, and withholds the rest. `replies` counts the replies
+    /// that have ended on the connection.
     pub fn route_reply(&mut self, bytes: &[u8], replies: u64, to_caller: &mut Vec<u8>) {
         if self.has_responded {
             return;
         }
+        // An `UNNUMBERED` call is above every count, so there `withholds_frames` decides.
         if replies < self.number && !self.withholds_frames || self.awaits_turn {
             return to_caller.extend_from_slice(bytes);
         }
