@@ -14,8 +14,9 @@
 //! The executor handles faults that affect connections instead of frames (`reset-connections`, the ends of a half-open
 //! connection).
 //!
-//! **Why is a flap not an effect of `link::decide`?** The nemesis applies and lifts an ordinary cut in turns. So the
-//! history has the time of every transition, and there is only one effect that blocks frames.
+//! **Why is a flap (a link that keeps failing and healing) not an effect of `link::decide`?** The nemesis applies and
+//! lifts an ordinary cut in turns. So the history has the time of every transition, and there is only one effect that
+//! blocks frames.
 //!
 //! **Why is a limited rate just a number in `link::decide`, not a separate queue?** The waiting time of a frame follows
 //! from the arrival times and lengths of the frames before it. So all executors delay it by the same time, and the
@@ -32,6 +33,7 @@ use crate::faults::View;
 use crate::occurrences::Occurrences;
 use crate::plan::{Kind, PartitionMode, PlannedFate};
 
+// The deprecated name of `FaultEffect`.
 #[doc(hidden)]
 pub use crate::compat::Effect;
 
@@ -56,7 +58,7 @@ pub struct ActiveFault {
 /// The effect of a fault on a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultEffect {
-    /// The fault blocks every frame.
+    /// The fault blocks every frame: it drops it, holds it until the heal, or drops it and resets the connection.
     Cut(PartitionMode),
     /// The fault loses every frame without the sender noticing.
     HalfOpen,
@@ -102,10 +104,10 @@ pub struct Decision {
     pub blocked: Option<(u32, PartitionMode)>,
     /// The frame's total delay since it reached the link, ns. The last fault that delayed it is `delayed_by`.
     pub delay_ns: u64,
-    /// The frame arrives at this time of the main phase, ns, or as soon as possible after that, regardless of the
-    /// order. Simulated runs only.
+    /// The arrival time that the plan lists for the frame, in ns since the plan began. The frame arrives then or as
+    /// soon as possible after that, regardless of the order. Simulated runs only.
     pub arrives_ns: Option<u64>,
-    /// In virtual time the frame takes exactly this long from its sender to its receiver, ns.
+    /// The transit time that the plan lists for the frame, ns. In virtual time it replaces the usual latency.
     pub takes_ns: Option<u64>,
     /// The fault that delays the frame.
     pub delayed_by: Option<u32>,
@@ -133,9 +135,10 @@ impl ActiveFault {
         Some(Self { effect, fates: Arc::new(fates), ..fault })
     }
 
-    /// The effect of `kind` on any link. If `kind` names frames, the list stays empty.
+    /// The effect of `kind` on any link. Unlike `on_link`, this leaves out the planned outcomes of single frames.
     pub fn new(id: u32, kind: &Kind) -> Option<Self> {
-        // Faults that were added after `Kind` was released can only block frames.
+        // `view` tells faults with their own variant of `Kind` (`Released`) from newer ones without (`Added`). Here a
+        // newer fault either cuts the link or does nothing.
         let effect = match kind.view() {
             View::Added { effect, .. } => FaultEffect::Cut(effect.blocks()?),
             View::Released(kind) => Self::effect_of(kind)?,

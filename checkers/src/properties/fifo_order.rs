@@ -62,7 +62,8 @@ struct FifoOrder {
     exercised: u64,
     /// How many skipped messages the lines lost in a kill can plausibly explain.
     explained: u64,
-    /// How many skipped messages may be among lost lines, but not plausibly. They make the result unknown.
+    /// How many skipped messages may be among lost lines, but only in an unlikely way, such as a broker that
+    /// redelivered just some of the lost ones. They make the result unknown.
     implausible: u64,
     /// For the strict form: the stretch of the node's log that has its latest delivery.
     stretches: PerStream<u64>,
@@ -155,12 +156,14 @@ impl Property for FifoOrder {
         let explained_note =
             (self.explained > 0).then(|| format!("gaps that the lost end of a log can explain: {}", self.explained));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
+        // Each call gives the reason for an unknown result if its count is above 0.
         let unknown = log_holes::unproven(self.skips_at_holes, "skipped deliveries")
             .or(lost_lines::implausible(self.implausible));
 
         Finding::of_safety(tally, self.exercised).or_unknown(unknown).noting([
             unordered(end.ledger),
             explained_note,
+            // A note on the deliveries that no order property compares.
             end.ledger.logs.left_out(),
         ])
     }
@@ -173,6 +176,7 @@ pub(super) fn unordered(ledger: &Ledger) -> Option<String> {
     let mut unanswered: u64 = 0;
     for (_, stream) in ledger.streams() {
         let mut acknowledged = 0;
+        // `requests` is empty if the sender reports its broadcasts.
         for request in &stream.requests {
             let message = ledger.messages.get(request.id);
             if message.is(MessageFlag::Acknowledged) {
@@ -213,6 +217,7 @@ impl FifoOrder {
     #[inline]
     fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
+        // The epoch of a rank is the number of open ends that lie wholly before it.
         let epoch = stream.epoch(place.after);
         if epoch > 0 {
             self.inherit_cursor(ledger, delivery.node, place, epoch);
@@ -251,6 +256,7 @@ impl FifoOrder {
 
     /// Lets a new cursor go on from where the previous epoch got to, leaving out that epoch's open end.
     fn inherit_cursor(&mut self, ledger: &Ledger, node: Node, place: StreamPosition, epoch: usize) {
+        // A cursor that has required anything is not new.
         if self.cursors.get_mut(node, place, epoch).required > 0 {
             return;
         }
@@ -294,8 +300,8 @@ impl FifoOrder {
         true
     }
 
-    /// Checks a delivery that follows both a kill and a hole in the log. The weak form applies, and a missing
-    /// predecessor only makes the result unknown.
+    /// Checks a delivery that follows both a kill and a hole in the log. Either may hide a predecessor, so a missing
+    /// one only makes the result unknown, and the weak form applies.
     fn check_after_kill_and_hole(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
         // Look only at the nearest predecessor that is not in an open end.
@@ -334,6 +340,7 @@ impl FifoOrder {
     #[cold]
     fn report_skip(&mut self, delivery: &Delivery, place: StreamPosition, newly_skipped: Option<Id>, first: Id) {
         let kind = if newly_skipped.is_some() { ViolationKind::First } else { ViolationKind::Consequence };
+        // The violation is filed under its sender, and sorted by its line in the history.
         self.tally.add(Some(place.sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             early: delivery.id,
@@ -356,6 +363,7 @@ impl FifoOrder {
 
     /// The weak form: the node must not have delivered a later message.
     fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
+        // If its sender reports no broadcasts, a message has no rank until it is acknowledged.
         if let Some(rank) = ledger.rank(delivery.id) {
             // A message requested in one life and acknowledged in the next comes before the others of the next life.
             let life = ledger.stream(place.sender).life_of(rank);

@@ -64,6 +64,7 @@ struct OneOrder;
 /// Judges whether the nodes' deliveries are prefixes of one another.
 struct GapFree;
 
+// `Ending` has all that is known at the end of the history: the ledger, the orders, and the `last` line.
 impl Property for Pairwise {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
@@ -89,7 +90,7 @@ impl Property for OneOrder {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
 
-        // Longer cycles only matter if every two nodes agree.
+        // Longer cycles only matter if every two nodes agree. `circle` finds one, given a bound on message ids.
         let first = end.orders.inversions().iter().min_by_key(|inversion| inversion.at.index);
         if let Some(inversion) = first {
             let weaker = Some("uniform total order");
@@ -117,8 +118,8 @@ impl Property for GapFree {
                 tally.add(None, Rank::First, order, || fork_proof(position, [*first, *other], end));
             }
         } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.owes_from.is_some()) {
-            // A node that joined without a past, or whose log lacks lines, has no positions to compare, but it has an
-            // order.
+            // A node that joined late and need not deliver old messages (`owes_from`), or whose log lacks lines, has no
+            // positions to compare, but it has an order.
             let finding = Box::new(OneOrder).finish(end);
 
             // One order still lets a node skip messages. Look for skips in logs with holes (missing lines), then in
@@ -145,7 +146,8 @@ fn check_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
         finding.tally.add(None, Rank::First, end.last.index, || neighbour_proof(steps, end));
     }
 
-    // Other logs show which message belongs at the end of a hole. The node may have delivered or skipped it.
+    // Other logs show which message belongs at the end of a hole (`presumed`). If the node never logged it, it may have
+    // delivered or skipped it, so the result is unknown.
     let unseen = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).ever(*id));
     finding.or_unknown(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
 }
@@ -174,6 +176,7 @@ fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
     Proof {
         sentence: format!("{one}, but {other}"),
         points,
+        // A proof lists the node that it blames first.
         nodes: vec![steps[1].node, steps[0].node],
         messages,
         shape: "gap",
@@ -191,7 +194,8 @@ fn describe_place(step: &Step, end: &Ending<'_>) -> String {
 
 /// The finding of a checker that compares pairs of nodes.
 fn pairwise_finding(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
-    // If a node joined unexpectedly, positions that it had to be compared with may already have been freed.
+    // If a node joined unannounced, positions that it had to be compared with may already have been freed. The result
+    // is then unknown. `left_out` is a note on the deliveries that were not compared.
     let unknown = end.orders.has_forgotten.then(|| UNANNOUNCED.to_owned());
     Finding::of_safety(tally, end.orders.exercised()).or_unknown(unknown).noting([end.ledger.logs.left_out()])
 }

@@ -29,9 +29,9 @@ pub enum ScheduleEntry {
     Turn(u32),
     /// The reaction of the rule at this position in the plan.
     Rule(usize),
-    /// One more broadcast on this node.
+    /// A write that is not in the plan, and tests whether this node serves after the heal.
     Probe(usize),
-    /// A read of this node's content.
+    /// A read of this node's content, with the request to send.
     Read(usize, Asked),
     /// The next request of a client that paused, such as the holder of a lock.
     Release(u32),
@@ -39,7 +39,7 @@ pub enum ScheduleEntry {
     Watch(u64),
     /// A client whose node was down may ask again.
     Rested,
-    /// This client's request with this `msg_id` becomes overdue.
+    /// This client's request with this `msg_id` becomes overdue: it stays open, but another client may step in.
     Overdue(u32, u64),
     /// The time-out of this client's request; the second number is its `msg_id`.
     Timeout(u32, u64),
@@ -87,8 +87,8 @@ pub struct Schedule {
     inputs: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
     /// Anchors for inputs that are counted from some time on.
     later_inputs: Vec<LaterInput>,
-    /// The entries with a `Seen::Next` anchor that have come due once, and so begun to wait for their event. They come
-    /// due again after that wait. The caller maintains this set.
+    /// The entries with a `Seen::Next` anchor ("the next event of a kind after some time") that have begun to wait.
+    /// They come due twice: at that time, and after the wait. The caller maintains this set.
     pub(super) waited: BTreeSet<ScheduleEntry>,
 }
 
@@ -165,7 +165,8 @@ impl Schedule {
         taken
     }
 
-    /// Removes all remaining entries of the plan, but keeps time-outs of requests. Returns notes about these entries.
+    /// Removes all entries except time-outs and the next steps of paused clients and of tasks. Returns notes on the
+    /// operations and faults that never ran.
     pub fn drop_plan(&mut self) -> Vec<String> {
         let untriggered = self.count_untriggered();
         let late = self.count_not_yet_due();
@@ -284,6 +285,7 @@ impl Schedule {
     /// Adds an entry of the plan to the queue, to its scene, or to its anchor.
     fn enter(&mut self, plan: &Plan, when: &When, start_ns: u64, due: ScheduleEntry) {
         match when {
+            // `scenes_until` counts the scenes that begin by then. The entry is timed from the start of the last one.
             When::AtUs(at_us) => match plan.scenes_until(*at_us).checked_sub(1) {
                 Some(scene) => self.scenes[scene].push(((at_us - plan.scenes[scene].at_us) * 1_000, due)),
                 None => self.push(start_ns + at_us * 1_000, due),
@@ -303,6 +305,7 @@ impl Schedule {
                 self.deliver.entry((position(plan, node), *message)).or_default().push((delay, due));
             }
             Seen::Leader { term } => self.leaders.push((*term, delay, due)),
+            // The name `LEADER` stands for whichever node leads at the time.
             Seen::Input { node, count, cut, since_us } if *since_us > 0 || node == LEADER => {
                 let node = (node != LEADER).then(|| position(plan, node));
                 let since_ns = start_ns + since_us * 1_000;

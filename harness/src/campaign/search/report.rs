@@ -68,9 +68,9 @@ pub(crate) struct Exploration {
     files_not_hit: Vec<String>,
     workloads_not_run: Vec<String>,
     worklist: Table,
-    /// The faults that `all` left out, with what adds them.
+    /// The faults that `--nemesis all` left out, with how to add them.
     left_out: BTreeSet<String>,
-    /// The situations that the worklist lacks, with what adds them.
+    /// The situations that the worklist lacks, with how to add them.
     situations_left_out: BTreeSet<String>,
     /// The allowed faults that were planned but never had an effect, and those that were never planned.
     without_effect: BTreeSet<String>,
@@ -82,13 +82,13 @@ pub(crate) struct Exploration {
     screening: Screening,
     /// The runs that were cut short when the time was up, with what each waited for.
     cut: Vec<String>,
-    /// The drawn variants with which a system did not start.
+    /// The random combinations of settings (*draws*) with which a system did not start.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     invalid_draws: BTreeSet<InvalidDraw>,
 }
 
 impl Searcher {
-    /// Writes `search.json` for the campaign with this journal.
+    /// Writes `search.json`. `entries` is the campaign's *journal*, its log of sessions and runs.
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, entries: &Entries) -> Result<()> {
         let (mut report, learned, rows) = self.explored(definition)?;
         if let Some(earlier) = Exploration::read(folder.path()) {
@@ -119,7 +119,8 @@ impl Searcher {
         }
         let has_worklist = !rows.is_empty();
 
-        // List what was not covered of each real system.
+        // List what was not covered of each real system. `allowed` has the faults that its plans may use, and
+        // `omissions` gives sentences on what was excluded from the start.
         for cell in &cells {
             let Some(real) = cell.system.real() else { continue };
             let system = cell.system.name();
@@ -144,6 +145,7 @@ impl Searcher {
         }
 
         let mut learned = known.snapshot();
+        // Sum up the screening of this session's worklists. `left` counts the crash states not yet screened.
         let left = known.screeners.values().map(|screener| screener.left()).sum();
         report.screening = Screening::of(&learned, &known.screeners.keys().cloned().collect(), left);
         learned.systems.retain(|name, _| cells.iter().any(|cell| name_of(cell) == *name));
@@ -203,7 +205,8 @@ impl Exploration {
         self.add_runs(entries);
         self.add_learned(learned);
 
-        // Of the rows that several shards have for an item, the one with the most evidence stays.
+        // Of the rows that several shards have for an item, keep the best: one that was tried, then one of this build
+        // (not `old`), then the most informative outcome. `sort_cold_by_key` is a stable sort.
         let mut seen = BTreeSet::new();
         rows.sort_cold_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
         rows.retain(|row| seen.insert((row.system.clone(), row.situation.clone(), row.item.clone())));
@@ -222,6 +225,7 @@ impl Exploration {
         for memory in learned.systems.values() {
             self.behaviours += memory.behaviours.len() as u64;
             self.pairs += memory.pairs.len() as u64;
+            // `spot.tries` counts the faults that were aimed at a behaviour.
             self.aimed_at += memory.behaviours.values().filter(|known| known.spot.tries > 0).count() as u64;
             let (_, runs_before_search) = memory.search;
             let missed = memory.behaviours.iter().filter(|(_, known)| known.last_run <= runs_before_search);
@@ -259,6 +263,7 @@ impl Exploration {
         }
         self.new.sort_cold_by_key(|(at_ms, ..)| *at_ms);
 
+        // One line of the journal may stand for `count` similar runs.
         for Runs { line: run, count } in entries.runs() {
             self.runs += count;
             if let Some(item) = run.item() {
@@ -285,6 +290,7 @@ impl Exploration {
         }
         lines.extend(self.worklist.levels_in_words());
 
+        // Estimate the remaining time from the time per try, with at least one try for each run of an item.
         let tried = self.item_tries.max(self.item_runs);
         let remaining_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(tried).unwrap_or(0);
         if remaining_ms > 0 {
@@ -307,7 +313,7 @@ impl Exploration {
         &self.cut
     }
 
-    /// How much of each kind an OK does not cover.
+    /// Counts of what the search did not cover, which qualify a verdict of OK.
     pub(crate) fn gap_counts(&self) -> Vec<String> {
         let counts = [
             (self.workloads_not_run.len(), "workload", "workloads"),
@@ -324,7 +330,7 @@ impl Exploration {
         counts.iter().filter(|(count, ..)| *count > 0).map(|(count, one, many)| counted(count, one, many)).collect()
     }
 
-    /// What an OK does not cover.
+    /// Lines on what the search did not cover.
     fn gaps(&self) -> Vec<String> {
         let mut lines = self.items_in_words();
         if self.worklist.mentions("HTTP/2 turn") {

@@ -24,12 +24,12 @@ impl ProcessExecutor<'_> {
         let mut facts = self.facts();
         // The behaviours that a real system, such as etcd, has shown guide the search for further plans.
         let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
-        // SIGTERM comes before SIGKILL, so that daemons flush the logs that are part of the history.
+        // `stop_programs` sends SIGTERM first, so that daemons flush the logs that are part of the history.
         self.stop_programs().await;
         self.end_processes().await;
         let disk_full = self.free_space.error();
         if disk_full.is_some() {
-            // The nodes' files are incomplete anyway, and the history and the verdict need room.
+            // Delete the nodes' files. They are incomplete anyway, and the history and the verdict need room.
             let _ = self.setup.folder.forget_data(&self.setup.plan.nodes);
         }
         let trace_failure = self.network.trace_failure();
@@ -40,9 +40,12 @@ impl ProcessExecutor<'_> {
         // Layers are the files that containers wrote on top of their images.
         file_notes.extend(self.remove_layers());
         if let Some(continuation) = continuation {
+            // Hand the run's recording, if it made one, to the exploration.
             continuation.recorded = self.take_recorded();
         }
 
+        // The notes cover misbehaving nodes, packets that temblor itself lost, files, missing output of the assertion
+        // SDK, and what the kernel refused to do for a fault.
         let mut notes = self.describe_troubles();
         notes.extend(self.network.overrun_note());
         notes.extend(file_notes);
@@ -53,8 +56,10 @@ impl ProcessExecutor<'_> {
 
         // A self-check in temblor's own tests: the conductor's inputs must reproduce the history.
         self.check_replay(&mut facts)?;
+        // A note that most requests failed is also returned separately, because the verdict may refute it.
         let error_note = self.conductor.error_note();
         let (recorder, report) = self.conductor.into_parts();
+        // A run that failed to start has no result, unlike one that only failed to write its files (below).
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));
         }
@@ -68,6 +73,7 @@ impl ProcessExecutor<'_> {
         let began = began.and_then(|began| began.duration_since(UNIX_EPOCH).ok());
         facts.began_unix_ms = began.map(|began| began.as_millis() as i64);
         facts.main_phase_ns = Some(report.main_phase_ns);
+        // `blame` is what kept the run from ending properly, and `lateness` how far the harness or the nodes lagged.
         facts.blame.clone_from(&recorder.blame);
         facts.drain_worst_lateness_us = Some(report.lateness.worst_us());
         let merged = complete_history(recorder, self.collected, self.setup);
@@ -110,13 +116,16 @@ impl ProcessExecutor<'_> {
             let listen = handle.listen.map(|listen| listen.to_string());
             nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
         }
+        // Features are the system's optional abilities that plans may use.
         let features = launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
         RunFacts {
             nodes: Some(nodes),
             network: Some(self.network.facts()),
+            // The number of requests from nodes that temblor's services answered.
             served: self.services.served(),
             disks: self.disks.facts(plan),
             wrong_clocks: self.clocks.disturbed_nodes(plan),
+            // The faults that the system's tests requested over `socket`.
             scripted: self.socket.is_some().then(|| self.conductor.scripted_facts()),
             ..self.conductor.facts(&features)
         }

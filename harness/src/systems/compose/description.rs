@@ -65,6 +65,7 @@ struct Writer<'a> {
 pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Remarks) -> Result<String, String> {
     let Outline { name, project, roles, .. } = outline;
     let addresses = roles::addresses(project, roles, remarks);
+    // A role's `Checks` tell when each of its nodes is ready.
     let checks = Vec::from_iter(roles.iter().map(|role| Checks::new(project, role, &addresses, sources, remarks)));
 
     let mut writer = Writer { outline, addresses, sources, remarks, text: String::new() };
@@ -75,7 +76,8 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
     writer.write_tests(&checks)?;
     let tables = writer.text;
 
-    // The head of the file is written last, because it lists the remarks of all other steps.
+    // The head of the file is written last, because it lists the remarks of all other steps. Its `localhost` line
+    // forwards the published ports.
     let localhost = ports::localhost(roles, remarks);
     let text = "A Compose file declares no guarantees. Review [model] and each role's `faulty`, and set `survives` \
          to add disk and clock faults";
@@ -128,11 +130,13 @@ impl Writer<'_> {
     fn write_role(&mut self, index: usize, checks: &Checks) -> Result<(), String> {
         let role = checks.role;
         let name = &role.name;
+        // `faulty` says how many of the role's nodes may crash, such as "minority".
         let _ = writeln!(self.text, "\n[role.{name}]\nfaulty = \"{}\"", role.faulty());
         self.write_order(&role.after, &role.awaited);
         if role.starts_in_turn {
             self.text += "in-turn = true\n";
         }
+        // A `ready = ...` line that all nodes share is written once, for the role.
         if let Some(ready) = checks.common() {
             self.text += ready;
         }
@@ -161,7 +165,8 @@ impl Writer<'_> {
     fn write_sidecars(&mut self, role: &Role) -> Result<(), String> {
         let mut used_names = vec![role.name.clone()];
         for sidecar in &role.nodes[0].sidecars {
-            // A process that runs on several nodes loses its number: `agent-1` becomes `agent`.
+            // A process that runs on several nodes loses its number: `agent-1` becomes `agent`. `plain` only reduces a
+            // name to lower-case letters, digits and hyphens.
             let mut name = if role.nodes.len() > 1 { stem(&sidecar.name) } else { plain(&sidecar.name) };
             if name.is_empty() || used_names.contains(&name) {
                 name = format!("process-{}", used_names.len());
@@ -181,13 +186,14 @@ impl Writer<'_> {
     }
 
     /// Writes a job as a preparation of `role`. If the two mount a volume at different paths, the job's mounts and
-    /// texts are changed to the role's path.
+    /// texts are changed from its own path (`old`) to the role's (`new`).
     fn write_preparation(&mut self, job: &Job, role: &Role) -> Result<(), String> {
         let moves = job.moves(role);
         let mut service = job.service.clone();
         let mut texts = self.addresses.clone();
         for (old, new) in &moves.0 {
             self.remarks.add(Level::Guessed, &service.name, format!("{old} is {new} here, as in {}", role.name));
+            // Without replacements, `applied` only escapes braces that would read as placeholders.
             texts = texts.with(old, &Replacements::default().applied(new));
             for mount in &mut service.mounts {
                 if mount.target == *old && matches!(mount.source, Source::Volume(_)) {
@@ -196,6 +202,7 @@ impl Writer<'_> {
             }
         }
 
+        // A preparation has its command under another key than a process.
         let container = Container::new(&service, &texts, self.sources, self.remarks)?.for_preparation();
         let _ = write!(
             self.text,
@@ -262,7 +269,8 @@ impl Writer<'_> {
         self.write_list("awaits", &places);
     }
 
-    /// The keys of a set-up step or a test that runs a service.
+    /// The keys of a set-up step or a test that runs a service. These have no disk, so `for_one_execution` turns the
+    /// service's own volumes into folders of its container.
     fn execution_keys(&mut self, service: &Service) -> Result<String, String> {
         let volumes = Vec::from_iter(service.borrowed.iter().filter_map(|volume| self.outline.volume_entry(volume)));
         let volumes = if volumes.is_empty() { String::new() } else { format!("volumes = {}\n", array(&volumes)) };
@@ -270,7 +278,7 @@ impl Writer<'_> {
     }
 
     /// Writes `[antithesis]` if an image has test commands for the Antithesis platform, and returns whether one has. A
-    /// service that exists only for its commands is preferred to a node.
+    /// service that exists only for its commands (`Kind::Workload`) is preferred to a node.
     fn write_antithesis(&mut self) -> Result<bool, String> {
         let Outline { project, roles, .. } = self.outline;
         let own = project.services.iter().find(|service| service.kind == Kind::Workload);
@@ -328,7 +336,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes the user's test. With neither that nor Antithesis commands, the readiness checks serve as tests.
+    /// Writes the user's test: a command on the host (`Workload::Command`), or a service. With neither that nor
+    /// Antithesis commands, the readiness checks serve as tests.
     fn write_tests(&mut self, checks: &[Checks]) -> Result<(), String> {
         let Outline { project, roles, workload, .. } = self.outline;
         let has_commands = self.write_antithesis()?;

@@ -43,6 +43,7 @@ impl Description {
     }
 
     /// Lists the variants as arguments of `--variant`. One with values appears once for each value but its default.
+    /// `self.variant` has the TOML table of every variant, and `self.drawn` the values of the drawn ones.
     pub(crate) fn listed_variants(&self) -> Vec<(String, &Table)> {
         let mut listed = Vec::new();
         for (name, table) in &self.variant {
@@ -54,7 +55,8 @@ impl Description {
         listed
     }
 
-    /// Whether a run may have this variant or choice, such as `serializable` or `batch-limit=1`.
+    /// Whether a run may have this variant or choice, such as `serializable` or `batch-limit=1`. The plain variant is
+    /// fixed, but a search may draw any choice.
     pub(crate) fn may_select(&self, condition: &str) -> bool {
         let name = condition.split_once('=').map_or(condition, |(name, _)| name);
         self.selection.base.as_deref() == Some(condition) || self.is_choice(name)
@@ -69,6 +71,7 @@ impl Description {
     pub(super) fn check_expected_variants(&self) -> Result<(), Mistake> {
         for entry in &self.expected {
             let Some(condition) = &entry.get_ref().variant else { continue };
+            // Only background tests use `value`. `SOME` stands for a random subset of a test's kinds.
             let (name, value) = condition.split_once('=').unwrap_or((condition, SOME));
 
             // A variant may add a background test, or kinds to one, so accept any name that a variant's tests mention.
@@ -79,6 +82,7 @@ impl Description {
 
             let checked = match self.background_test(name) {
                 Some(test) => test.check_choice(value),
+                // The condition must name a variant, with one of that variant's values if it has a `=`.
                 None => self.check_condition(condition),
             };
             checked.map_err(|why| Mistake::at(entry, why))?;
@@ -157,8 +161,8 @@ impl Description {
         format!("unknown variant {name}{meant} ({known})")
     }
 
-    /// Applies the defaults of the variants with values, then the selected variant, and then the drawn ones that are
-    /// chosen.
+    /// Applies the defaults of the variants with values, then the plain variant, and then the chosen drawn ones. Later
+    /// changes win, so the plain variant overrides a default but not a choice.
     fn apply_variants(self, text: &str, selection: &Selection) -> Result<Self, Mistake> {
         let value_of = |name: &String| selection.choices.get(name).unwrap_or(&self.drawn[name].values[0]);
         let (defaults, chosen): (Vec<&String>, Vec<&String>) =
@@ -187,6 +191,7 @@ impl Description {
                 mistake.span.clone().and_then(|span| varied.get(span)).unwrap_or_default().trim_matches(['"', '\'']);
             let culprit =
                 applied.iter().rfind(|name| !word.is_empty() && self.variant[**name].to_string().contains(word));
+            // Move the error's span from the merged text to that variant in the user's text.
             within_variant(&mistake, &varied, culprit.unwrap_or(&last), text)
         })
     }
@@ -265,7 +270,7 @@ fn replace(table: &mut Table, key: &str, value: &Value, environment: Environment
     }
 }
 
-/// Merges each new test into the background test with the same name, or else appends it.
+/// Merges each new test into the background test (one with `kinds`) of the same name, or else appends it.
 fn merge_tests(old: &mut Vec<Value>, new: &[Value], environment: Environment) {
     for test in new {
         if old.iter().any(|known| known.get("name") == test.get("name") && known.get("kinds").is_some()) {
@@ -276,7 +281,8 @@ fn merge_tests(old: &mut Vec<Value>, new: &[Value], environment: Environment) {
     }
 }
 
-/// Appends the first process's new arguments to each `[[node]]` entry that overrides that process's command.
+/// Appends the first process's new arguments to the `command` of each `[[node]]` entry. Such a command replaces that of
+/// the first process, so its node would otherwise miss them.
 fn extend_node_commands(table: &mut Table, changes: &Table) {
     let Some(arguments) = arguments_for_first_process(table, changes) else { return };
     let Some(nodes) = table.get_mut("node").and_then(Value::as_array_mut) else { return };

@@ -149,6 +149,7 @@ impl ProxyLink {
             FaultEffect::HalfOpen => self.make_half_open(id),
             _ => return self.notify(),
         };
+        // Count the closed connections among the fault's effects.
         self.state.borrow_mut().policy.close(id, closed);
     }
 
@@ -156,6 +157,7 @@ impl ProxyLink {
     fn make_half_open(&self, fault: u32) -> u64 {
         let mut closed = 0;
         for notifier in &*self.notifiers.borrow() {
+            // A connection has a `cause` once it is breaking or half open.
             if notifier.cause().is_none() {
                 notifier.set_half_open(fault);
                 closed += 1;
@@ -165,7 +167,7 @@ impl ProxyLink {
     }
 
     /// Ends a fault: connections release the frames that it delayed, and those that it left half open are reset.
-    /// Returns the fault's effects, or `None` if it was not in force on this link.
+    /// Returns what the fault did to frames and connections, or `None` if it was not in force on this link.
     pub fn lift(&self, id: u32) -> Option<FaultEffects> {
         let marks = self.state.borrow_mut().policy.remove(id)?;
         for notifier in &*self.notifiers.borrow() {
@@ -286,7 +288,8 @@ impl ProxyLink {
         }
     }
 
-    /// Records frames that were written, after a queue or immediately.
+    /// Records frames that were written, after a queue or immediately. Their `label` says when they were read, and
+    /// which outcome and fault the trace shows.
     pub fn record_written(&self, label: &Label, batch: &[u8], Departure { out_ns, stalled }: Departure) {
         let frames = self.network.count_frames(batch);
         let stay_ns = out_ns.saturating_sub(label.in_ns);
@@ -295,7 +298,8 @@ impl ProxyLink {
         counters.tally.frames_out += frames;
         counters.tally.bytes_out += batch.len() as u64;
 
-        // Attribute the time in the proxy to a fault, to a slow receiver, or else to the proxy itself.
+        // Attribute the time in the proxy to a fault, to a slow receiver, or else to the proxy itself. `kept` sums up
+        // the waits that faults caused: for the link in `counters`, and for each fault in `policy`.
         let waited_for_fault = label.kept;
         if waited_for_fault {
             counters.kept.add(stay_ns, frames);
@@ -312,6 +316,7 @@ impl ProxyLink {
     }
 
     /// Records that later frames have overtaken some that a reordering fault delayed. `faults` has an id for each one.
+    /// Only now do they count as hits, because a delay alone reorders nothing.
     pub fn overtaken(&self, faults: &[u32]) {
         let State { policy, counters, .. } = &mut *self.state.borrow_mut();
         counters.tally.overtaken += faults.len() as u64;
@@ -320,7 +325,8 @@ impl ProxyLink {
         }
     }
 
-    /// Records frames that were lost with their connection.
+    /// Records frames that were lost with their connection: the receiver is down, the sender wrote an oversized frame,
+    /// or a fault broke it.
     pub fn lose(&self, FrameBatch { frames: batch, in_ns }: FrameBatch<'_>, cause: BreakCause) {
         let frames = self.network.count_frames(batch);
         let (what, fault) = match cause {
@@ -348,6 +354,8 @@ impl ProxyLink {
     /// one holds or drops them, which counts among its hits.
     pub fn reconsider(&self, buffer: &mut Buffer) {
         buffer.reconsider(|label, batch| {
+            // The gate is what the frames wait for. `after` tells the buffer whether they stay, go on, are held by
+            // another fault, or are lost.
             let after = self.state.borrow().policy.after(label.gate);
             let partition = self.state.borrow().policy.cut();
             match (after, partition) {

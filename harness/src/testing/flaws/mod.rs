@@ -41,6 +41,7 @@ fn described(lines: &str, nodes: u16) -> (System, Plan) {
         time_limit: Some(1_500_000),
         nodes: Some(nodes),
         rate: 100,
+        // These two shape only the workloads `chat` and `burst`.
         chain_depth: 4,
         burst_size: 20,
         ..WishArgs::default()
@@ -52,6 +53,8 @@ fn described(lines: &str, nodes: u16) -> (System, Plan) {
         operation.node = "n1".to_owned();
     }
     plan.nodes.retain(|node| node != "n2");
+    // Leave time for a kill after the requests. Clear the other lists that may name n2: the broadcasts that deliveries
+    // trigger (`rules`), and the nodes that get no requests after the heal (`unprobed`).
     (system, Plan { length_us: 1_900_000, rules: Vec::new(), unprobed: Vec::new(), ..plan })
 }
 
@@ -83,6 +86,8 @@ fn a_store_that_loses_or_invents_data_or_stays_away_is_a_violation() {
     let mut wrong = Vec::new();
     for workload in WORKLOADS.iter().map(|workload| workload.name) {
         let store = serving(workload);
+        // `invents` returns values that nobody wrote. After a restart, `forgets` has lost all data, `stays-away`
+        // rejects all requests, `dead-key` those for key 0, and `frozen-key` the writes to it.
         let mut flaws = vec!["none", "stays-away", "invents"];
         if workload != "echo" {
             flaws.push("forgets");
@@ -91,6 +96,7 @@ fn a_store_that_loses_or_invents_data_or_stays_away_is_a_violation() {
             flaws.extend(["dead-key", "frozen-key"]);
         }
         if workload == "appends" {
+            // These repeat an append, or apply one but report an error.
             flaws.extend(["adds-twice", "adds-refused"]);
         }
 
@@ -185,6 +191,7 @@ fn a_search_learns_whether_the_writes_before_a_fault_were_read() {
 fn a_fault_takes_its_whole_course_whatever_its_id() {
     let store = serving("echo");
     let crashes = json!({ "crash-loop": { "node": "n1", "kills": 3, "down_us": 9_000, "up_us": 9_000 } });
+    // A run allocates further fault ids above the plan's highest, so try large ids, including some that wrap around.
     for id in [1, (1 << 30) + 1, (1 << 31) + 1, u32::MAX - 100_000, u32::MAX - 5, u32::MAX] {
         let (code, history) = run(&store, &json!({ "id": id, "when": { "at_us": 1_000 }, "fault": crashes }), "none");
         assert_eq!((code, history.matches(r#""f":"exit""#).count()), (0, 3), "{id}");
@@ -193,6 +200,8 @@ fn a_fault_takes_its_whole_course_whatever_its_id() {
 
 #[test]
 fn a_kill_between_two_executions_of_a_test_still_meets_one() {
+    // `load` runs repeatedly, with pauses. A fault must end such a pause, or it could meet no load at all. `unseen`
+    // declares that the test uses the system without sending packets.
     let lines = "process = [{ name = 'd', command = ['true'] }]
         test = [{ name = 'load', when = 'during', unseen = true, command = ['true'] }, { name = 'check', when = 'after', command = ['true'] }]";
     let store = described(lines, 1);
@@ -212,6 +221,6 @@ fn a_short_drain_does_not_wait_for_a_tenth_of_the_time_to_settle() {
         let last = String::from_utf8(history).unwrap().lines().last().map(serde_json::from_str::<Value>);
         last.unwrap().unwrap()["time"].as_u64().unwrap() / 1_000_000
     });
-    // The store has 3 s to settle, so the usual drain takes 350 ms, and the short one 250.
+    // The usual drain takes a tenth of the 3 s to settle plus 50 ms, so 350 ms. The short one takes 250 ms.
     assert_eq!(end_ms[0] - end_ms[1], 100);
 }

@@ -63,7 +63,7 @@ pub(in crate::draw) fn faults_of<'a>(targets: impl Iterator<Item = &'a Target>) 
     targets.map(|target| target.fault).filter(|fault| seen.insert(fault.name)).collect()
 }
 
-/// The actions to draw from: those that were named, or all if their fault or class was.
+/// The actions to draw from: those that were named, or all if `ACTION` (the fault that runs them) or its class was.
 pub(in crate::draw) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
     let mut actions = setting.features.actions.clone();
     actions.retain(|action| wishes.nemesis.iter().any(|name| selects_action(name.trim(), action, setting)));
@@ -80,7 +80,8 @@ fn selects_action(name: &str, action: &Action, setting: &Setting) -> bool {
 /// The workload of this name, if it is one of this system's.
 pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
     if setting.asks == Ask::Own {
-        // A description's own workload has requests, and hides a bundled one with its name.
+        // `Own` requests have free-form bodies. Some bundled workloads use them, but if the description defines its own
+        // `requests`, its workload takes precedence over a bundled one of the same name.
         let bundled =
             workloads::find(name).filter(|found| found.asks == Ask::Own && setting.features.requests.is_empty());
         return Ok(bundled.unwrap_or_else(|| workloads::own(name)));
@@ -110,6 +111,7 @@ pub(in crate::draw) fn meant(
     if meant.is_empty() {
         return Err(unknown("fault", name, &nameable(setting)));
     }
+    // This fault hits one remote call, such as an HTTP request.
     if name == crate::faults::Call::NAME && !setting.is_real() {
         return Err(DrawError(format!("{name} needs a real system, and {} is not one", setting.algorithm)));
     }
@@ -120,7 +122,7 @@ pub(in crate::draw) fn meant(
         return Err(irrelevant(name, setting));
     }
 
-    // Of those, keep the ones that it can have and that its model allows.
+    // Of those, keep the ones that it can have and that are `within` its fault model.
     let mut allowed = meant.clone();
     allowed.retain(|fault| is_possible(fault, setting) && (wishes.beyond_model || (fault.within)(setting)));
     if allowed.is_empty() && name != "all" {
@@ -155,6 +157,7 @@ fn irrelevant(name: &str, setting: &Setting) -> DrawError {
 /// The error for a name whose faults are all impossible or outside the model.
 fn none_allowed(name: &str, faults: &[&FaultEntry], setting: &Setting) -> DrawError {
     if setting.nodes.len() < 2 && needs_peers(name, setting) {
+        // Suggest another crash model only if all these faults are crashes. Disk faults count only for real systems.
         let are_crashes = faults.iter().all(|fault| fault.ends_lives() && (fault.class != "disk" || setting.is_real()));
         return DrawError(if are_crashes {
             format!("{name} needs at least two nodes, or a model in which all nodes may crash and recover")
@@ -170,7 +173,8 @@ fn none_allowed(name: &str, faults: &[&FaultEntry], setting: &Setting) -> DrawEr
 }
 
 /// Whether a class or `all` includes a fault. Of the disk and clock faults (`is_of_machines`), `all` gives a real
-/// system those that it claims to survive. Other opt-in faults have to be named.
+/// system those that it claims to survive, unless this host can't inject them (`unavailable`). Other opt-in faults,
+/// such as changes of members or versions, have to be named.
 fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
     let is_basic = !fault.is_opt_in();
     match (name, setting.is_real()) {
@@ -180,6 +184,7 @@ fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
             setting.claims(fault.name) && !setting.features.unavailable.iter().any(|class| class == fault.class)
         }
         ("all", _) => is_basic,
+        // The opt-in disk faults need a real system's machines, or only repeat the basic `lose-unsynced`.
         ("disk", false) => fault.class == name && is_basic,
         _ => fault.class == name,
     }
@@ -192,6 +197,7 @@ pub fn needs_peers(name: &str, setting: &Setting) -> bool {
 }
 
 /// Whether a fault can hit a single node. That has no links, and after a crash nothing is left unless it restarts.
+/// `faulty_max` is the number of nodes that the model lets fail.
 fn works_alone(fault: &FaultEntry, setting: &Setting) -> bool {
     if fault.ends_lives() {
         setting.crashes == Crashes::Recover && setting.faulty_max > 0
@@ -225,6 +231,8 @@ fn outside(name: &str, setting: &Setting) -> DrawError {
     if let Some(members_min) = setting.min_members()
         && is_of_class(name, MEMBERSHIP)
     {
+        // Replacing a node takes three, because the others must be a majority to remove it. Other changes need one
+        // spare member. For the whole class, either is enough.
         let least = match name {
             "replace" => 3,
             MEMBERSHIP => 3.min(members_min + 1),
@@ -233,6 +241,7 @@ fn outside(name: &str, setting: &Setting) -> DrawError {
         return DrawError(format!("{name} needs at least {least} nodes, so that {} keeps a quorum", setting.algorithm));
     }
 
+    // `over` is the protocol below the algorithm, such as `best-effort`.
     let over = setting.over.as_ref().map_or(String::new(), |over| format!(" over {over}"));
     let claim = if name == "downgrade" {
         ", or `upgrade.downgrade = true` to its description".to_owned()

@@ -6,6 +6,9 @@
 //!                            the others meanwhile
 //! ```
 //!
+//! The *situation* is the cluster's state when the main fault comes, and the *prelude* brings it about. The *moment* is
+//! the fault's trigger: a time or an event. The *sequel* tests the focus again once it is back.
+//!
 //! A scene is defined by a *point*: its main fault, and a value on each axis of the grammar (situation, target, length
 //! and so on). Its *cast* is the focus and its peers. The *swarm* is the random subset of faults and values that one
 //! plan favours. A *requested* fault is one that the user named, and must have an effect. A search over many runs may
@@ -68,7 +71,7 @@ const SCENE_MIN: u64 = BEFORE + *SHORT.end() + AFTER;
 /// The most scenes of a plan; with a very short patience they are spread over the run.
 const SCENES_MAX: u64 = 2_000;
 
-/// What the scenes of a plan leave to be done when all are drawn, and what a search wants to know of them.
+/// The scenes drawn so far, for a search to revisit, and the changes to make to the plan after the last scene.
 #[derive(Debug, Default)]
 pub(super) struct Scenery {
     pub drawn: Vec<DrawnScene>,
@@ -117,10 +120,12 @@ fn plain_point(fault: &'static FaultEntry, target: Value) -> Point {
     Point { fault, values }
 }
 
+// A `Draft` is the plan under construction. `setting` describes the system, and `faults` are the allowed kinds.
 impl<'a> Draft<'a> {
     /// Whether this is a real system, and each requested fault can have a scene.
     pub(super) fn has_room_for_scenes(&self) -> bool {
         let needed_us = self.percent(SCENE_MAX).saturating_mul(self.plan.requested.len().max(1) as u64);
+        // Crashes (`ends_lives`) need a model in which some nodes may fail and then restart.
         let crashes = self.faults.iter().any(|fault| fault.ends_lives());
         let may_crash = self.recovers() && self.setting.faulty_max > 0;
         let has_time = needed_us <= self.plan.length_us || self.guide.is_some();
@@ -133,13 +138,14 @@ impl<'a> Draft<'a> {
         let mut requested = self.plan.requested.clone();
         requested.shuffle(&mut self.chance);
         if self.limits_crashes() {
-            // Crashes go last. They are counted by node name, so after one, no name can stand for "the leader".
+            // Crashes go last. A scene may rename nodes so that the first is the leader, but not after a crash, because
+            // victims are counted by name. `Aim::split` separates the fault from its role in `kill:db`.
             requested
                 .sort_by_key(|name| !self.faults_named(Aim::split(name).0).into_iter().any(FaultEntry::ends_lives));
         }
         requested.sort_by_key(|name| Aim::split(name).0 == "join");
 
-        // In a short run, shorten the scenes until each requested fault has one.
+        // In a short run, shorten the scenes until each requested fault has one. `percent` rounds the 99 away.
         self.pace_us = self.pace_us.min(self.plan.length_us / (SCENE_MAX * requested.len().max(1) as u64) * 100 + 99);
         match self.options.interval_us {
             Some(interval_us) => self.fill_intervals_with_scenes(interval_us.max(1), requested),
@@ -147,7 +153,8 @@ impl<'a> Draft<'a> {
         }
 
         // Limit how long requests may queue, because a backlog would delay those of a scene until it is over. Where
-        // there are few requests, each one counts, so there is no limit.
+        // there are few requests, each one counts, so there is no limit. `OVERDUE_US` is how long a client waits before
+        // another steps in.
         self.plan.surroundings.queued_max_us = self.has_load().then_some(2 * OVERDUE_US);
 
         // Sometimes one node stays faulty after the heal, so that the majority has to work without it.
@@ -169,6 +176,7 @@ impl<'a> Draft<'a> {
             return false;
         }
 
+        // The shortest pace is half the patience if nodes elect leaders, and otherwise an eighth.
         self.pace_us = self.log_uniform((patience_us / if self.elects() { 2 } else { 8 }).min(most_us), most_us);
         self.fill_scenes(end_us, Vec::new());
         true
@@ -181,8 +189,10 @@ impl<'a> Draft<'a> {
 
     /// Adds scenes one after another until `end_us`. The first scenes get the `requested` faults, from last to first.
     fn fill_scenes(&mut self, end_us: u64, mut requested: Vec<String>) {
+        // Sort the plan by time, because scenes look up its requests by binary search.
         self.sort();
         let swarm = self.draw_swarm();
+        // Some plans end with a restart of the nodes, since damage to a log may only show then.
         let until_us = end_us - self.time_for_last_restart(requested.len());
         let mut revisits = self.guide.iter().flat_map(|guide| &guide.revisits).collect::<Vec<_>>().into_iter();
         let first_start = self.guide.and_then(|guide| guide.first_start.as_ref());
@@ -209,6 +219,7 @@ impl<'a> Draft<'a> {
                 draft.add_maintenance(&actions);
             });
         }
+        // In some plans a node leaves the cluster near the end. Finally, trim pauses of one node that overlap.
         self.maybe_leave_for_good();
         self.separate_pauses();
     }
@@ -244,7 +255,7 @@ impl<'a> Draft<'a> {
         let target = if slot.requested.is_some() || !self.one_in(4) { Value::Leader } else { Value::Follower };
         let point = plain_point(fault, target);
 
-        // Marking the fault as requested gives it parameters that are sure to have an effect.
+        // Any requested name, even an empty one, gives the fault parameters that are sure to have an effect.
         let slot = &Slot { requested: Some(slot.requested.unwrap_or("")), ..slot.clone() };
         if let Some(cast) = self.draw_cast(slot, &point) {
             self.add_main(&Sketch { swarm, slot, point, cast, time });
@@ -270,6 +281,7 @@ impl<'a> Draft<'a> {
         let end_us = self.play(&mut scene);
         self.chance = outer;
 
+        // `aim_at_spot` adds the fault at the spot, if the search asks for one, and returns its end or 0.
         let end_us = end_us.max(self.aim_at_spot(&scene, end_us)) + self.percent(AFTER);
         if slot.is_first_start {
             self.scenery.quiet.push(0..end_us);
@@ -283,14 +295,17 @@ impl<'a> Draft<'a> {
         let at_us = scene.slot.time.start + if scene.slot.is_first_start { 0 } else { self.percent(BEFORE) };
         let at_us = self.depose_first(scene, at_us);
 
-        // Schedule the main fault. Its lead time and its length are cut to fit the slot.
+        // Schedule the main fault. Its prelude (`lead_us`) and its length are cut to fit the slot, but it lasts at
+        // least 4 us.
         let lead_us = self.lead_us(&scene.point);
         let lasts_us = self.lasts_us(&scene.point);
         let left_us = scene.slot.time.end.saturating_sub(at_us + self.percent(AFTER)).max(self.percent(*SHORT.end()));
         let begin_us = at_us + lead_us.min(left_us / 2);
         scene.time = begin_us..begin_us + lasts_us.min(at_us + left_us - begin_us).max(4);
 
-        // Add the parts in the diagram at the top of this file.
+        // Add the parts in the diagram at the top of this file. The situation's faults end at `situation_us`, the focus
+        // is away from `away_us` on, and `main` is the main fault's id. "Meanwhile", peers may restart or compact their
+        // logs, so that catching up is harder.
         let situation_us = self.add_situation(scene, at_us);
         let away_us = self.disturb_links(scene, at_us);
         let main = self.add_main(scene);
@@ -328,7 +343,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// How long the main fault of a scene may last. A lease counts as long.
+/// How long the main fault of a scene may last. A lease counts as long, and a change of members is at least long.
 fn lengths(point: &Point) -> RangeInclusive<u64> {
     match point.value_on_axis_of(Value::Short) {
         _ if point.fault.has(ON_MEMBERS) && !point.is(Value::VeryLong) => LONG,

@@ -18,8 +18,8 @@ use crate::draw::{Draft, due_us};
 use crate::faults::traits::{AT_CALL, CRASHES, HOLDS_UP, ON_LINKS};
 use crate::plan::{Anchor, Ask, Seen, When};
 
-/// A burst has at least the first number of writes, and up to the second or a multiple of the steady requests in its
-/// time.
+/// The usual minimum and maximum of writes in a burst. Under heavy load they rise to half and to `BURST_TIMES` times
+/// the number of steady requests in the same period.
 const BURST: (u64, u64) = (8, 160);
 const BURST_TIMES: u64 = 2;
 /// The fewest and the most requests that one node gets at once, and how many of them may be open.
@@ -29,15 +29,18 @@ const OPEN: u32 = 8;
 const STEP: u64 = 5;
 
 impl Draft<'_> {
-    /// Adds what the clients of a scene do. Its focus is away from this time on, and the main fault has this id.
+    /// Adds a scene's requests to the plan being drafted. The focus is away from `away_us` on, and `main` is the id of
+    /// the main fault.
     pub(super) fn add_requests(&mut self, scene: &Sketch<'_>, away_us: u64, main: u32) {
         let Sketch { point, time, slot, .. } = scene;
+        // A scene during the nodes' first start has no requests.
         if slot.is_first_start {
             return;
         }
 
-        // Clients mostly avoid a focus that is crashed or paused. One that is only cut off has to get requests, or
-        // nobody sees what it does alone. So does one whose fault waits for a disk call.
+        // Clients mostly avoid a focus that is crashed, paused or slowed (`HOLDS_UP`) at a fixed time (`ByClock`). One
+        // that is only cut off has to get requests, or nobody sees what it does alone. So does one whose fault waits
+        // for a disk call (`AT_CALL`).
         let needs_work = point.fault.has(AT_CALL) || slot.requested.is_some() && point.fault.class == "disk";
         if point.fault.has(CRASHES.or(HOLDS_UP)) && !needs_work && point.is(ByClock) && !self.one_in(5) {
             self.divert_from_focus(scene, away_us);
@@ -62,6 +65,7 @@ impl Draft<'_> {
                 }
             }
             LargeValues => self.scenery.large.push(slot.time.start..time.end),
+            // Some clients each take a lock, and keep renewing it beyond this scene.
             LongHolders => self.add_long_holders(slot.time.start..time.end + self.percent(SCENE_MAX)),
             _ => {}
         }
@@ -98,8 +102,8 @@ impl Draft<'_> {
         self.plan.clients_max = self.plan.clients_max.map(|usual| usual.max(most));
     }
 
-    /// Sends many requests to the focus at once. A third are writes; the rest read or, in a watch workload, begin a
-    /// watch.
+    /// Sends many requests to the focus at once. A third are writes, and the rest are reads. In the watch workload,
+    /// whose write is `Put`, the rest watch the node's oldest changes (`Replay`).
     fn add_many_clients(&mut self, scene: &Sketch<'_>, at_us: u64) {
         self.allow_open_requests();
         for nth in 0..self.log_uniform(AT_ONCE.0, AT_ONCE.1) {
@@ -143,8 +147,8 @@ impl Draft<'_> {
         }
     }
 
-    /// A write before the faults, more at the peers during them, and a read as soon as the focus is back: by the clock,
-    /// and at the end of the fault with this id if that is uncertain.
+    /// Adds a write before the faults, more at the peers during them, and a read when the focus is due back. Another
+    /// read follows the actual end of the fault with the id `uncertain`, unless the focus is killed for good.
     fn surround_with_requests(&mut self, scene: &Sketch<'_>, at_us: u64, uncertain: Option<u32>) {
         let Sketch { cast, time, .. } = scene;
         let write = self.setting.asks;

@@ -30,10 +30,12 @@ const REPLICATED: u32 = 4;
 /// The nodes of a role that the scenes so far have crashed or damaged. The model limits both for each role.
 #[derive(Clone, Debug, Default)]
 pub(in crate::draw) struct Spent {
+    /// Each crashed node, with the time in us at which it is killed for good, or `u64::MAX` if it restarts.
     victims: Vec<(String, u64)>,
     damaged: Vec<String>,
 }
 
+// A `Draft` is the plan under construction. Its `roles` has a whole setting for each role, as if that were the system.
 impl<'a> Draft<'a> {
     /// Whether the plan's faults depend on roles, which only scenes support.
     pub(in crate::draw) fn needs_roles(&self) -> bool {
@@ -57,6 +59,7 @@ impl<'a> Draft<'a> {
 
     /// Adds one fault for the current role during `time`, mostly at its leader.
     fn add_second_fault(&mut self, swarm: &Swarm, slot: &Slot<'_>, time: Range<u64>) {
+        // Choose among the faults that can accompany a main fault (`auxiliaries`), except changes of members.
         let widened = Swarm { faults: self.auxiliaries(swarm, time.start), ..swarm.clone() };
         let mut faults = self.main_faults(&widened, slot);
         faults.retain(|fault| fault.class != MEMBERSHIP);
@@ -94,6 +97,7 @@ impl<'a> Draft<'a> {
         let (aims, linked) = self.draw_aims(&main, slot.requested.is_some());
         let slot = Slot { requested: slot.requested.map(|name| Aim::split(name).0), ..slot.clone() };
 
+        // Allow only this role's faults. Link faults may still reach the `linked` nodes of other roles.
         let faults = self.faults.iter().copied().filter(|fault| aims.contains_key(fault.name)).collect();
         let all_faults = std::mem::replace(&mut self.faults, faults);
         let first = self.plan.faults.len();
@@ -137,6 +141,7 @@ impl<'a> Draft<'a> {
         self.plan.nodes = whole.nodes.clone();
         self.actions = all_actions;
 
+        // Aim the new faults at the role. `for_target` may narrow that to a process or a peer role.
         let aim = if whole.has_roles() { role.features.roles.first().map(|role| Aim::at(&role.name)) } else { None };
         for fault in &mut self.plan.faults[first_new..] {
             fault.on.clone_from(&aim);
@@ -158,7 +163,8 @@ impl<'a> Draft<'a> {
         let is_replicated =
             |target: &Target| roles[target.role].nodes.len() > 1 && !roles[target.role].processes.is_empty();
 
-        // A fault that the user requested goes to a role with replicas, if it can.
+        // A fault that the user requested goes to a role with replicas, if it can. A target's `name` is the name that
+        // requested it, such as `kill:db`.
         let mut requested = self.targets.iter().filter(|target| Some(&*target.name) == slot.requested);
         if let Some(target) = requested.clone().find(|target| is_replicated(target)).or_else(|| requested.next()) {
             return target.clone();
@@ -194,7 +200,7 @@ impl<'a> Draft<'a> {
         targets.retain(|target| !target.fault.is_of_links() || target.aim.is_none() || target.aim == of_links);
         let (link_aim, linked) = self.draw_linked(main.role, of_links, is_requested);
 
-        // Some scenes hit only one process of their nodes.
+        // If crashed nodes restart (`recovers`), some scenes hit only one process of their nodes.
         let role = &self.roles[main.role].features.roles[0];
         let hits_process = self.setting.has_roles() && !role.processes.is_empty() && self.recovers() && self.one_in(3);
         let process = hits_process.then(|| Aim { process: Some(self.any_of(&role.processes)), ..Aim::at(&role.name) });

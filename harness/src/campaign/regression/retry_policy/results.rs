@@ -12,6 +12,7 @@ use super::{BY_CHANCE, Purpose, Retarget, RetryPolicy, Try};
 use crate::campaign::regression::state::key;
 use crate::campaign::regression::try_result::TryResult;
 
+// A `RetryPolicy` tracks the tries of one saved failure, whose violation is `cause`.
 impl RetryPolicy {
     /// Records the result of a try. Returns whether its run is now the one that the reports show.
     pub(in super::super) fn record(&mut self, tried: Try, result: TryResult) -> bool {
@@ -39,6 +40,7 @@ impl RetryPolicy {
                 self.hidden_by = Some(other);
                 true
             }
+            // `beside` collects the unrelated failures, which can't hide this one.
             TryResult::Hidden(other) | TryResult::Clean { beside: Some(other), .. } => {
                 self.beside.push(other);
                 self.beside.len() == 1
@@ -68,7 +70,8 @@ impl RetryPolicy {
 
     /// Counts a try of the saved plan at this position, and queues the tries at other steps that it calls for.
     fn count_saved(&mut self, at: usize, result: &TryResult) {
-        // `by_chance` is the number of misses that rules out luck. Only one saved plan gets tries at neighbours.
+        // `by_chance` is the number of misses that rules out luck: `BY_CHANCE` in real time, and 1 in virtual time.
+        // Only one saved plan gets tries at neighbours.
         let by_chance = self.by_chance();
         let has_neighbours = self.has_neighbours();
         let saved = &mut self.saved[at];
@@ -83,6 +86,7 @@ impl RetryPolicy {
                 }
             }
             TryResult::Untested(_) => saved.untested += 1,
+            // A try is *undecided* if it gave no verdict on the failure.
             TryResult::Hidden(_) | TryResult::Undecided(_) => saved.undecided += 1,
             TryResult::StepGone { instead, .. } => {
                 saved.step_gone += 1;
@@ -105,6 +109,7 @@ impl RetryPolicy {
         };
         let saved = &mut self.saved[*saved];
         let steps = if *is_neighbour { &mut saved.neighbours } else { saved.steps.as_mut().expect("it was listed") };
+        // `steps.open` counts the tries that have not passed, so a failed one stays open.
         match result {
             TryResult::Returned(_) | TryResult::Hidden(_) => {}
             TryResult::Undecided(_) if *undecided < BY_CHANCE => {
@@ -115,6 +120,7 @@ impl RetryPolicy {
             // A miss passes too, because not every recorded step comes while the fault waits.
             TryResult::Clean { .. } | TryResult::Untested(_) | TryResult::StepGone { .. } => {
                 steps.open -= 1;
+                // `key` identifies the plan, so that later campaigns can skip it.
                 self.passed_steps.insert(key(&tried.plan));
             }
         }

@@ -37,6 +37,7 @@ impl Draft<'_> {
     pub(super) fn add_faults(&mut self) {
         let relevant = self.relevant_faults();
         for (at, fault) in self.evidence.faults.iter().enumerate() {
+            // The fault's number among the steps, if its beginning is one.
             let step = self.step(fault.begin_index());
             if step.is_some() || relevant.contains(&at) || self.is_blamed_and_unseen(at) {
                 self.add_fault_rows(at, step);
@@ -63,6 +64,7 @@ impl Draft<'_> {
         }
 
         // An action on any node may change what all of them store, so those nearest to a step are shown.
+        // `sort_cold_by_key` is an ordinary stable sort.
         actions.sort_cold_by_key(|at| self.distance_ns(self.evidence.faults[*at].begin_ns()));
         relevant.extend(actions.into_iter().take(ACTIONS_MAX));
         relevant
@@ -75,6 +77,7 @@ impl Draft<'_> {
             return false;
         }
 
+        // `drawn_faults` lists the faults that already have a row.
         let shows_exit = fault.f == "kill" && self.drawn_faults().contains(&at);
         !shows_exit && !self.shows_kills_of(fault)
     }
@@ -108,6 +111,7 @@ impl Draft<'_> {
 
     /// Whether a fault of the whole cluster has killed a drawn node between the steps. Those kills stand for it.
     fn shows_kills_of(&self, fault: &FaultSpan) -> bool {
+        // `kill.of` names the larger fault that a kill is part of, such as `crash-loop #3`.
         let mut kills = self.evidence.kills.iter().filter(|kill| kill.of == fault.name());
         fault.victims().is_empty()
             && fault.begin_ns() >= self.window().0
@@ -192,6 +196,7 @@ impl Draft<'_> {
             let result = if fault.result.is_empty() { String::new() } else { format!(" ({})", fault.result) };
             return format!("{} ran on {}{result}", fault.name(), self.evidence.nodes[node]);
         }
+        // Some faults have their own wording, such as "n2 leaves the cluster".
         if let Some(effect) = fault.effect(&self.evidence.nodes) {
             return format!("{}: {effect}", fault.name());
         }
@@ -208,6 +213,7 @@ impl Draft<'_> {
                 listed(nodes.into_iter().map(|node| self.evidence.nodes[node].as_str()))
             );
         }
+        // `aim` gives a suffix such as ", between db and dcs", or nothing. `place` names the links: "n1 | n2, n3".
         if fault.links.is_empty() {
             return format!("{}{}", fault.name(), fault.aim());
         }
@@ -248,6 +254,7 @@ impl Draft<'_> {
                 None if !fault.nodes.is_empty() => continue,
                 None => Lasts::Links,
             };
+            // The span stays open if the fault's end has no row.
             spans.push(Span { lasts, from: row, to: self.find(Origin::End(at)) });
         }
         for lane in 0..self.lanes.len() {
