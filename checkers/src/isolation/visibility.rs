@@ -47,7 +47,8 @@ struct Miss {
     grounds: Grounds,
 }
 
-/// Decides whether one of the visibility rules holds.
+/// Decides whether a visibility rule holds. `rule.cycles` says which of the four, and `rule.timing` whether sessions
+/// count.
 pub fn decide(order: &mut Order<'_>, rule: Rule) -> Decision {
     let decision = sweep(order, rule);
 
@@ -102,6 +103,7 @@ fn unordered(order: &Order<'_>, transaction: u32) -> Option<(u32, u32)> {
         if !versions.is_open[key as usize] {
             return None;
         }
+        // This is the key's last version that the sweep has passed.
         let earlier = order.current(key);
         let writer = versions.writer(earlier)?;
         (writer != transaction && !order.overwrites(writer, transaction)).then_some((earlier, later))
@@ -155,7 +157,7 @@ fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss
     }
 
     // Collect all transactions that this one has seen, nearest first. Those before the earliest overwrite can't be
-    // missed.
+    // missed. `layout.commit` gives the graph's vertex for a transaction's commit, and `committing` is its inverse.
     let layout = order.graph.layout;
     let end = layout.commit(transaction);
     // With no origin to stop at and no length limit, the search leaves all that it can reach in `paths.reached`.
@@ -163,6 +165,7 @@ fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss
     let seen = Vec::from_iter(order.paths.reached.iter().filter_map(|vertex| layout.committing(*vertex)));
     order.effort.spend(seen.iter().map(|seen| versions.history.ops_of(*seen).len()).sum());
 
+    // Any of the stale reads may miss the write, so start at read 0.
     let (writer, (read, write)) =
         seen.into_iter().find_map(|seen| Some((seen, missed_write(order, &stale, seen, 0)?)))?;
     let (path, grounds) = order.path(layout.commit(writer), end);
@@ -203,6 +206,7 @@ fn missed_write(order: &Order<'_>, stale: &[StaleRead], writer: u32, first_read:
 }
 
 /// Whether the target of an edge has seen its source. Edges without a dependency chain a client's transactions.
+/// `Vanishing` never gets here, because it has no form with sessions.
 fn makes_visible(link: &Link, rule: Rule) -> bool {
     match link.dependency {
         Some(Dependency::Wr) => rule.cycles != Cycles::Fractured,
@@ -231,6 +235,7 @@ fn put_first(order: &mut Order<'_>, miss: Miss) -> Result<(), Refutation> {
 
     // The cycle rules out the present order of the two writes. If the opposite order closes a cycle too, none is left.
     let edge = Edge { from: writer, to, dependency: Dependency::Ww, ops: Some((write, version)), is_inferred };
+    // `cite` adds a cycle to the grounds, and `join` merges grounds. `assume` adds the edge unless it closes a cycle.
     let mut cited = grounds.clone();
     cited.cite(&cycle);
     order.assume(vec![edge], cited).map_err(|conflict| {

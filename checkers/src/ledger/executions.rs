@@ -25,8 +25,9 @@ use crate::text::{quoted, shortened};
 /// The `f` of an execution's ops.
 const TEST: &str = "test";
 
-/// How many failures are kept even if they are alike, and how many in all.
+/// How many failures are kept even if they are alike.
 const KEPT: usize = 10;
+/// How many failures are kept in all.
 pub const SHAPES: usize = 200;
 /// How many lines of its output a failure keeps.
 const LINES: usize = 12;
@@ -48,7 +49,8 @@ const OWN_ERRORS: [&str; 9] = [
 pub struct Executions {
     /// By client: the beginning of its running execution, and the test's name if it judges.
     open: BTreeMap<u32, (Moment, Option<String>)>,
-    /// The beginning of the latest success of each test, by its name. A fault may have come after its last request.
+    /// The latest success of each test, by its name. We keep its beginning, because a fault may have come between its
+    /// last request and its end.
     passed: BTreeMap<String, Moment>,
     /// The first and the last history line of each execution that has ended.
     pub spans: Vec<(u64, u64)>,
@@ -56,7 +58,7 @@ pub struct Executions {
     pub has_load: bool,
     /// Whether any test was meant to judge what the faults did.
     pub has_judge: bool,
-    /// Whether the script of `temblor up` was executed.
+    /// Whether `temblor up`, which starts a cluster for a user's command or shell, has executed that script.
     pub has_script: bool,
     /// The completion lines of the executions that decided something.
     pub judged: Vec<u64>,
@@ -71,7 +73,7 @@ pub struct Executions {
     pub failure_count: u64,
     /// The first mistake in the set-up, in words.
     pub mistake: Option<String>,
-    /// Why the first execution that neither passed nor failed leaves the run open.
+    /// The first reason why an execution's results may be incomplete, such as skipped cases. It prevents an OK.
     pub doubt: Option<String>,
     /// The first failed assertion of load.
     pub load_assertion: Option<String>,
@@ -196,7 +198,8 @@ impl Executions {
 
     /// Counts a completion, to show later whether the tests decided anything.
     fn count_outcome(&mut self, op: &TestOp<'_>) {
-        // Load decides something too if it fails in a way that counts, or passes although it could have (`fail_on`).
+        // Load decides something too if it fails in a way that counts, or passes although it has patterns for such
+        // failures (`fail_on`).
         if !op.judges && (op.counts_under_faults() || op.kind == Kind::Ok && op.value["fail_on"] == true) {
             self.judged.push(op.at.index);
         }
@@ -241,6 +244,7 @@ impl Executions {
         };
 
         if is_disturbed || failure.passed.is_some() || op.when == "script" {
+            // Every failed case counts if the test judges, or if no fault has begun.
             self.add(&failure, value, op.judges || !is_disturbed);
         } else {
             self.mistake.get_or_insert_with(|| failure.as_mistake(value["cases"][0]["name"].as_str()));
@@ -271,7 +275,7 @@ impl Executions {
             self.load_assertion = owned(&assertion["cause"]);
         }
 
-        // Only one test's streak is followed at a time.
+        // Only one test's streak is followed at a time, and none in old histories, which record no contacts.
         if self.streak.is_none()
             && self.contacts.are_recorded
             && let Some(cause) = owned(&value["cause"]).or_else(|| owned(&value["reason"]))
@@ -311,10 +315,12 @@ impl Executions {
         }
     }
 
-    /// Keeps the first few failures, and then each that differs, so that an expected failure hides no other.
+    /// Keeps the first few failures, and then each that differs, so that one that the user has declared as expected
+    /// hides no other.
     fn keep(&mut self, mut failure: Failure) {
         self.failure_count += 1;
         let is_new = !self.failures.iter().any(|known| known.is_like(&failure));
+        // The last failure that fits stands for all that don't.
         if self.failures.len() + 1 == SHAPES {
             failure.part = Part::Rest;
         }
@@ -369,7 +375,7 @@ impl Failure {
         let case_message = match &self.part {
             Part::Case(_, message) => Some(message).filter(|message| !message.is_empty()),
             Part::Whole => None,
-            // The output is about the cases, and might match what is expected of them.
+            // The output describes the listed cases. Quoted here, it could make this failure pass for an expected one.
             Part::End | Part::Rest => return None,
         };
         self.crash.as_ref().or(self.cause.as_ref()).or(case_message).or(self.lines.last())

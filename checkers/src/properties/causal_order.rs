@@ -48,13 +48,15 @@ struct CausalOrder {
     gaps: FifoGaps,
     /// The state of each node, by its index.
     views: Vec<View>,
-    /// The frontier of each message in flight.
+    /// The frontier of each message in flight. `add` creates it as zeros, and the last node's `delivered` frees it.
     frontiers: Flight,
     /// Messages whose sender had delivered another sender's message since its last broadcast. These test more than FIFO
     /// order.
     with_foreign_cause: Bits,
     /// The missing causes of the current delivery: sender and first rank.
     missing_causes: Vec<(Node, u32)>,
+    /// The violations, filed by sender and sorted by history line. Their `Rank` (new, or a consequence) is unrelated to
+    /// a message's rank.
     tally: Tally<Inversion>,
     /// How many deliveries put the property to the test: a fault could have reordered a message in
     /// `with_foreign_cause`.
@@ -129,6 +131,7 @@ impl Property for CausalOrder {
     }
 
     fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
+        // A message has no place if the history does not show where it belongs in its sender's order.
         let Some(place) = ledger.place(id) else { return };
         if in_a_later_life(ledger, node) {
             return;
@@ -172,7 +175,8 @@ impl Property for CausalOrder {
             trace.delivered(delivery);
         }
 
-        // Only first deliveries count, and only of messages from a sender's first life.
+        // Only first deliveries count, and only of messages from a sender's first life. `place.life` grows only when
+        // the sender's order starts over, as after a restart in crash mode `stop`.
         let Some(place) = delivery.place else { return };
         if delivery.again || place.life > 0 {
             return;
@@ -198,8 +202,9 @@ impl Property for CausalOrder {
 
     fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
+        // Reports are circular if two nodes each delivered the other's message before it was broadcast.
         let mut is_circular = ledger.circular;
-        // Counts the missing causes that only an implausible loss of log lines would excuse.
+        // Counts the causes that a killed node lacks, and that are unlikely to be among its lost log lines.
         let mut implausible = 0;
 
         // Where frontiers fall short, the graph's result replaces theirs.
@@ -238,6 +243,7 @@ impl Property for CausalOrder {
             unknown.map(str::to_owned).or(log_holes::unproven(self.skips_at_holes, "the causes of deliveries"));
 
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
+        // The two notes count the requests and the deliveries whose order could not be checked.
         Finding::of_safety(tally, self.exercised)
             .or_unknown(unknown)
             .or_unknown(lost_lines::implausible(implausible))
@@ -313,7 +319,8 @@ impl View {
         let stream = ledger.stream(sender);
         let reached = &mut self.reached[sender.at()];
 
-        // A message that was reported missing stays so until it is delivered.
+        // A message that was reported missing stays so until `extend_past` counts its delivery. That happens only if
+        // its sender reports broadcasts, so for other senders we ask the ledger again.
         let reported = self.reported[sender.at()] == Some(*reached) && stream.reporting == Reporting::Reports;
         while *reached < needed && !reported && ledger.nodes.has(node, stream.at(*reached)) {
             *reached += 1;

@@ -135,7 +135,7 @@ pub fn open_as(spec: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> 
     spec.system.check_required(spec.executor, spec.options.require.as_deref())?;
     upgrade::check_new_version(spec.plan, spec.launch)?;
     if spec.executor == Executor::Processes {
-        // This comes before anything that would need to be cleaned up.
+        // Raise the open file limit for one run, before there is anything to clean up.
         provide_descriptors(spec.plan.nodes.len(), 1)?;
     }
 
@@ -178,7 +178,8 @@ pub(crate) async fn execute_capturing(
     if lease_ms.is_some() && plan.surroundings.lease_ms.is_none() {
         plan.to_mut().surroundings.lease_ms = lease_ms;
     }
-    // Shrinking may have removed the plan's upgrades. The run then uses only the old version.
+    // Shrinking may have removed the plan's upgrades. The run then uses only the old version, and has no `foreign`
+    // command if the user gave nothing but the upgrade.
     let launch = launch.for_plan(&plan);
     let foreign =
         if launch.upgrade.is_some() { spec.foreign.cloned() } else { spec.foreign.and_then(NodeCommand::old_version) };
@@ -188,6 +189,7 @@ pub(crate) async fn execute_capturing(
 }
 
 /// The time that a node gets to start. The plan's own value applies only if the caller has asked for the default.
+/// That default is at least `ready_us`, the time that a real system's description allows for a start.
 fn choose_init_timeout_us(requested_us: u64, plan: &Plan, system: &System) -> u64 {
     match plan.surroundings.init_timeout_us {
         Some(planned_us) if requested_us == INIT_TIMEOUT_US.max(system.ready_us()) => {
@@ -213,6 +215,7 @@ pub(crate) async fn execute_continued(
     // The two `None`s: tests can't request faults, and no disk is copied.
     let mut ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
 
+    // Look up in the logs the error of each exit that a fault excuses.
     ending.facts.find_errors_of_exits(folder.path());
     add_host_troubles(&mut ending, Some(earlier_oom_kills), None);
     if ending.facts.oom_kills > 0 {
@@ -245,7 +248,7 @@ pub(crate) fn complete(spec: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &E
 pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &RunSpec<'_>) -> Result<Header> {
     let mut header = system.header_on(plan, *executor, options)?;
     header.versions = launch.version_texts()?;
-    // A custom checker may run, because the user has started its description, or has trusted it.
+    // Allow the description's custom checker to run: the user has started that description, or has trusted it.
     if let Some(checker) = &header.checker {
         Program::of(checker).trust();
     }
@@ -276,7 +279,7 @@ async fn execute_as_is(
     let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *spec;
     let mut file = run_file(spec)?;
     if spec.foreign.is_some() || launch.is_described() {
-        // Record that the user has started this program, so that a replay may start it too.
+        // Record that the user has started their own program or description, so that a replay may start it too.
         remember(launch);
     }
     file.write(&folder)?;
@@ -297,8 +300,10 @@ async fn execute_as_is(
         Executor::Lockstep => virtual_time::run_in(&setup, lockstep(&setup)),
         Executor::Sim => virtual_time::run_in(&setup, system.simulated(&plan.nodes)?),
     };
+    // Remove empty data directories.
     folder.tidy();
     let mut ended = ended.map_err(|error| handle_failed_run(error, &folder))?;
+    // Look up in the logs the error of each exit that a fault excuses.
     ended.facts.find_errors_of_exits(folder.path());
     add_host_troubles(&mut ended, earlier_oom_kills, watch.as_ref());
 
@@ -309,8 +314,8 @@ async fn execute_as_is(
     let history = History::open(folder.path())?;
     let judged = history.judge_typed(options)?;
     let verdict = &judged.verdict;
-    // If a node crashed in lockstep, rule out a full disk. Virtual time doesn't tell when the disk filled up, and a
-    // node that meets a full disk usually exits.
+    // If a node crashed in lockstep, which violates `survives`, rule out a full disk. Virtual time doesn't tell when
+    // the disk filled up, and a node that meets a full disk usually exits.
     if executor == Executor::Lockstep
         && violations(verdict).first().is_some_and(|(first, _)| first.property == "survives")
     {
@@ -318,8 +323,9 @@ async fn execute_as_is(
         free_space.check_logs();
         free_space.error().map_or(Ok(()), Err)?;
     }
-    // Update `run.json` with the checker's results. Drop the note that most requests failed if the checker counts at
-    // least half as acknowledged: the note also counts the requests by which temblor waits for a node.
+    // Add the outages to `run.json`, and the `reasons` why the run has no verdict. Drop the note that most requests
+    // failed if the checker counts at least half as acknowledged: the note also counts the requests by which temblor
+    // waits for a node.
     let refuted_note = ended.error_note.take_if(|_| 2 * verdict.counts.acknowledged >= verdict.counts.invoked);
     if refuted_note.is_some() || judged.outages.is_some() || !judged.reasons().is_empty() {
         ended.notes.retain(|note| Some(note) != refuted_note.as_ref());
@@ -330,6 +336,7 @@ async fn execute_as_is(
         saved = saved.and_then(|()| file.write(&folder));
     }
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(verdict)) {
+        // It is a usage error if no node has opened a file of `--bin`.
         watch.check(verdict)?;
     }
     let failures = finish_folder(spec, &folder, &history, verdict);

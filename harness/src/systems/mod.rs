@@ -120,7 +120,7 @@ impl System {
         }
     }
 
-    /// The default number of nodes.
+    /// The default number of nodes. A real system that states none gets the size nearest to 3 that it allows.
     pub fn nodes(&self) -> u16 {
         self.real().map_or(5, |real| real.description.roles[0].nodes.unwrap_or(self.nearest_size(3)))
     }
@@ -215,11 +215,13 @@ impl System {
         let model = &self.model;
         let mut features = self.real().map(|real| real.description.features()).unwrap_or_default();
         features.transactions = self.transactions;
+        // A description that defines its own workload has templates for the requests.
         features.requests = self.own_requests();
         features.roles = self.real().map(|real| real.description.role_settings(&nodes)).unwrap_or_default();
 
         let faulty_max = match self.real() {
             Some(_) => features.roles.iter().map(|role| role.faulty_max).sum(),
+            // `faulty` is a rule such as "a minority", and `max` applies it to this number of nodes.
             None => u32::try_from(model.faulty.max(nodes.len())).expect("there are at most 1000 nodes"),
         };
         let leader = self.stack().map_or_else(|| features.roles[0].leader, |stack| stack.algorithm.leader);
@@ -245,7 +247,8 @@ impl System {
                 model::Crashes::Stop => Crashes::Stop,
                 model::Crashes::Recover | model::Crashes::RecoverAfresh => Crashes::Recover,
             },
-            // A real system is never marked durable, so that the planner counts its crashes, whatever it stores.
+            // Crashes of durable nodes don't count towards `faulty_max`. Those of a real system must, whatever it
+            // stores.
             durable: model.crashes == model::Crashes::Recover && self.real().is_none(),
             leader,
             consensus,
@@ -292,13 +295,16 @@ impl System {
                 Acknowledges::Taken
             },
             promises,
+            // The run is inconclusive if one of these fault classes has no effect.
             requested: plan.requested.clone(),
             beyond,
             fanout: (self.name == "gossip").then_some(self.settings().fanout),
+            // With `Observe`, a refused compare-and-set or read is evidence of the register's value.
             refusals: match self.real() {
                 Some(real) if real.description.model.refusals => Refusals::Observe,
                 _ => Refusals::Ignore,
             },
+            // The initial value of a register.
             initially: workloads::of(self.asks()).next().and_then(|workload| (workload.initially)()),
             require: None,
             fifo_gaps: self.real().and_then(|real| real.description.gaps),
@@ -308,6 +314,7 @@ impl System {
             disk: plan.surroundings.disk.map(|disk| disk.profile.option_name().to_owned()),
             checker: self.own_checker(&plan.requests)?,
             roles: self.roles(&setting),
+            // The nodes that are not members until they join.
             spares: plan.spares(),
             versions: Default::default(),
             checksum: None,
@@ -317,6 +324,7 @@ impl System {
     /// The classes of the plan's faults that the model does not allow, sorted. They excuse a loss of liveness.
     fn faults_beyond_model(&self, plan: &Plan, setting: &Setting) -> Vec<String> {
         let mut classes = Vec::new();
+        // Each role has a `Setting` of its own. A system without roles counts as one role.
         for (at, role) in setting.by_role().iter().enumerate() {
             // No fault hits a role that only sends background requests.
             if self.real().is_some_and(|real| real.description.roles[at].is_spared) {
@@ -331,7 +339,7 @@ impl System {
             }
         }
 
-        // A script that may exceed the model can ask for any fault.
+        // The user's script under `temblor up` requests faults as it runs. With `beyond_model`, they may be any.
         if self.script().is_some() && plan.beyond_model {
             classes.extend(FAULTS.iter().map(|fault| fault.class.to_owned()));
         }
@@ -384,12 +392,14 @@ impl System {
     /// The launch command, for asking the user whether to trust it. Building it runs no program that a file or
     /// `foreign` has named, not even to probe for a version.
     pub(crate) fn untrusted_launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
+        // `is_ours` means bundled with temblor, whereas `is_own` means that the description is the user's file.
         let is_ours = foreign.is_none() && !self.real().is_some_and(Real::is_own);
         self.launch_with(foreign, if is_ours { Probes::Run } else { Probes::Skip })
     }
 
     fn launch_with(&self, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
         match (&self.nodes, foreign) {
+            // An upgrade needs commands for the old and the new version.
             (_, Some(command)) if command.upgrade_to.is_some() => self.launch_both(command, probes),
             // The user's checker is built here, without requests, only to report its errors early.
             (Nodes::Daemons(real, _), _) => self.own_checker(&[]).and(real::launch(self.name, real, foreign, probes)),

@@ -34,7 +34,7 @@ impl System {
         self.real().map(|real| real.description.selection.clone()).unwrap_or_default()
     }
 
-    /// Returns the system with the same variant and other choices.
+    /// Returns the system with the same variant, and these choices in place of all its own.
     pub(crate) fn with_choices(&self, choices: Choices) -> Result<Self> {
         self.selecting(self.selection().with_choices(choices).to_text().as_deref())
     }
@@ -50,10 +50,11 @@ impl System {
         })
     }
 
-    /// Checks that these nodes are as many as a pinned size says.
+    /// Checks that the main group of servers among these nodes has the pinned size, if there is one.
     pub(super) fn check_pinned_size(&self, nodes: &[String]) -> Result<()> {
         let choices = self.selection().choices;
         let size = self.main_size(nodes);
+        // The description declares the choice of a size as a variant with a value; `size_variant` is its name.
         if let Some(name) = self.real().and_then(|real| real.description.size_variant())
             && let Some(value) = choices.get(name)
             && *value != size.to_string()
@@ -67,7 +68,7 @@ impl System {
     /// taken from the plan, because `--nodes` may have chosen any size.
     fn size_choice(&self, plan: &Plan) -> Option<(String, String)> {
         let real = self.real()?;
-        // One use of the placeholder is the variant's own `nodes = "{NAME}"`.
+        // One use of the placeholder is `nodes = "{NAME}"` in the declaration of this choice.
         let name = real.description.size_variant().filter(|name| real.uses_of_placeholder(name) > 1)?;
         let size = self.main_size(&plan.nodes).to_string();
         (!real.description.is_default(name, &size)).then(|| (name.to_owned(), size))
@@ -81,6 +82,7 @@ impl System {
             return Ok(selected);
         }
 
+        // The variant is the system's, but the plan's choices replace the system's own.
         let mut choices = Selection::parse(plan.over.as_deref()).choices;
         choices.extend(self.size_choice(plan));
         let over = self.selection().with_choices(choices).to_text();
@@ -111,7 +113,8 @@ impl System {
         added_nodes: &mut Vec<String>,
     ) -> Result<Arc<Real>> {
         let mut real = real.selecting(self.name, selection, &plan.workload)?;
-        // A closed-loop run, whose operations follow each other instead of a schedule, gets no background nodes.
+        // The seed draws the kinds of background requests. A closed-loop run, whose operations follow each other
+        // instead of a schedule, gets no background nodes.
         if !plan.surroundings.closed_loop && !real.description.selected_background(plan.seed).is_empty() {
             *added_nodes = real.description.add_background_roles();
         }
@@ -124,6 +127,7 @@ impl System {
         let mut choices = selection_of(plan).choices;
         choices.extend(self.selection().choices);
         let system = self.with_choices(choices).unwrap_or_else(|_| self.clone());
+        // `selection_of_plan` lists the kinds of the selected background requests, which the seed may draw.
         system.real().map_or(self.over.clone(), |real| real.description.selection_of_plan(plan.seed).to_text())
     }
 

@@ -1,4 +1,4 @@
-//! The lines of a campaign's journal, `runs.jsonl`. All reports of a campaign are computed from them.
+//! The lines of `runs.jsonl`, the journal of a *campaign* (a batch of runs). All its reports are computed from them.
 //!
 //! A *cell* is one combination of system, faults, size and executor. A *promise* is a property that the system claims,
 //! and the *shape* of a violation is the way in which it broke, such as `stale`. A *cause* is one distinct failure of
@@ -39,7 +39,7 @@ use crate::store::record::facts::RunFacts;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "kebab-case")]
 pub enum Line {
-    /// A session begins, either the first one or one after an interruption.
+    /// A *session* (one invocation of temblor) begins. An interrupted campaign continues in a new one.
     Began(Began),
     /// A search for a planted bug.
     Canary(CanaryLine),
@@ -200,7 +200,7 @@ pub struct TriageLine {
     pub k: u64,
     /// The executor that reproduced it: `sim` or `lockstep`.
     pub reproduced: Option<String>,
-    /// The shape of the violation, and the faults that it needs. With the property, this identifies the failure.
+    /// The shape, the faults that it needs, and its error, if any. With the property, this identifies the failure.
     pub shape: String,
     /// The number of operations and faults in the smallest plan.
     pub size: (usize, usize),
@@ -216,7 +216,7 @@ pub struct TriageLine {
     /// How the smallest plan's run broke promises, all of them.
     #[serde(default)]
     pub symptoms: BTreeSet<Symptom>,
-    /// Which kinds of trouble the smallest plan has.
+    /// Whether the smallest plan disturbs messages, crashes nodes, or both.
     #[serde(default)]
     pub needs: BTreeSet<Trouble>,
     /// How many of a hundred tries of its plan would fail.
@@ -225,7 +225,7 @@ pub struct TriageLine {
     /// Why no smaller plan was tried, and what is known instead.
     #[serde(default, deserialize_with = "migration::read_note")]
     pub unshrunk: String,
-    /// Whether the last campaign broke the same promise along with another failure.
+    /// Whether the last campaign broke this promise too, but along with another. A fix has then merely uncovered it.
     #[serde(default)]
     pub was_hidden: bool,
 }
@@ -289,12 +289,14 @@ impl RunLine {
             copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
         }
         if excused_losses::of_run(&judged.verdict).is_some() {
+            // The field counts runs, and this is one.
             line.reached.get_or_insert_default().excused_losses = Some(1);
         }
         if cell.system.fails_unexercised {
             line.reached.get_or_insert_default().fail_unexercised = true;
         }
         if line.proves_nothing() {
+            // The mark is `Idle` or `Undecided`.
             line.reached.get_or_insert_default().reason = Some(reason);
         }
         line
@@ -362,6 +364,7 @@ impl RunLine {
                 symptoms,
             });
         }
+        // A run with only expected violations is still no pass if a test or a checker has left something open.
         if sorted.are_all_expected()
             && let Some(why) = sorted.undecided
         {
@@ -374,7 +377,8 @@ impl RunLine {
         }
     }
 
-    /// Records the independent witnesses that have the property and shape of the run's failure, but another wording.
+    /// Records the independent witnesses (proofs of violations) that have the property and shape of the run's failure,
+    /// but another *wording*: the sentence without its numbers, names and data. They may show another bug.
     fn add_other_witnesses(&mut self, violations: &[Violation<'_>]) {
         let Some(failure) = &self.failure else { return };
         let mut seen = BTreeSet::from([wording(&failure.sentence)]);
@@ -394,6 +398,7 @@ impl RunLine {
         if self.failure.is_some() {
             self.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
         } else if self.is_expected() {
+            // The run has violations, but the user expects them all.
             let reached = self.reached.get_or_insert_default();
             reached.expected_causes = ExpectedCauses::of_run(run, &reached.expected);
         }

@@ -72,9 +72,9 @@ struct Open<'a> {
     /// The saved failure. Its `found` has the counts of the replays, once any has had a verdict. `percent()` is the
     /// share that failed, and `adopted(plan)` returns `plan` with the regression's system and settings.
     regression: Regression,
-    /// Whether the run lacks a fault that its failure needs. The regression then belongs to another run.
+    /// Whether the run is an outlier, and so may have another bug. The regression then belongs to the example.
     is_outlier: bool,
-    /// For an outlier: the classes of the faults that it has to fail without, to be another bug.
+    /// For an outlier: the fault classes that explain the known failure. Failing without them shows another bug.
     known_causes: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn follow_up(
     let mut all = open_failures(context, stage, entries)?;
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
 
-    // With a deadline, the next stages catch up on replays, since earlier failures may have used up the time for them.
+    // With a deadline, the next two stages catch up on replays, since earlier failures may have used up their time.
     if stage == Stage::Replay || stage < Stage::ShrinkOutages && until.is_some() {
         let (replayed, mut new): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|open| open.state.is_replayed || open.is_outlier);
@@ -151,6 +151,7 @@ fn open_failures<'a>(context: &'a CampaignContext<'a>, stage: Stage, entries: &'
     let mut all = Vec::new();
     for example in examples(entries) {
         let state = example.state;
+        // The failure still waits for its replays, or has had them and waits to be shrunk.
         if state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending {
             all.extend(Open::new(context, example, &saved));
         }
@@ -177,6 +178,7 @@ fn in_batches(all: &mut [Open<'_>], width: usize, work: &Work<'_>) -> Result<()>
     for (batch, batches_left) in all.chunks_mut(width).zip((1..=batches).rev()) {
         let at_once = batch.len();
         let runs_each = width / at_once;
+        // `|| true` tells the pool never to stop early.
         let results =
             pool::map(Vec::from_iter(batch), at_once, &|| true, &|open, _| work(open, runs_each, batches_left))?;
         results.into_iter().collect::<Result<()>>()?;
@@ -217,6 +219,7 @@ impl<'a> Open<'a> {
         }
 
         // Bring the line up to date with the regression's plan and failure rate, and rebuild its note for the reports.
+        // The last part says so if the failure had no saved plan for this run's situation.
         self.state.is_replayed = true;
         self.line.learn(&self.regression);
         self.state.replays = replays(&self.regression);
@@ -227,7 +230,8 @@ impl<'a> Open<'a> {
         save(Some(&self.regression), &Entry::triage(self.line.clone(), self.state.clone()))
     }
 
-    /// Whether this stage shrinks the failure. Its failure rate must be known, and it is isolated only once.
+    /// Whether this stage shrinks the failure. Its failure rate must be known, and it is isolated only once. Only a
+    /// search with a time limit and a budget for shrinking shrinks at all (`is_shrunk_later`).
     fn can_shrink(&self, stage: Stage) -> bool {
         if stage == Stage::Isolate && self.state.is_isolated {
             return false;
@@ -238,7 +242,8 @@ impl<'a> Open<'a> {
 
     /// Replays the failure to learn how often it returns. Returns whether any replay had a verdict.
     fn try_again(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
-        // The regression has the plan of the first run with this failure. The example's plan may be better.
+        // The regression has the plan of the first run with this failure. The example's plan may be better, so it is
+        // tried instead if both have the same cause.
         let is_same_failure = self.regression.identity().symptom.cause().is(&self.cause);
         let plan = match self.past() {
             Ok(past) if is_same_failure => Some(past.plan),
@@ -274,6 +279,7 @@ impl<'a> Open<'a> {
     /// expected duration of one try.
     fn replay(&mut self, plan: Option<Plan>, took: Duration, until: Option<Instant>, width: usize) -> Result<bool> {
         let cell = self.cell();
+        // No try begins that would probably end after `until`. A search also stops the running ones at that time.
         let search_deadline = if cell.system.search.is_some() { until } else { None };
         let time = TimeLeft::new(until, took).bounded(search_deadline, width);
         if self.context.is_interrupted() || !time.is_enough() {
@@ -284,6 +290,7 @@ impl<'a> Open<'a> {
         let mut tried = self.regression.clone();
         if let Some(plan) = plan {
             tried.plan = tried.adopted(plan);
+            // The plan comes from this cell, so it is judged with the cell's checker options.
             tried.judged_by = options(cell);
         }
 

@@ -47,8 +47,11 @@ impl<'a> ProcessExecutor<'a> {
     pub(super) fn execute(&mut self, command: Command) {
         match command {
             Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
+            // Start or cancel a command, such as a test, on a node's machine.
             Command::Job { job, node, admin } => self.administer(job, node, admin),
+            // Answer the user's script, once all orders are carried out.
             Command::Reply { connection, line } => self.replies.push((connection, line)),
+            // An order for a fault that hits a remote call.
             Command::Call(id, order) => self.order_call(id, order),
             Command::Reread(node) => self.reread(node),
             Command::News(text) => news(&text),
@@ -101,6 +104,7 @@ impl<'a> ProcessExecutor<'a> {
             Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, aim, synced),
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::AwaitIo { fault, node, kind } => {
+                // `awaiting` registers the wait, and returns the node's served disk. `None`: no `Aim` applies.
                 if let Some(disk) = self.disks.awaiting(fault, node) {
                     disk.begin(fault, &kind, None);
                 }
@@ -130,6 +134,7 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Ends a fault's wait for a write or a disk call, and reports whether that came in time.
     fn stop_waiting(&mut self, fault: u32) {
+        // If the fault waits on a served disk, this call ends the wait and reports it.
         if self.end_wait_on_disk(fault) {
             return;
         }
@@ -167,6 +172,7 @@ impl<'a> ProcessExecutor<'a> {
         if self.recording.is_hasty {
             return;
         }
+        // Close the previous measurement first.
         self.report_delay(self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
 
         self.lag_monitor.reset();
@@ -175,7 +181,8 @@ impl<'a> ProcessExecutor<'a> {
         self.cpu_pressure_ns = cpu_pressure_ns();
     }
 
-    /// Reports the lag since the measurement began, after the latest log lines and errors.
+    /// Reports the lag since the measurement began. First the conductor gets all complete log lines, and the latest
+    /// error of each node that is not ready.
     fn report_lag(&mut self) {
         self.read_all_logs(Extent::Lines);
         self.quote_errors();
@@ -270,7 +277,7 @@ impl<'a> ProcessExecutor<'a> {
 
         // The start is in the history before the node gets `init`.
         self.notify(order::Event::Started(node));
-        // Record that the node's logs begin here; `None` stands for "no ending".
+        // Record that the node's logs begin here. `Some` would record how they have ended.
         self.mark_logs(node, None);
         self.conductor.flush();
         // The queue of a new process is empty, so this can't fail.
@@ -319,6 +326,7 @@ impl<'a> ProcessExecutor<'a> {
             return self.notify(restored);
         }
 
+        // First pass on what the disks have seen, such as the first call that this fault made fail.
         self.report_disk_notices();
         let evidence = self.disks.of(node).and_then(|disk| disk.end(fault));
         let has_hit = evidence.is_some();
@@ -332,6 +340,7 @@ impl<'a> ProcessExecutor<'a> {
             node_handle.is_killed = true;
             // The exit status shows whether a process had just ended by itself.
             let _ = signals::send(life.pid, Signal::SIGKILL);
+            // A process that is blocked in a call of a served disk can't die until that call is released.
             self.disks.release(node, life.pid);
         }
     }
@@ -382,6 +391,7 @@ impl<'a> ProcessExecutor<'a> {
                 self.traps.set(fault, node, life.pid, watch, Duration::from_micros(wait_us), self.sender.clone())
             }
             Err(error) => {
+                // `refusals` become notes for the user at the end of the run.
                 self.refusals.push(format!("fault #{fault} could not wait for a write of {name}: inotify: {error}"))
             }
         }

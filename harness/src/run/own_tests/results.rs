@@ -69,8 +69,8 @@ impl Results {
         let has_failed_case = junit.failed().next().is_some();
         let has_succeeded = is_clean && !has_failed_case;
 
-        // The output is searched for a crash only if no failed case explains the status. A fault of the test's own
-        // disk or clock excuses a crash.
+        // A crash is a signal such as SIGSEGV. The output is searched for one only if no failed case explains the
+        // status. A fault of the test's own disk or clock (`is_degraded`) excuses a crash.
         let signal = signal(status, output);
         let crash = crash(signal, if is_clean || has_failed_case { "" } else { output });
         let has_crashed = crash.is_some() || junit.failed().any(|(_, failure)| failure.crash.is_some());
@@ -79,8 +79,10 @@ impl Results {
             excuse = Some("a fault hit its own machine".to_owned());
         }
 
+        // If temblor has cancelled the execution, `stopped` has the reason, unless that counts as a failure.
         let is_cut_short = excuse.is_some() || execution.is_cancelled;
         let doubt = if is_cut_short { None } else { self.doubt(execution, is_clean, has_succeeded) };
+        // A doubt in the op leaves the verdict of the whole run open.
         if doubt.is_some() && (test.judges || test.when == When::During) {
             value["doubt"] = json!(doubt);
         }
@@ -102,6 +104,7 @@ impl Results {
             return Type::Ok;
         }
 
+        // With `killed`, the checker can report the signal or timeout as a failure beside the failed cases.
         if signal.is_some() || (status == "timeout" && execution.stopped.is_none()) {
             value["killed"] = true.into();
         }
@@ -140,6 +143,7 @@ impl Results {
                 return Some("it wrote no JUnit this time".to_owned());
             }
         }
+        // A test reports these assertions through the Antithesis SDK.
         execution.has_failed_assertion.then(|| "one of its assertions failed".to_owned())
     }
 
@@ -195,6 +199,7 @@ impl Results {
             self.add_load(execution, name, &failure.cause, failure.kind);
         }
         if execution.is_load() {
+            // Failed assertions come first, and broken connections last.
             others.sort_by_key(|(_, failure)| failure.kind);
         }
 
@@ -237,6 +242,7 @@ impl Results {
         let last = texts.last().map_or("", String::as_str);
         let cause = first_line(last);
         // Only the text can classify this failure: there is no type name (`""`), and no runner's verdict (`false`).
+        // `kind_with_causes` recognizes an error that merely wraps a broken connection.
         let kind = kind_with_causes(FailureKind::of(last, "", false), output);
         let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
 
@@ -280,8 +286,8 @@ impl Results {
 /// Whether load that has not exited has printed a message of `fail-on`. It may hang afterwards, or go on in other
 /// threads.
 pub(super) fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
-    // A single word may be the name of a case, which runners also print when it passes. So it matches only in the line
-    // of a failed assertion.
+    // A single word, or a text that ends in `:`, may be the name of a case, which runners also print when it passes. So
+    // it matches only in the line of a failed assertion.
     let phrases = test.fail_on.iter().filter(|text| text.trim().contains(' ') && !text.trim().ends_with(':'));
     let mut assertions = output.lines().filter(|line| line.starts_with("AssertionError"));
     matching_line(phrases, output).is_some()

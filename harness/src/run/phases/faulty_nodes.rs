@@ -50,6 +50,7 @@ impl FaultyNodes {
 impl Conductor<'_> {
     /// Ends the main phase: from now on, nothing reaches the plan's faulty nodes.
     pub(super) fn leave_faulty_nodes_out(&mut self) {
+        // `absent_nodes` is empty until this is set.
         self.phases.has_heal_begun = true;
         if self.absent_nodes().iter().any(|node| self.nodes[*node].is_up()) {
             self.with_nemesis(Nemesis::cut_off_faulty);
@@ -90,10 +91,12 @@ impl Conductor<'_> {
         if self.phases.is_interrupted {
             return Some("the run was interrupted");
         }
+        // `Ok` means that the run can be judged. Otherwise something is still missing, and overload may be the reason.
         if conclusion.kind != Type::Ok {
             return Some("the host or a node was overloaded");
         }
 
+        // `owes_write`: the system has yet to serve a write after the heal.
         let are_ready = self.nemesis.is_idle() && self.unready().is_empty() && self.phases.unready_daemon.is_none();
         if !are_ready || self.phases.recovery.owes_write {
             return Some("the other nodes did not recover");
@@ -113,6 +116,7 @@ impl Conductor<'_> {
         if state.impaired_by.is_some() {
             return Some("a node may stop after a fault of its disk");
         }
+        // `kept_down_by` is the fault that would have restarted the node, had the heal not left it out.
         if !state.is_up() && state.kept_down_by.is_none() {
             return Some("a node that exits by itself is not restarted");
         }
@@ -122,18 +126,20 @@ impl Conductor<'_> {
         None
     }
 
-    /// Whether logs have to show a leader, and show none among the other nodes. The judge trusts buffered logs only at
-    /// the very end, so an election after the return would hide that.
+    /// Whether logs have to show a leader, and show none among the other nodes. Logs may be buffered, so the checker
+    /// trusts them only at the very end. An election after the return would hide that the others had no leader.
     fn lacks_logged_leader(&self) -> bool {
         if !judges(self.task.header, "eventual-leadership") || !self.guarantees.logs.contains_key("leader") {
             return false;
         }
+        // `leaders` has the latest claim to lead each group of nodes, as its rank and its node.
         self.leaders.is_empty() || self.leaders.values().any(|(_, leader)| !self.cluster().is_reachable_member(*leader))
     }
 
     /// Whether the faulty nodes are going to return.
     pub(in crate::run) fn will_faulty_nodes_return(&self) -> bool {
-        // While a return is due, the comparison of the replicas is closed only if they did not agree.
+        // While a return is due, the comparison of the replicas is closed only if they did not agree. The final writes
+        // (`rewrite`) give up if no node serves some key.
         let has_failed = self.phases.replicas.is_closed || self.phases.rewrite.has_given_up;
         self.phases.faulty.absence == Absence::ReturnDue && !has_failed
     }
@@ -158,6 +164,7 @@ impl Conductor<'_> {
 
         self.with_nemesis(Nemesis::bring_back_faulty);
         self.start_measuring_lag();
+        // `again` is set once this deadline has been extended, which lag on the host allows once.
         self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: false };
     }
 

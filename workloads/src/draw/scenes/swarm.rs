@@ -41,7 +41,8 @@ impl Swarm {
         self.faults.iter().any(|other| other.name == fault.name)
     }
 
-    /// The factor for the odds of a value. The likeliest one of each axis is never absent.
+    /// The factor for the odds of a value. It is neutral for the first value of each axis, which suits any system, and
+    /// for the usual target and length, `Leader` and `Long`.
     pub fn factor(&self, value: Value) -> u32 {
         let axis = AXES[value.axis()];
         let is_usual = axis[0].0 == value || matches!(value, Value::Leader | Value::Long);
@@ -51,6 +52,7 @@ impl Swarm {
 
 impl Draft<'_> {
     pub(super) fn draw_swarm(&mut self) -> Swarm {
+        // If the user has listed several faults, none of them is left out.
         let faults = if self.named().is_empty() { self.draw_fault_subset() } else { self.faults.clone() };
 
         // Actions for the leader are left out: they may replace it, and then a scene would miss it.
@@ -90,7 +92,8 @@ impl Draft<'_> {
         [second, third, first].into_iter().min_by_key(|class| times_tried(class, tried)).unwrap_or(first)
     }
 
-    /// The faults and classes that the user has named, unless that is `all` or a single one.
+    /// The faults and classes that the user has named, without aims such as the `:db` of `kill:db`. Empty for `all` or
+    /// a single name.
     fn named(&self) -> Vec<String> {
         let names: Vec<String> = self.options.nemesis.iter().map(|name| Aim::split(name.trim()).0.to_owned()).collect();
         if names.len() < 2 || names.iter().any(|name| name == "all") { Vec::new() } else { names }
@@ -133,11 +136,13 @@ impl Draft<'_> {
 
     /// The faults that can be the main one of the next scene.
     pub(super) fn main_faults(&self, swarm: &Swarm, slot: &Slot<'_>) -> Vec<&'static FaultEntry> {
+        // A slot may be reserved for a fault or class that the user has requested.
         let mut faults = slot.requested.map_or_else(|| swarm.faults.clone(), |name| self.faults_named(name));
         // Only the first scene can be a join, because its node is absent until then.
         faults.retain(|fault| self.allows_fault(fault.name) && (fault.name != "join" || slot.time.start == 0));
 
-        // The nodes' first start gets no operator commands or membership changes, and mostly gets a crash.
+        // The nodes' first start gets no operator commands or membership changes. In three plans of four it gets a
+        // crash that damages no synced data.
         faults.retain(|fault| !slot.is_first_start || !fault.has(IS_ACTION.or(ON_MEMBERS)));
         if slot.is_first_start && !swarm.seed.is_multiple_of(4) && self.faults.iter().any(|fault| fault.ends_lives()) {
             // Little else can harm a node that nobody uses yet.
@@ -157,7 +162,8 @@ impl Draft<'_> {
 
     /// The faults that can accompany a main fault at this time. Disk and clock faults must be in the swarm.
     pub(super) fn auxiliaries(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
-        // `linked` is set if the scene's links may lead to other kinds of node. `recovers`: crashed nodes restart.
+        // `linked` lists the nodes at the other end of the scene's links, if they are not just those of its own kind.
+        // `recovers` means that crashed nodes restart.
         let has_peers = self.linked.as_ref().map_or(self.plan.nodes.len() > 1, |linked| !linked.is_empty());
         let may_crash = self.recovers() && !self.saves_crashes(at_us);
 
@@ -174,6 +180,7 @@ impl Draft<'_> {
 
     /// Whether it is too early for the few crashes that the model allows: after one, no scene can aim at the leader.
     fn saves_crashes(&self, at_us: u64) -> bool {
+        // `victims` are the nodes that the plan has crashed so far, if they count towards the model's limit.
         self.limits_crashes() && self.victims.is_empty() && at_us < self.plan.length_us / 3
     }
 
