@@ -36,7 +36,7 @@ use standing::{outside_the_model, standing};
 pub struct Judged {
     /// The verdict, without witnesses.
     pub verdict: PropertyVerdict,
-    /// The proofs, which become witnesses.
+    /// The proofs. Each later becomes a *witness*: the ops that show the violation to the user.
     pub proofs: Vec<Proof>,
     /// What the history shows, promised or not.
     pub overall: Judgement,
@@ -80,7 +80,8 @@ impl Conclusion {
     }
 }
 
-/// Judges one property by the finding of its checker.
+/// Judges one property by the finding of its checker. `end` is the state at the end of the history, and its `ledger`
+/// has all that was recorded about nodes, requests and messages.
 pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&Header>, end: &Ending<'_>) -> Judged {
     let promised = end.promises.get(name).copied();
     let never_crashed = |sender: Option<Node>| sender.is_none_or(|node| end.ledger.nodes.get(node).crashes == 0);
@@ -89,7 +90,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let mut standing = standing(name, kind, promised, header, end);
 
     // If the promise only covers senders that never crash, only their violations count. If all violations are of
-    // crashed senders, they are shown after all, but the promise is not in force.
+    // crashed senders, they are shown after all, but the promise is not in force. `counts` is that filter on senders.
     let needs_living_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
     let only_crashed_senders = of_living_senders == Judgement::Valid && overall == Judgement::Invalid;
     let counts = |sender| !needs_living_sender || only_crashed_senders || never_crashed(sender);
@@ -109,11 +110,13 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }
 
-    // Choose the explanation that the verdict shows.
+    // Choose the explanation that the verdict shows: why the lack of a violation proves nothing (`unknown`), why the
+    // violations prove nothing (`doubt`), or the checker's remark.
     let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
     let has_excused_loss = matches!(remark, Some(Remark::ExcusedLoss(_)));
+    // `Excused` names what the checker let pass, and `Undecided` what would stay open without the violations.
     match remark {
         Some(Remark::Excused(what) | Remark::ExcusedLoss(what)) if judgement == Judgement::Valid => reason = Some(what),
         Some(Remark::Undecided(why)) if judgement == Judgement::Invalid => reason = Some(why),
@@ -246,10 +249,12 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
         return false;
     }
     let ledger = evidence.end.ledger;
+    // `unstarted` is the reason why the system never started.
     let has_started = ledger.service.unstarted.is_none();
     let feeds = Vec::from_iter(in_force(judged).filter_map(|verdict| feed(&verdict.property)));
 
-    // An election is enough for a system that promises nothing about messages.
+    // An election is enough for a system that promises nothing about messages, as the lack of `no-creation` shows.
+    // Either a promise about elections got its events, or a property of leaders was exercised, promised or not.
     let promises_messages = in_force(judged).any(|verdict| verdict.property == "no-creation");
     let has_election = feeds.iter().any(|feed| feed.is_of_elections() && evidence.has(*feed))
         || judged
@@ -260,12 +265,15 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
     }
 
     // The system's own tests and the comparison of replicas judge load whose requests are not in the history.
+    // If they are undecided although the system started, the run is inconclusive rather than empty.
     let has_tests = in_force(judged).any(|verdict| {
         [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property)
             && (verdict.exercised > 0 || has_started && verdict.judgement == Judgement::Unknown)
     });
 
     // Without clients, a log pattern that never matched is the better explanation, and makes the run inconclusive.
+    // That applies if no promise needs requests to *objects* (registers, sets and so on), and one needs a *report* of
+    // the nodes (such as `deliver` or `leader`) that the history lacks.
     let lacks_log_lines = counts.invoked == 0
         && ledger.logs.are_declared()
         && has_started
@@ -274,13 +282,15 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
     !has_tests && !lacks_log_lines
 }
 
-/// What an unknown property means for the run. Lost replies and deliveries are only harmless if a fault can explain
-/// them.
+/// Why an unknown property makes the run inconclusive. `Reason::Unknown` may hide a violation, while the others mean
+/// that the run tested too little. Lost replies and deliveries get those only if a fault can explain them.
 fn reason(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
     let property = verdict.property.clone();
     let why = verdict.reason.clone().unwrap_or_default();
+    // `bites` counts the faults that had an effect, by name.
     let has_effective_faults = !counts.bites.is_empty();
-    // A crash may fall between storing a snapshot and reporting the deliveries in it.
+    // A crash may fall between storing a snapshot and reporting the deliveries in it. This excuse is not for replicated
+    // logs, whose applied entries have a `comparison` across nodes.
     let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
     match kind {
         UnknownKind::FaultsMissedTests => Reason::FaultsMissedTests { why },
@@ -320,7 +330,7 @@ fn judgement(finding: &Finding, counts: impl Fn(Option<Node>) -> bool) -> Judgem
     }
 }
 
-/// Adds the first unmet obligation to the cause of an unknown judgement.
+/// Adds the first *unmet obligation*, a violation that is in doubt, to the cause of an unknown judgement.
 fn with_unmet(unknown: Option<Unknown>, unmet: &[(Option<Node>, Proof)]) -> Unknown {
     let unknown = unknown.expect("a judgement is unknown for a reason");
     let Some((_, proof)) = unmet.first() else { return unknown };
@@ -329,6 +339,7 @@ fn with_unmet(unknown: Option<Unknown>, unmet: &[(Option<Node>, Proof)]) -> Unkn
     kind.because(format!("{}, and so far {}", unknown.why, proof.sentence))
 }
 
+/// Names the crashed sender of the first violation. It has a sender, or the promise would have stayed in force.
 fn sender_crashed(kept: &[(Option<Node>, Proof)], end: &Ending<'_>) -> String {
     let (sender, proof) = kept.first().expect("a violation that was counted was kept");
     let sender = end.name(sender.expect("a message of nobody is in force"));

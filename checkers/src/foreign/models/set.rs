@@ -41,7 +41,7 @@ pub struct Set {
     has_unknown_add: bool,
     /// Whether an element is not a number that a message may have.
     has_other_elements: bool,
-    /// By key: the last read, if reads name keys.
+    /// The last read of each key, if reads name keys. Keys and elements are stored by `identity`, their canonical JSON.
     last_reads: BTreeMap<String, Request>,
     /// Whether there are many sets.
     is_keyed: bool,
@@ -56,12 +56,14 @@ impl Set {
 
     /// Notes an add of the first reading. Returns whether it fits a set.
     fn survey_add(&mut self, request: &Request) -> bool {
+        // `finals` tracks when the set last changed. `argument` is the invocation's value or, if nil, the reply's.
         self.finals.take_change(request);
         self.has_plain_adds |= pair(request.argument()).is_none();
         self.has_other_elements |= request.argument().as_u64().is_none_or(|number| number > MAX_MESSAGE);
         self.has_unknown_add |= request.outcome == Kind::Info && request.asked.is_null();
 
-        // An add does not fit if the system makes up its element, such as a row in Jepsen's test `monotonic`.
+        // An add does not fit if the system makes up its element. Then the invocation leaves it open, and an `ok` fills
+        // it in: after `[7 nil]`, or after nil with a row (a map), as in Jepsen's test `monotonic`.
         let is_row = request.answered.is_object() && items(&request.answered).is_none();
         let is_left_open = has_only_key(&request.asked) || request.asked.is_null() && is_row;
         !request.is_ok() || !is_left_open || request.answered == request.asked
@@ -94,7 +96,7 @@ impl Set {
         self.due.get(key).is_some_and(|due| !due.is_subset(&found))
     }
 
-    /// The field of a read's reply.
+    /// The field of a read's reply. A broadcast is translated as a plain set unless all elements are message numbers.
     fn field(&self) -> &'static str {
         if self.is_broadcast && !self.has_other_elements { "messages" } else { "value" }
     }
@@ -108,6 +110,7 @@ impl Set {
 
         if let Some((key, element)) = keyed {
             let key = identity(key);
+            // The add is late if its key is never read, or if it was acknowledged after the last read began.
             if self.last_reads.get(&key).is_none_or(|read| request.is_ok() && read.begin < request.end) {
                 return self.late_add(request, &key);
             }
@@ -131,6 +134,7 @@ impl Set {
         } else {
             "to a key that is never read"
         };
+        // The lines are still written. `skipped` only tells the user why the add was not checked.
         Translation { skipped: Some(why), ..Translation::of(&unsure, "add", &[("element", request.argument())], &[]) }
     }
 
@@ -200,6 +204,7 @@ fn elements_of_key(read: &Request) -> &[Value] {
 impl Model for Set {
     fn survey(&mut self, request: &Request) -> bool {
         match request.f.as_str() {
+            // `init` is no sign of a set, but the caller does not count it as a misfit either.
             "init" => false,
             "add" | "broadcast" => self.survey_add(request),
             _ if super::transactions::is_transaction(&request.asked) => false,
@@ -221,7 +226,7 @@ impl Model for Set {
         }
 
         // Maelstrom ends with a round in which each worker reads its node. It marks those reads with `:final?`, but
-        // tables and logs lose the marks.
+        // tables and logs lose the marks. `context.has_marks` says whether the file's format can show them.
         let has_round = self.finals.has_round();
         if self.is_broadcast && !context.has_marks && has_round {
             self.finals.choose_round(setup);
@@ -235,7 +240,9 @@ impl Model for Set {
 
         // Without final reads, an eventually consistent set is `unsettled`: a missing element proves nothing.
         let is_eventual = self.is_broadcast || context.test.is_maelstrom;
+        // There are final reads if some are marked, or if a read began after all adds.
         if self.finals.has_marks() || self.finals.ends_with_read() {
+            // But in a Maelstrom log that breaks off before the last round, such a read is an ordinary one.
             if context.is_unfinished && !has_round {
                 setup.unsettled = Some("the log ends before the final reads".to_owned());
             }

@@ -66,7 +66,7 @@ pub enum AnomalyKind {
     Reordered,
     /// One index twice without a restart in between.
     Repeated,
-    /// One id twice in the log.
+    /// One message, which has a unique id, twice in the log.
     Duplicate,
 }
 
@@ -99,6 +99,7 @@ impl Comparison {
         let mut own_longest: Option<&Batch> = None;
         for batch in at_index {
             own_longest.take_if(|own| own.node != batch.node);
+            // An entry is a `Message` with a unique id, a `Command` that may recur, or `Nothing` but its index.
             let has_content = batches.entries_of(batch)[0].content != Content::Nothing;
             if has_content && batch.node != at_index[0].node {
                 self.compared += 1;
@@ -168,6 +169,7 @@ impl Comparison {
 
     /// Compares the state hashes at each index: those after complete batches, and those reported on their own.
     fn compare_states(&mut self, batches: &Batches, ledger: &Ledger) {
+        // If no batch has several entries, one entry is taken for a whole batch.
         let is_complete = |batch: &&Batch| !(batch.may_lack_tail && batches.has_long_ones);
         let with_state = batches.all.iter().filter(|batch| batch.state.is_some()).filter(is_complete);
         let mut states: Vec<NodeStep> = with_state.map(|batch| batches.step(batch, LAST_ENTRY)).collect();
@@ -176,7 +178,8 @@ impl Comparison {
             states.extend(alone.map(|&step| NodeStep { node, step }));
         }
 
-        // The first hash at an index is the reference, so correct nodes come first.
+        // The first hash at an index is the reference, so correct nodes come first. A *faulty* node is one that a fault
+        // has put out of action, or that is not a member.
         states.sort_by_key(|state| (state.step.index, ledger.faulty(state.node)));
 
         let mut checked_lines = Vec::new();
@@ -252,7 +255,9 @@ fn collect_batches(ledger: &Ledger) -> Batches {
             first_batches.push(batches.all.len());
         }
 
-        // A user's script reports at its own pace, so the restarts that temblor made don't divide its reports.
+        // If the history shows every restart of a node, going back to an earlier index without one is an anomaly.
+        // `program_starts` counts the starts that the node reported, and `lives` those that temblor made. The latter
+        // don't help if a user's script reports the steps, since it does so at its own pace.
         let state = ledger.nodes.get(node);
         let shows_restarts = logs_starts || state.program_starts > 0 || state.lives > 0 && !ledger.applied.is_scripted;
         batches.add(node, steps, shows_restarts);
@@ -321,7 +326,8 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
     let has_same_length = short.entries.len() == long.entries.len();
     let is_whole = |batch: &Batch| !batch.may_lack_head && !batch.may_lack_tail;
 
-    // Align the batches at an end that both have. Failing that, a whole batch must contain the other.
+    // Align the batches at an end that both have; if all batches are single entries, that is the head. Failing that, a
+    // whole batch must contain the other.
     if !batches.has_long_ones || !short.may_lack_head && !long.may_lack_head {
         let is_prefix = contents(short, batches).zip(contents(long, batches)).all(|(one, other)| one == other);
         is_prefix && (has_same_length || short.may_lack_tail)
@@ -359,8 +365,8 @@ fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
     Anomaly { kind, other: batches.step(reference, common), wrong: batches.step(wrong, common) }
 }
 
-/// An entry that one batch repeats, and that the other one has once although it is whole. Repeated ids need no
-/// comparison.
+/// Finds an entry that the longer batch has twice, while the shorter one is whole and has it once. Messages are left to
+/// `find_duplicates`.
 fn repetition(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> {
     let (short, long) = if one.entries.len() < other.entries.len() { (one, other) } else { (other, one) };
     if short.may_lack_head || short.may_lack_tail {

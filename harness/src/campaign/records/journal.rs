@@ -1,4 +1,5 @@
-//! The journal of a campaign, `runs.jsonl`. Each result is appended as a line and synced.
+//! The journal of a *campaign* (a long series of test runs), `runs.jsonl`. Each result is appended as a line and
+//! synced.
 //!
 //! A *session* is one start or resumption of the campaign. A killed session leaves at most one incomplete line. The
 //! next one removes it and repeats that run. So every run that finished before a crash counts, and none counts twice.
@@ -8,8 +9,8 @@
 //! gets no line. It is added to the *counts*, a file beside the journal. That is saved every few seconds, so the last
 //! of those runs are repeated after a kill.
 //!
-//! In memory, a line is an `Entry`: a `Line` with the typed state behind its sentences. `migration` derives that state
-//! for lines that lack it. `k` is the number of a run.
+//! In memory, a line is an `Entry`: a `Line` and its *state*. Lines about the triage or retry of a failure give their
+//! result as text, and the state has it as data. `migration` derives a missing state. `k` is the number of a run.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
@@ -31,8 +32,8 @@ use crate::host::files::{open_regular, regular};
 const LINE_MAX: u64 = 16 << 20;
 /// The interval at which the counts are saved.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
-/// The most gaps between the numbers of finished runs that the counts keep. A search leaves a gap whenever it skips the
-/// turn of a workload.
+/// The most gaps between the numbers of finished runs that the counts keep. Workloads take turns at these numbers, so
+/// skipping a workload leaves a gap.
 const GAPS_MAX: usize = 1_000;
 
 /// When a new line is synced.
@@ -48,11 +49,11 @@ enum Syncing {
 pub struct Journal {
     path: PathBuf,
     file: Flock<File>,
-    /// The content of the journal and of the counts, in memory.
+    /// The content of the journal and of the counts file, in memory. Its own counts also cover runs that have a line.
     entries: Entries,
     /// How many more runs get a line whatever their result.
     lines_left: u64,
-    /// The runs without a line.
+    /// The content of the counts file: only the runs without a line.
     counts: Counts,
     /// The time of the oldest change to `counts` that is not on disk.
     unsaved_since: Option<Instant>,
@@ -85,6 +86,7 @@ impl Journal {
             if matches!(entry.line, Line::Run(_)) {
                 lines_left = lines_left.saturating_sub(1);
             }
+            // A file may have a countable run twice. Unlike `add`, this skips the second one.
             entries.add_once(entry);
             Ok(())
         })?;
@@ -123,7 +125,7 @@ impl Journal {
         self.add(migration::with_state(line.clone()), &serde_json::to_vec(line)?, Syncing::Now)
     }
 
-    /// Like [`Journal::append`], for an entry: a line with the typed state behind its sentences.
+    /// Like [`Journal::append`], for a line whose state is already known.
     pub(crate) fn append_entry(&mut self, entry: &Entry) -> Result<()> {
         self.add(entry.clone(), &serde_json::to_vec(entry)?, Syncing::Now)
     }
@@ -233,7 +235,7 @@ impl Drop for Journal {
     }
 }
 
-/// The lines of a journal that no process is writing. Beyond 100,000 runs, those that held have none.
+/// The lines of a journal that no process is writing. Beyond 100,000 runs, the countable ones have none.
 ///
 /// # Errors
 /// The file can't be read, or a complete line is invalid.

@@ -41,7 +41,7 @@ pub(super) struct Trap {
 }
 
 impl<C: Cluster> World<'_, C> {
-    /// Starts a node.
+    /// Starts a node. A *life* lasts from a start to its exit, and its `incarnation` is its number.
     pub(super) fn start(&mut self, node: usize, life: Life) {
         let node_handle = &mut self.node_handles[node];
         node_handle.is_up = true;
@@ -55,6 +55,8 @@ impl<C: Cluster> World<'_, C> {
         let is_ready = reaction.end.is_none();
         self.react(node, reaction);
         if is_ready {
+            // Pass on which kinds of events the node offers to report. If it reports its syncs, only the data that they
+            // cover counts as durable.
             let reports = self.cluster.offers(node).to_vec();
             self.conductor.apply(self.now_ns, crate::run::inputs::Input::Offered { node, reports });
             let reports_syncs = self.cluster.reports_syncs(node);
@@ -136,6 +138,8 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn handle_event(&mut self, event: Event<C::Body>) {
         match event {
             Event::Arrival(frame, transit) => {
+                // `transit` is what has happened to the frame on its way. `arrived` traces the frame, and returns false
+                // if the receiver is down or the connection was reset.
                 if self.network.arrived(self.now_ns, &frame, transit, self.node_handles[frame.to].is_up) {
                     self.deliver(frame.to, Input::Frame(frame));
                 }
@@ -188,6 +192,7 @@ impl<C: Cluster> World<'_, C> {
         // The plan addresses a step by the number of inputs that its node has taken.
         self.node_handles[node].taken += 1;
 
+        // The plan's cuts in this step, each as (outputs before it, delay in ns, entry).
         let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].taken);
         let triggered =
             if is_trapped && reaction.end.is_none() { self.triggered_traps(node, &before) } else { Vec::new() };
@@ -221,6 +226,7 @@ impl<C: Cluster> World<'_, C> {
         self.chains.current = chain;
 
         let now_ms = self.now_ns / 1_000_000;
+        // `own` counts the node's frames to itself.
         let (counted_ms, inputs_by_chain) = &mut self.node_handles[node].own;
         if *counted_ms != now_ms {
             *counted_ms = now_ms;
@@ -240,8 +246,8 @@ impl<C: Cluster> World<'_, C> {
         self.execute_orders();
     }
 
-    /// The faults that waited for the writes of an input. Files that it replaced or deleted after its last sync are
-    /// restored, because a crash in the middle of the input comes before that.
+    /// The faults that waited for the writes of an input. If there are any, this restores the files that the input
+    /// rewrote or deleted, because a crash in the middle of the input comes before that. Appended data stays.
     fn triggered_traps(&mut self, node: usize, before: &Files) -> Vec<u32> {
         let Ok(after) = self.cluster.files(node) else { return Vec::new() };
         let traps = self.traps.iter().filter(|trap| trap.node == node && has_written(trap.write, before, &after));
@@ -253,14 +259,15 @@ impl<C: Cluster> World<'_, C> {
         for (file, bytes) in before {
             let is_kept = after.get(file).is_some_and(|now| now.starts_with(bytes));
             if !is_kept {
-                // If that fails, the file stays as the input left it.
+                // A simulated node ignores this for a file that it deleted before its last sync. On an error, the file
+                // also stays as the input left it.
                 let _ = self.cluster.replace(node, file, bytes);
             }
         }
         triggered
     }
 
-    /// Applies a node's reaction: its outputs in order, then its wake-up and its exit.
+    /// Applies a node's reaction: its outputs (`said`) in order, then its wake-up and its exit.
     fn react(&mut self, node: usize, reaction: Reaction<C::Body>) {
         for output in reaction.said {
             self.emit(node, output);
@@ -317,6 +324,7 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
+    /// Routes one output: a frame to a peer, a reply or report (`Said`) to the conductor, or a call to a service.
     fn emit(&mut self, node: usize, output: Emitted<C::Body>) {
         match output {
             Emitted::Frame(frame) => self.send(node, frame),
@@ -348,6 +356,7 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Counts down the entries of the plan that wait for the n-th such frame, and reports those that reach zero.
+    /// Each watch has the entry's position, and an *anchor*: the frame's link and its `key`, the protocol step.
     fn count_awaited_frame(&mut self, frame: &PeerFrame<C::Body>) {
         self.watches.retain_mut(|(at, anchor)| {
             if (anchor.from, anchor.to) != (frame.from, frame.to) || *anchor.key != *frame.key {
@@ -355,6 +364,7 @@ impl<C: Cluster> World<'_, C> {
             }
             anchor.nth -= 1;
             if anchor.nth == 0 {
+                // The same as `notify`, which would borrow all of `self`.
                 self.conductor.react(self.now_ns, order::Event::Seen(*at));
             }
             anchor.nth > 0

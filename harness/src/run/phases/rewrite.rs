@@ -29,9 +29,9 @@ const AT_ONCE: usize = 32;
 /// The progress of a rewrite.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Rewrite {
-    /// When the rewrite began, in ns.
+    /// When the rewrite began, in ns. The conductor sets it on entering the phase.
     pub begun_ns: u64,
-    /// Whether the polls are over.
+    /// Whether the polls of logs are over.
     pub is_writing: bool,
     /// Whether some key stayed without service.
     pub has_given_up: bool,
@@ -64,12 +64,14 @@ struct Attempts {
 impl Conductor<'_> {
     /// Begins the rewrite, if the system has keys, must recover, and has served since the heal. Returns whether it did.
     pub(super) fn begin_rewrite(&mut self) -> bool {
+        // `asks` is the workload's main kind of request, and `key_read` its final read of a key, if it has one. A run
+        // that `ends_early` stops once no reply or delivery is outstanding.
         let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
         if !self.must_recover() || !has_keys || !self.phases.recovery.is_served || self.phases.ends_early {
             return false;
         }
 
-        // A workload of logs reads each key by a series of polls.
+        // A workload of logs reads each key by a series of polls. `answered` has the keys whose final poll got a reply.
         let is_series = matches!(self.workload.finals, Finals::Series(_));
         let unpolled = self.keys().into_iter().filter(|key| is_series && !self.phases.finals.answered.contains(key));
 
@@ -79,9 +81,10 @@ impl Conductor<'_> {
         true
     }
 
-    /// Begins to write these registers again, in the middle of a plan.
+    /// Begins to write these registers again in the middle of a plan, since a key may be stuck only until a restart.
     pub(super) fn begin_early_rewrite(&mut self, keys: BTreeSet<u64>) {
         // Begin at the node that served the last write: time is short, and the others may let each write time out.
+        // `writes` maps each node to the sequence number of its latest successful write.
         let last_writer = self.phases.recovery.writes.iter().max_by_key(|(_, request)| **request);
         self.phases.rewrite = Rewrite {
             waiting: keys.into_iter().collect(),
@@ -96,7 +99,8 @@ impl Conductor<'_> {
     pub(super) fn poll_early_rewrite(&mut self) -> bool {
         self.poll_rewrite();
 
-        // Later probes must not write the same values.
+        // Later probes must not write the same values. So count the values used beyond the plan's highest
+        // (`last_number`) as rounds of probes, which take one value per node.
         let used = self.phases.rewrite.number - self.phases.extent.last_number;
         self.phases.probe_rounds = self.phases.probe_rounds.max(used.div_ceil(self.nodes.len() as u64));
 
@@ -118,9 +122,9 @@ impl Conductor<'_> {
         !matches!(self.workload.finals, Finals::Series(_)) && self.workload.asks != Ask::Acquire
     }
 
-    /// Sends the requests that are due. Returns whether the phase is over.
+    /// Sends the requests that are due, be they polls of logs or writes. Returns whether the phase is over.
     pub(super) fn poll_rewrite(&mut self) -> bool {
-        // If nothing more can be sent, only the open requests are awaited.
+        // If nothing more can be sent, wait for the open requests. `awaited` omits watchers, which always have one.
         if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node)) {
             return self.requests.clients().awaited().next().is_none();
         }
@@ -193,7 +197,7 @@ impl Conductor<'_> {
         self.phases.rewrite.is_writing = true;
     }
 
-    /// Asks the next node for a key, or ends a round in which all have failed.
+    /// Asks the next node for a key. If all have failed, ends the round, and schedules the next one after `pause_ns`.
     fn try_key(&mut self, key: u64) {
         let now_ns = self.now_ns;
         let settle_ns = self.task.bound_ms * 1_000_000;
@@ -227,6 +231,7 @@ impl Conductor<'_> {
     fn send_poll_or_write(&mut self, client: u32, node: usize, key: u64) {
         let request = match self.workload.finals {
             Finals::Series(first_poll) if !self.phases.rewrite.is_writing => {
+                // Make the client send the further polls of this log by itself.
                 self.workload_clients().begin_series(client);
                 first_poll(key)
             }

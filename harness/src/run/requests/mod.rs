@@ -68,7 +68,7 @@ pub(super) struct Requests {
     /// Operations that are due and wait for a free client.
     waiting: Waiting,
     closed_loop: ClosedLoop,
-    /// Which stored keys still have to be read after a fault.
+    /// Which keys still have to be read after a fault. `note_sent`, `note_end` and `note_outage` keep it up to date.
     evidence: Option<Evidence>,
     /// The errors of a real system, by their texts without digits.
     errors: BTreeMap<String, ErrorCount>,
@@ -99,7 +99,7 @@ impl Requests {
         let mut workload_clients = (workload.clients)(task.plan);
         let mut judged = task.header.promises.keys().chain(task.header.require.iter().flatten());
         if judged.any(|name| name == "acknowledged-survives") {
-            workload_clients.await_acknowledged_writes();
+            workload_clients.await_acknowledged_writes(); // After the heal, wait until reads show them.
         }
         Self {
             clients: Clients::default(),
@@ -177,7 +177,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Sends the request at this position in the plan.
+    /// Sends the request at this position in the plan, to its node or, if that is not a member, to the next one.
     pub(super) fn operate(&mut self, at: usize) {
         let plan = self.task.plan;
         let operation = &plan.operations[at];
@@ -188,7 +188,8 @@ impl Conductor<'_> {
             return self.wake_task(task);
         }
 
-        // After a fault, a write could hide the evidence of a lost one. Routing diverts it until its key has been read.
+        // After a fault, a write could hide a lost one. So until its key has been read (`send_evidence_reads`), `route`
+        // substitutes another kind of request or key. `apply` does the same for keys in the request's body.
         let route = self.route(node, operation.ask, operation.number, operation.key);
         let is_rerouted = (route.ask, route.key) != (operation.ask, operation.key);
         let rerouted = is_rerouted.then(|| Operation { ask: route.ask, key: route.key, ..operation.clone() });
@@ -201,7 +202,7 @@ impl Conductor<'_> {
         self.send_evidence_reads();
     }
 
-    /// Sends a request of a taken client to `node`.
+    /// Records the `invoke` of a reserved client's request, sends it to `node`, and schedules its time-out.
     pub(super) fn ask_as(&mut self, client: u32, node: usize, asked: Asked) {
         let node = self.node_for_request(node, asked);
         let timeout_ns = self.timeout_ns(asked);
@@ -215,6 +216,7 @@ impl Conductor<'_> {
         self.note_sent(pending);
         let msg_id = pending.msg_id;
         self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
+        // An *overdue* request stays open, but no longer counts towards the limit on clients.
         if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
             self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
         }
@@ -231,7 +233,7 @@ impl Conductor<'_> {
             return self.sender_for(node);
         }
 
-        // Requests for another role are spread over its members.
+        // Requests for another role are spread over its current members, by the `latest` request number of the run.
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
         let members = self.cluster().members_beside(self.layout.roles[role].nodes[0]);
@@ -256,7 +258,8 @@ impl Conductor<'_> {
             reply => (None, reply),
         };
 
-        // A reply to a request that is no longer open is either a duplicate, or comes after its time-out.
+        // `replied_to` maps the id on the wire to the request's number in the run. A reply to a request that is no
+        // longer open is a duplicate, or late. The node's `ignored` has its timed-out requests that still lack a reply.
         let Some(in_reply_to) = self.requests.clients.replied_to(client, in_reply_to) else { return };
         let Some(pending) = self.requests.clients.open(client, in_reply_to) else {
             self.nodes[node].ignored.remove(&in_reply_to);
@@ -266,7 +269,7 @@ impl Conductor<'_> {
             return;
         };
 
-        // A reply in time shows that the node is not silent, whatever it has left unanswered before.
+        // A reply in time shows that the node is not silent, as of the run's `latest` request.
         let node = &mut self.nodes[pending.node];
         node.ignored.clear();
         node.answered = self.requests.clients.latest();
@@ -317,7 +320,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Ends a request that never left, and so had no effect.
+    /// Ends a request that never left, and so had no effect. If clients are limited, one then *rests* for `BACKOFF_NS`.
     pub(super) fn unsent(&mut self, client: u32, why: &str) {
         if let Some(pending) = self.requests.clients.open_of(client) {
             self.complete(client, pending, Type::Fail, Some(("unsent", why)));
@@ -341,7 +344,8 @@ impl Conductor<'_> {
     pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
         let Some(pending) = self.requests.clients.open(client, msg_id) else { return };
 
-        // Remember the request, to match a late reply and to find nodes that stay silent.
+        // Remember the request, to match a late reply and to find nodes that stay silent. `is_missed` is false if the
+        // run allows lost requests, and the node has replied to another one since.
         if self.task.is_real {
             let request = late::TimedOut { client, pending, op: self.recorder.ops() };
             self.nodes[pending.node].timed_out.insert(msg_id, request);
@@ -369,14 +373,15 @@ impl Conductor<'_> {
             self.record_malformed_reply(pending, text);
             return self.after_request(client, pending, Outcome::Unknown);
         };
+        // Turn large values back into the numbers that they stand for.
         large_values::restore(pending.asked, value, self.task.plan);
 
-        // The request counts as served even if its reply is too large to record: that limit is ours.
+        // Count the request as a sign of recovery even if its reply is too large to record: that limit is ours.
         self.phases.note_success(self.now_ns, pending);
         if matches!(request_type.record, Record::Exact | Record::Reply)
             && let Some(why) = truncate::excess(value)
         {
-            // A checker would misjudge a shortened reply.
+            // Checkers need these kinds of result whole and in one line, and would misjudge a shortened one.
             self.recorder.nemesis(
                 Type::Info,
                 "interrupted",
@@ -393,7 +398,7 @@ impl Conductor<'_> {
         self.after_request(client, pending, Outcome::Done(value));
     }
 
-    /// Records that a node's reply does not fit the request, once for each kind of request.
+    /// Records a reply that does not fit its request, once per node and kind. `explain` reports it to the user.
     fn record_malformed_reply(&mut self, pending: Pending, what: String) {
         let node = pending.node;
         if self.nodes[node].misfits.insert(pending.asked.reply()) {
@@ -458,6 +463,7 @@ impl Conductor<'_> {
 
     /// Counts a request that ended, by its name and by its node.
     fn count_completion(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
+        // An *answer* comes from the node's data, even if it is an error. The final reads track who has given one.
         let is_answer = error.is_none_or(|(code, _)| DATA_ERRORS.contains(&code));
         if is_answer {
             self.phases.note_answer(node, asked);

@@ -51,6 +51,7 @@ impl LineReader {
             rules.push(Rule {
                 key,
                 position,
+                // `written` shows whether a variable begins or ends the pattern, which affects word boundaries.
                 text: Pattern::new(key, written, &text),
                 object: ObjectPattern::new(key, &text),
             });
@@ -88,8 +89,8 @@ impl LineReader {
         let line =
             if !line.is_ascii() && line.contains(NO_BREAK_SPACE) { &line.replace(NO_BREAK_SPACE, " ") } else { line };
         let mut facts = self.facts_in(line);
-        // A kill may have cut off a line, to which the restarted program has appended its first. The keys after
-        // `Installed` are those of messages, states and elections.
+        // A kill may have cut off a line, and the restarted program may have appended its first line to it. Then
+        // distrust the facts about messages, states and elections, whose keys are those that sort after `Installed`.
         if !facts.is_empty() && self.contains_start(line, &facts) {
             for fact in facts.iter_mut().filter(|fact| fact.key > Key::Installed) {
                 fact.flaw = Some("it matches `start` too, so a kill may have cut it short".to_owned());
@@ -119,10 +120,12 @@ impl LineReader {
             if facts.last().is_some_and(|last| excludes(last.key, rule.key)) {
                 continue;
             }
+            // The *keyword*, a pattern's longest plain word, rules out most lines quickly.
             if rule.object.is_none() && wrapped.is_empty() && !rule.text.has_keyword(text) {
                 continue;
             }
-            // A match in an embedded line wins. That line is known to be whole, and its offsets don't apply to `text`.
+            // A match in an embedded line wins. That line is known to be whole. `end`, the byte offset at which the
+            // match ends, is dropped because it does not apply to `text`.
             let within = wrapped.iter().find_map(|line| rule.fact_in(line));
             let found =
                 within.map(|fact| Fact { is_open_ended: false, end: None, ..fact }).or_else(|| rule.fact_in(&line));
@@ -144,6 +147,7 @@ impl LineReader {
             {
                 // Without a term for this group, use the node's term that names no group.
                 fact.number = self.terms.get(&scope()).or(self.terms.get(&(fact.owner.clone(), None))).copied();
+                // Record that the term comes from an earlier line.
                 fact.has_earlier_term = true;
                 if fact.number.is_none() {
                     fact.flaw = Some("no `term` line of its node precedes it".to_owned());
@@ -174,10 +178,12 @@ impl Rule {
         }
         let rest = &line[first.end?..];
         let mut second = self.empty_fact();
+        // A pattern with so little plain text could match the rest by accident.
         if self.text.keyword.len() <= 2 || !self.text.find(rest, &mut second) {
             return None;
         }
 
+        // `id` names a message, `number` is its number or a term, and `index` its position in a replicated log.
         let is_same = second.owner == first.owner
             && second.id == first.id
             && second.number == first.number

@@ -20,7 +20,7 @@ use crate::host::text::seconds;
 /// The time allowed for a node to get ready, as a TOML key.
 const LIMIT: &str = "limit = \"90s\"";
 
-/// The user's choice of test, which generates the load and checks the results.
+/// The user's `--test`, which generates the load and checks the results. The importer builds the tests from it.
 #[derive(Debug)]
 pub(crate) enum Workload {
     /// The service with this name.
@@ -65,7 +65,8 @@ impl<'a> Checks<'a> {
             health_commands.push(if uses_health_check { whole_command(node.service, sources) } else { None });
         }
 
-        // Checks that differ only in the node's own name become one check, with `{host}` in place of the name.
+        // Checks that differ only in the node's host name (`hosts[0]`) become one check, by one more replacement that
+        // puts `{host}` in place of the name.
         let general = Vec::from_iter(role.nodes.iter().map(|node| texts.with(&node.hosts[0], "{host}")));
         let literal = vec![texts.clone(); role.nodes.len()];
         let differ_only_in_host = !are_equal(&commands_as_toml(&health_commands, &literal))
@@ -78,6 +79,7 @@ impl<'a> Checks<'a> {
             remark(node, keys.as_deref(), *port, remarks);
             ready_lines.push(match (keys, port) {
                 (Some(keys), _) => {
+                    // `in` names the container to run in. `healthcheck = true` takes omitted keys from its image.
                     format!("ready = {{ in = {}, healthcheck = true{keys}, {LIMIT} }}\n", string(&role.name))
                 }
                 (None, Some(port)) => format!("ready = {{ port = {port}, {LIMIT} }}\n"),
@@ -92,7 +94,8 @@ impl<'a> Checks<'a> {
         are_equal(&self.ready_lines).then(|| &*self.ready_lines[0])
     }
 
-    /// The keys of a test that runs the health check: on all nodes if they have the same, else on the first.
+    /// The keys of a test that runs the health check `in` the role's container: `on` all nodes if they have the same
+    /// check, else on the first.
     fn test_keys(&self) -> Option<String> {
         let command = self.commands[0].as_ref()?;
         let role = &self.role.name;
@@ -121,11 +124,13 @@ fn health_keys(project: &Project, service: &Service, texts: &Replacements, port:
         None => return None,
     };
 
+    // `text` and `list` apply the replacements and quote for TOML. The port is for an image without a check.
     let mut keys = match check.command.last() {
         Some(script) if check.is_script => format!(", shell = {}", texts.text(script)),
         Some(_) => format!(", command = {}", texts.list(&check.command)),
         None => port.map(|port| format!(", port = {port}")).unwrap_or_default(),
     };
+    // `times` has the check's durations, such as `interval`.
     keys.extend(check.times.iter().map(|(key, us)| format!(", {key} = \"{}s\"", seconds(*us))));
 
     // Compose gives up on an unhealthy service only if another one waits for it. With 0, failures are tolerated.
@@ -147,6 +152,7 @@ fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Rema
         remarks.add(Level::Dropped, &sidecar.name, "healthcheck (a node uses only its first process's check)");
     }
 
+    // For a node without a usable check of its own, `keys` means that the image's check is tried first.
     let why = if keys.is_some() { "unless its image has a HEALTHCHECK" } else { "because it has no health check" };
     match (own, port) {
         (Some(Health { times, .. }), _) if keys.is_some() => {
@@ -182,7 +188,7 @@ fn whole_command(service: &Service, sources: &Sources) -> Option<Vec<String>> {
     }
 }
 
-/// The TOML keys of each test that is generated when the user gave none.
+/// The TOML keys of each test that stands in for a missing `--test`.
 pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -> Vec<String> {
     // Run the health checks, and probe the ports of the nodes that those don't cover.
     let mut tests = Vec::new();
@@ -195,6 +201,7 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
         }
         for (node, port) in checks.role.nodes.iter().zip(&checks.ports).skip(covered) {
             if let Some(port) = port {
+                // Bash connects by opening `/dev/tcp/HOST/PORT`. `own_host` prefers a name that no other node has.
                 places += &format!(" {}/{port}", node.own_host(roles));
             }
         }
@@ -229,17 +236,19 @@ fn are_equal<T: PartialEq>(all: &[T]) -> bool {
 /// The health check of a service, unless it always passes, like `true` or `curl ... || exit 0`.
 fn fallible_health_check(service: &Service) -> Option<&Health> {
     let health = service.health.as_ref()?;
+    // Unlike `health.is_script`, this also covers a command that spells out `sh -c`.
     let is_script = health.command.len() == 3 && health.command[1] == "-c";
     let script = if is_script { health.command[2].clone() } else { health.command.join(" ") };
     let script = script.trim().trim_end_matches(';');
 
+    // An `exit 1` can fail the script before it reaches its last `||`.
     let ignores_failure = is_script
         && !script.contains("exit 1")
         && script.rsplit_once("||").is_some_and(|(_, last)| always_succeeds(last));
     if always_succeeds(script) || ignores_failure { None } else { Some(health) }
 }
 
-/// Whether a script is empty, or a single statement that can't fail.
+/// Whether a script is empty, or a single statement that can't fail: `exit 0`, `true`, `:` or `echo`.
 fn always_succeeds(script: &str) -> bool {
     let program = script.split_whitespace().next().and_then(|word| word.rsplit('/').next()).unwrap_or("true");
     script.trim() == "exit 0" || (is_in(program, "true : echo") && !script.contains(['|', '&', ';', '>', '\n']))

@@ -48,9 +48,9 @@ pub(super) struct Script<'a> {
     pub absences: Vec<Absence>,
     /// How often the item has been tried before.
     pub round: u32,
-    /// The positions of the scenes that wait for the system to serve in the ending.
+    /// The positions of the scenes that wait for service in the *ending*, the checks that follow the item's fault.
     pub ending: Vec<usize>,
-    /// Whether the victim's calls are counted from its start, and not from the beginning of its situation.
+    /// For a fault at the victim's n-th I/O call: whether counting begins at its start, rather than with its situation.
     pub counts_from_start: bool,
     /// How many episodes came before the present one.
     pub episode: usize,
@@ -67,6 +67,7 @@ impl<'a> Script<'a> {
         let targets = planner.targets.iter().filter(|target| target.role == situation.role).cloned().collect();
         let mut draft = Draft::new((setting, roles), options, workload, targets, seed);
         draft.add_base_latency();
+        // Raise the plan's limit on concurrent requests.
         draft.allow_open_requests();
 
         // Until `finish`, the draft sees only the victim's role.
@@ -100,6 +101,7 @@ impl<'a> Script<'a> {
         self.episode = number;
         self.first_key = self.next_key;
         self.first_operation = self.draft.plan.operations.len();
+        // Reseed from the round alone, so that neither the plan's seed nor earlier episodes affect the requests.
         self.draft.chance = Generator::new(mix(0, &[self.round.into()]));
     }
 
@@ -116,7 +118,8 @@ impl<'a> Script<'a> {
         if self.draft.recovers() { self.allowed(&["kill", "restart"]) } else { None }
     }
 
-    /// The fault that permits a crash at a call. A kill may come at any moment, so it may come then.
+    /// The fault that permits a crash at an I/O call. A kill may come at any moment, so it does too, unless it is aimed
+    /// at a single process.
     pub fn crash_at_call(&self) -> Option<Target> {
         let is_of_node = |target: &Target| target.aim.as_ref().is_none_or(|aim| aim.process.is_none());
         self.allowed(&["crash-at-io"]).or_else(|| self.crash().filter(is_of_node))
@@ -184,9 +187,10 @@ impl<'a> Script<'a> {
         When::AtUs(self.now_us)
     }
 
-    /// Adds a fault that lasts until it is lifted.
+    /// Adds a fault without a duration, which lasts until it is lifted. Returns its id.
     pub fn add(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
         let id = self.draft.add(when, None, kind);
+        // The default aim is the victim's role, the only one in the draft's setting.
         let role = if self.planner.setting.has_roles() { self.draft.setting.features.roles.first() } else { None };
         self.draft.plan.faults.last_mut().expect("it was just added").on = aim.or(role.map(|role| Aim::at(&role.name)));
         id
@@ -269,8 +273,8 @@ impl<'a> Script<'a> {
         self.draft.setting.bound_ms.saturating_mul(1_000)
     }
 
-    /// Waits until the whole system works. With `names_leader`, the first node's name then stands for whichever node
-    /// leads.
+    /// Waits until the whole system works, for at most `settle_us`. With `names_leader`, the first node's name then
+    /// stands for whichever node leads.
     pub fn wait_until_it_works(&mut self, names_leader: bool) {
         if self.now_us > 0 {
             self.now_us += TICK_US;
@@ -314,12 +318,12 @@ impl<'a> Script<'a> {
         let Self { mut draft, planner, now_us, .. } = self;
         draft.setting = &planner.setting;
         draft.plan.length_us = now_us + TICK_US;
-        // All requests so far count as the background load.
+        // The requests with numbers up to `steady` are the background load: here, all so far.
         draft.steady = draft.request_count;
         // A scene without `until` waits for the whole system to work.
         let begin_us = draft.plan.scenes.iter().find(|scene| scene.until.is_none()).map_or(0, |scene| scene.at_us);
 
-        // The watch workload gets its watchers, at the nodes that serve clients.
+        // The watch workload, whose writes are `Put`, gets its watchers at the nodes that serve clients.
         draft.plan.nodes = planner.setting.serving();
         if draft.setting.asks == Ask::Put {
             draft.draw_watches();

@@ -6,8 +6,8 @@
 //!
 //! All calls block. `None` means that something unusual happened, and the machine must then be dropped.
 //!
-//! After one `start`, each crash state takes `reopen`, `introduce`, an `ask` per request, and `finish`. There is only
-//! one node, at position 0.
+//! A *crash state* is a set of files that a crash may leave. After one `start`, each takes `reopen`, `introduce`, an
+//! `ask` per request, and `finish`. There is only one node, at position 0.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -68,7 +68,7 @@ impl ReusedMachine {
     pub fn start(setup: &Setup<'_>, view: &MemberView, files: &DiskState) -> Result<Self> {
         let Setup { plan, launch, folder, .. } = *setup;
         let place = LifeSetup { node: 0, data: folder.data(&plan.nodes[0]), stderr: folder.stderr(&plan.nodes[0]) };
-        // An earlier machine may have had this folder.
+        // `network::open` creates this trace of messages, and fails if an earlier machine has left one in the folder.
         let _ = std::fs::remove_file(folder.file("messages.jsonl"));
         let network = network::open(setup, RunClock::start())?;
         let disks = Disks::single(plan)?;
@@ -76,6 +76,7 @@ impl ReusedMachine {
             disk.restore(files);
         }
 
+        // The machine starts without a mount, because each life mounts the disk anew.
         let mut command = Sandbox::prepare(&network, &disks, setup, launch, view, 0)?
             .context("it is not a machine")?
             .without_disk()
@@ -90,10 +91,12 @@ impl ReusedMachine {
         command.env(REUSE_VARIABLE, "1").env(DISK_VARIABLE, there.as_raw_fd().to_string()).stderr(stderr.try_clone()?);
         pass_on(command, there.into());
         let Channel { input, output } = Channel::open(command)?;
+        // Found a new family: mark the command, so that all its descendants can be killed later.
         let family = Family::found(command);
         // We read no responses. But without a reader, the machine could not open its end of that pipe.
         pass_on(command, input);
 
+        // Watch the node's logs for `finish`. `launch.real` describes them, with placeholders that `cluster` fills in.
         let cluster = (Membership { names: &plan.nodes, node: 0, is_new: false }, view);
         let logs = launch.real.as_ref().context("it is not a real system")?.logs_of(cluster, &place.data, place.stderr);
         Ok(Self {
@@ -111,7 +114,7 @@ impl ReusedMachine {
         })
     }
 
-    /// Begins a life with these files, which has this time for all its replies.
+    /// Begins a life with these files, which sees `boot_id` as the kernel's, and has `time_us` for all its replies.
     pub fn reopen(&mut self, files: &DiskState, boot_id: String, time_us: u64) -> Option<()> {
         self.files = files.clone();
         self.life.boot_id = boot_id;
@@ -124,6 +127,8 @@ impl ReusedMachine {
         let mut line = self.exchange(&init_line(setup, &self.network, 0, life))?;
         if let Some(pid) = line.strip_prefix(FORK_OFFER) {
             // Decline the offer if the adapter has used the disk already: every fork would inherit what it opened.
+            // The pid will get signals, so it must not mean a group or init. Either way the adapter has stopped, and a
+            // new life has to fork or restart it.
             self.life.fork_server =
                 String::from_utf8_lossy(pid).trim().parse().ok().filter(|pid| *pid > 1 && !self.disk().is_used());
             self.next_life()?;
@@ -151,11 +156,13 @@ impl ReusedMachine {
         Some((node_output::answer(client, envelope.body, &body).reply, line.len()))
     }
 
-    /// The pages that this life has read; `None` if the log is too large, or has a forbidden line or a crash (a *hit*).
+    /// The pages that this life has read, by which its replies are cached for other crash states. Returns `None` if the
+    /// log is too large, or has a forbidden line or a crash (a *hit*).
     pub fn finish(&mut self) -> Option<Footprint> {
         if self.stderr.metadata().ok()?.len() >= LOG_MAX {
             return None;
         }
+        // Search the new complete lines of each log. `None` means that they are not read from the simulated disk.
         if self
             .logs
             .iter_mut()
@@ -171,7 +178,7 @@ impl ReusedMachine {
         self.disks.of(0).expect("it has one")
     }
 
-    /// Asks the machine for a new life, and serves `files` on its new mount.
+    /// Asks the machine for a new life, and serves `files` on its new mount. Returns `None` if no mount arrives.
     fn next_life(&mut self) -> Option<()> {
         self.requests.write_all(&control::line(&self.life)).ok()?;
         self.disk().remount(&self.mounts, &self.files).ok()?.then_some(())

@@ -36,13 +36,14 @@ impl Draft<'_> {
         }
         let mut orders = Vec::new();
         for track in &self.evidence.tracks {
-            // The order of a node's broadcasts only matters if it has several messages of the witness.
+            // The order of a node's broadcasts only matters if it has several messages that the witness has `named`.
             let witness_messages = track.items.iter().filter(|item| item.named).count();
             if track.of == OrderOf::Deliveries || witness_messages > 1 {
                 let node = self.evidence.nodes[track.node].clone();
                 orders.push(NodeOrder { node, of: track.of, items: track.items.clone() });
             }
         }
+        // A stable sort, like `sort_by_key` but quicker to compile.
         orders.sort_cold_by_key(|order| order.of == OrderOf::Deliveries);
         orders
     }
@@ -53,13 +54,14 @@ impl Draft<'_> {
         if shared && self.witness.shape != "cycle" { Arrangement::Positions } else { Arrangement::Rows }
     }
 
-    /// Whether the violation is about an order, and so about several messages.
+    /// Whether the violation is about an order, and so about several distinct messages.
     fn is_about_order(&self) -> bool {
         messages_of(self.witness).len() > 1 && !self.is_about_liveness()
     }
 
     /// Whether the diagram includes the *drain*: the moment when the faults have healed and the system has settled.
     pub(super) fn is_about_liveness(&self) -> bool {
+        // A row that shows an op has that op's position in `seen`, the relevant ops in the history's order.
         self.entries
             .iter()
             .any(|entry| matches!(entry.origin, Origin::Op(op) if self.evidence.seen[op].what == OpMeaning::Drained))
@@ -92,7 +94,7 @@ impl Draft<'_> {
             holders.tried = lacking.iter().take(TRIED_MAX).map(|to| self.describe_senders(&holders, *to)).collect();
         }
 
-        // Only a running node that has the message could have sent it again.
+        // `given_up` lists the losses that nobody retried. Only a running node that has the message could have done so.
         if !holders.has.is_empty() {
             for to in lacking {
                 if let Some(fault) = self.fault_without_retry(message, to) {
@@ -106,6 +108,7 @@ impl Draft<'_> {
     /// Whether a node should deliver the messages. Backends, such as brokers, and nodes outside their topic need not.
     fn owes_delivery(&self, node: usize) -> bool {
         let name = &self.evidence.nodes[node];
+        // `group` is the topic of the witness's messages, and its `outsiders` don't subscribe to it.
         !self.roster.is_backend(node)
             && self.evidence.steps.details().group.as_ref().is_none_or(|group| !group.outsiders.contains(name))
     }
@@ -139,6 +142,7 @@ impl Draft<'_> {
         let lost = self.frames.lost.get(&(message, to))?.iter().max_by_key(|lost| lost.last)?;
         let fault = self.evidence.faults.iter().find(|fault| Some(fault.id) == lost.first.fault)?;
 
+        // `ended` has the line of the history and the time at which the fault ended.
         let is_over = fault.ended.is_some_and(|(_, time)| time > lost.last);
         let arrived = self.frames.arrived.contains_key(&(message, to));
         (is_over && !arrived).then(|| fault.name())
@@ -146,6 +150,7 @@ impl Draft<'_> {
 
     /// Whether a node has delivered a message. If it was replaced by an empty node, only the newcomer counts.
     pub(super) fn has(&self, node: usize, message: u64) -> bool {
+        // `deliveries` yields the op and the time of each delivery of this message at this node.
         passage::deliveries(self.evidence, message, node).any(|(_, time)| time >= self.newcomer_since(node))
     }
 

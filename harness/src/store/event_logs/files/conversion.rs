@@ -36,9 +36,13 @@ const USUAL: [(&str, Key); 6] = [
     ("one-leader-per-term", Key::Leader),
     ("one-vote-per-term", Key::Vote),
 ];
+// A `Conversion` has the user's flags (`settings`), the delivery semantics (`messaging`), and all that was found in the
+// files (`reading`). Its `members` and `crashed` are positions in `reading.nodes`.
 impl Conversion<'_> {
     /// What was read, assumed and skipped.
     pub(super) fn sentences(&self, inputs: &Inputs) -> Vec<String> {
+        // `matches` counts the matches of each pattern, `notes` describes what was not read, and `unused` says for each
+        // key why a matching line was ignored.
         let Reading { nodes, matches, notes, unused, .. } = self.reading;
         let mut sentences = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
@@ -73,17 +77,20 @@ impl Conversion<'_> {
                     .to_owned(),
             );
         }
+        // `Follows` and `Vote` lines name a leader or a candidate. An `Identity` line gives a node's own name.
         if (matches.has(Key::Follows) || matches.has(Key::Vote)) && !matches.has(Key::Identity) {
             sentences.push(
                 "assumed: lines refer to nodes by these names or numbers (if not, add an `identity` pattern; for a node without a log, pass ID=empty.log)"
                     .to_owned(),
             );
         }
+        // A `leader` line has a word that suggests several groups, but its pattern has no `<group>`.
         if let Some(word) = self.reading.clues.group_word {
             sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
         }
+        // Which nodes send messages.
         sentences.extend(self.role_sentences());
-        // What the logs cover.
+        // What the logs cover. A *cut* is a place where lines are missing.
         sentences.extend(self.cut_sentences());
         if self.texts.iter().all(|(key, _)| *key != Key::Run) {
             let advice = "if the logs have several tests, add --text 'run=PATTERN'";
@@ -139,7 +146,8 @@ impl Conversion<'_> {
         // The summary tells the checker what the logs leave open; here, a restart that missing lines may hide.
         events.summary.unseen_restart =
             events.restarted_sender(&may_have_restarted).map(|node| events.nodes[node].name.clone());
-        // The header says which nodes log each kind of event. In shared files, a node may sit out a test run.
+        // The header's `Guarantees` say which nodes log each kind of event. In shared files, a node sits out a test run
+        // unless it has lines in it (`present`), or its whole log is empty.
         let names: Vec<String> = events.nodes.iter().map(|node| node.name.clone()).collect();
         let taking_part = self.members.iter().filter(|node| {
             present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
@@ -153,8 +161,8 @@ impl Conversion<'_> {
         }
         let header = self.header(&names, events.naming);
 
-        // Match deliveries with broadcasts. Both flags are false, because there is no recorded history with requests or
-        // leaders.
+        // Match deliveries with broadcasts. The two flags say whether a recorded history already has the requests and
+        // the leaders; here there is none.
         let resolved = events.resolve(Promised::of(&header), false, false);
         // `false` writes the ids of messages as strings. Log files have no times, so all events are due at op 0 and
         // time 0.
@@ -198,6 +206,7 @@ impl Conversion<'_> {
             } else {
                 Ending::Complete
             };
+            // An `Arrival` says when a line was read during a live run, so it is zero for files.
             events.end(at, Arrival::default(), ending);
         }
 
@@ -207,7 +216,8 @@ impl Conversion<'_> {
         }
     }
 
-    /// The properties that the patterns allow to check, for a user who has named none.
+    /// The properties that the patterns allow to check, for a user who has named none. `naming` says how the patterns
+    /// identify a message, for example by its index in a log.
     fn default_promises(&self, naming: Naming) -> Vec<&'static str> {
         let usual = USUAL.iter().filter(|(_, key)| self.texts.iter().any(|(other, _)| other == key));
         let mut promised: Vec<&str> = usual.map(|(name, _)| *name).collect();
@@ -247,6 +257,7 @@ impl Conversion<'_> {
         // Assume the least: all nodes may crash and recover, and an `ok` only means that a request was accepted.
         let header = json!({ "format": FORMAT, "system": "", "nodes": names, "crashes": "recover", "faulty_max": names.len(),
             "ok": "taken", "promises": promises });
+        // `judged_by` stores the user's checker options in the header, so that later checks use them too.
         serde_json::from_value::<Header>(header).expect("it has all keys").judged_by(&self.settings.options)
     }
 }

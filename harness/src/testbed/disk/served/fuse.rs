@@ -41,7 +41,8 @@ use metadata::count_lookup;
 pub(super) use metadata::{Listing, attributes, listing};
 use submit::serve;
 
-/// The handle of a directory that was opened with the flags [`WHOLE_DISK`]. Its `fsync` stands for `sync(2)`.
+/// The handle of a directory that temblor opened with the flags [`WHOLE_DISK`], to carry out a node's `sync(2)`. An
+/// `fsync` of it syncs the whole disk.
 const WHOLE: FileHandle = FileHandle(0);
 const SECTOR: u64 = 512;
 const CACHED: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
@@ -51,7 +52,7 @@ pub(super) struct Mount {
     server: Arc<Server>,
     /// The number of this mount. Once the node has restarted, the server rejects calls with an older number.
     life: u64,
-    /// How long the kernel may cache attributes.
+    /// How long the kernel may cache attributes. Zero if reads may fail, so that it asks before each cached read.
     attribute_ttl: Duration,
     /// What each open directory had when it was first read, so that changes don't make a reader skip names.
     listings: Arc<Mutex<BTreeMap<u64, Listing>>>,
@@ -65,7 +66,8 @@ impl Filesystem for Mount {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
         // Errors are ignored, because every kernel with user namespaces has both capabilities.
         let _ = config.add_capabilities(InitFlags::FUSE_PARALLEL_DIROPS);
-        // Let the kernel drop a file's cached pages when its mtime changes. Read faults use this to make reads arrive.
+        // Let the kernel drop a file's cached pages when its mtime changes. A read fault relies on that, since it can't
+        // fail a read that the kernel serves from its cache.
         if self.attribute_ttl.is_zero() {
             let _ = config.add_capabilities(InitFlags::FUSE_AUTO_INVAL_DATA);
         }
@@ -117,6 +119,7 @@ impl Filesystem for Mount {
             if let Some(size) = size {
                 volume.truncate(ino.0, size)?;
             }
+            // `touch` marks the inode as changed, and returns it for editing.
             let inode = volume.touch(ino.0)?;
             if let Some(mode) = mode {
                 inode.mode = inode.mode & libc::S_IFMT | mode & 0o7777;
@@ -233,6 +236,7 @@ impl Filesystem for Mount {
         let io = io_on_names(Call::Create, &[(directory, name)]);
         let name = name.to_owned();
         self.submit_created(io, reply, move |volume| {
+            // `count_lookup` returns the attributes, and keeps the inode alive until the kernel calls `forget`.
             volume.create((directory.0, &name), libc::S_IFREG | mode & 0o7777).and_then(|ino| count_lookup(volume, ino))
         });
     }
@@ -264,6 +268,7 @@ impl Filesystem for Mount {
         let origin = if opened.0 & libc::O_DIRECT == 0 { Origin::Cache } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(None, ino.0, from..from.saturating_add(length.into())) });
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
+        // `live` is the content that programs see, synced or not.
         serve!(self, io, reply, move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())), answer);
     }
 
@@ -297,7 +302,8 @@ impl Filesystem for Mount {
         let effect = move |volume: &mut Volume| {
             let count = write(volume, ino.0, from, &bytes)?;
             if is_synchronous && count > 0 {
-                // The kernel follows up with a sync from the same thread, which must cover only these bytes.
+                // The kernel follows up with a sync from the same thread, which must cover only these bytes. That sync
+                // is part of the same system call, so `expect_sync` ensures that no kill prevents it.
                 locked(&descriptors).wrote_synchronously(handle.0, thread, from..from + count as u64);
                 volume.expect_sync(ino.0, from..from + count as u64, sync_extent(opened));
             }
@@ -322,6 +328,7 @@ impl Filesystem for Mount {
             for bytes in locked(&descriptors).close(handle.0) {
                 volume.sync_range(ino.0, &bytes, sync_extent(flags));
             }
+            // ext4 starts to write back a file when a writer closes it after truncating it to zero.
             if flags.0 & libc::O_ACCMODE != libc::O_RDONLY {
                 volume.close(ino.0);
             }
@@ -330,6 +337,7 @@ impl Filesystem for Mount {
     }
 
     fn fsync(&self, request: &Request, ino: INodeNo, handle: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
+        // `sync(2)` only empties the kernel's cache, and reports no error to the program.
         let origin = if handle == WHOLE { Origin::Cache } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(Some(Call::Sync), ino.0, 0..0) });
         let extent = if is_data_only { Extent::Data } else { Extent::All };

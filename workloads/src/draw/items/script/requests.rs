@@ -19,9 +19,11 @@ const KEYS: u64 = 2;
 const REGISTERS_MAX: u64 = 40;
 /// The number of locks. They are held for a while, so many requests need more of them.
 const LOCKS: u64 = 12;
-/// The locks that are held throughout, their most renewals, and how often each is asked for after a fault.
+/// The keys of the locks that are held throughout.
 const HELD: std::ops::Range<u64> = 1_000_000..1_000_008;
+/// The most renewals of a held lock.
 const RENEWALS: u64 = 200;
+/// How often other clients ask for each held lock after a fault.
 const CONTENDERS: u64 = 4;
 
 impl Script<'_> {
@@ -40,12 +42,14 @@ impl Script<'_> {
         };
 
         for (nth, node) in (0..count).zip(self.addressees(nodes).iter().cycle()) {
+            // `draw_ask` draws a kind of request from the workload's mix, and a key that is not used here.
             let ask = if are_writes || nth < keys { write } else { self.draft.draw_ask(nth + 1).0 };
             let key = self.next_key
                 + match write {
                     // Registers are written in pairs (0 1 0 1 2 3 2 3), so that each part of a log has the last value
                     // of some register. The two take turns, or the write that a fault interrupts would replace the last
                     // acknowledged one.
+                    // `nth * keys / count` moves evenly through the keys, and `/ 2 * 2` rounds down to a pair's first.
                     Ask::Write if are_writes => (nth * keys / count / 2 * 2 + nth % 2) % keys,
                     _ if nth < keys => nth,
                     _ => self.draft.chance.random_range(0..keys),
@@ -91,7 +95,7 @@ impl Script<'_> {
                 continue;
             }
             for node in self.addressees(self.nodes()).into_iter().take(2) {
-                // What follows an acquisition needs a lock that is free.
+                // Other lock operations, such as a renewal, first acquire their lock. So each gets an unused one.
                 let key = if setting.asks == Ask::Acquire { LOCKS + self.draft.request_count } else { self.first_key };
                 self.draft.add_request(self.now(), node, *ask, key);
             }
@@ -130,6 +134,7 @@ impl Script<'_> {
 
             // The holders begin one after another, so that their renewals are spread over a lease.
             self.now_us += self.lease_us() / 3 / (HELD.end - HELD.start);
+            // `Renew` acquires the lock and then renews it. The body of the request just added says how often.
             self.draft.add_request(self.now(), node.clone(), Ask::Renew, key);
             self.draft.plan.bodies.insert(self.draft.request_count, serde_json::json!({ "renewals": RENEWALS }));
         }
@@ -152,7 +157,8 @@ impl Script<'_> {
         1_000 * self.draft.setting.features.lease_ms.unwrap_or(LEASE_MS)
     }
 
-    /// Deletes a key, if the workload can. Maintenance often goes wrong where the latest change has left nothing.
+    /// Deletes a key, if the workload can. Maintenance, such as a compaction, often mishandles a key whose latest
+    /// change is a delete.
     pub fn delete(&mut self) {
         let ask = match self.draft.setting.asks {
             Ask::Write if self.draft.setting.features.deletes => Ask::Delete,
@@ -162,7 +168,8 @@ impl Script<'_> {
 
         let leader = self.addressees(&self.nodes()[..1]);
         self.write(&leader, 1);
-        // Delete the key that was just written.
+        // Delete the key that was just written. For registers, `send` has since advanced `next_key` by `KEYS`. Other
+        // workloads leave it at 0.
         self.draft.add_request(self.now(), leader[0].clone(), ask, self.next_key.saturating_sub(KEYS));
         self.wait(Condition::Answered(leader), None);
     }
@@ -174,6 +181,7 @@ impl Script<'_> {
 
     /// Like [`Self::read`], for the keys of all operations from this position on.
     pub fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
+        // The workload's kind of read, or its write if it has none.
         let read = self.draft.read();
         let operations = &self.draft.plan.operations;
         let meant = operations.iter().take(KEYS as usize).chain(&operations[first_operation..]);
