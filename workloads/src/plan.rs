@@ -69,7 +69,7 @@ pub struct Plan {
     /// How many other nodes gossip forwards a message to, if it is not the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fanout: Option<u32>,
-    /// Whether real nodes talk HTTP/1.1.
+    /// Whether nodes that run as processes talk HTTP/1.1 to each other.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub http: bool,
     /// The neighbours that are sent to nodes which only use stdin and stdout.
@@ -91,7 +91,7 @@ pub struct Plan {
     pub nodes: Vec<String>,
     /// The length of the main phase, us. Heal and drain follow.
     pub length_us: u64,
-    /// How long nodes have to agree after the heal, us. Absent: the bound of the system's model.
+    /// How long nodes have to agree after the heal, us. Absent: the system's own bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settle_us: Option<u64>,
     /// Whether nodes get what Maelstrom gives them, and no more.
@@ -100,7 +100,7 @@ pub struct Plan {
     /// How clients and services treat the nodes.
     #[serde(default, skip_serializing_if = "Surroundings::is_default")]
     pub surroundings: Surroundings,
-    /// Whether faults outside the system model are allowed.
+    /// Whether faults are allowed that the system does not claim to tolerate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond_model: bool,
     /// The requested faults and fault classes (`kill`, `partition`, `link`, `loss`, ...). Each must have an effect, or
@@ -222,7 +222,7 @@ pub enum Seen {
         /// Inputs count from this time on, us since the main phase began. Absent: from the node's start.
         #[serde(default, skip_serializing_if = "is_zero")]
         since_us: u64,
-        /// How many outputs have been sent: frames, indications and replies. All, if there are fewer.
+        /// How many outputs have been sent: frames, reports of events, and replies. All, if there are fewer.
         #[serde(default)]
         cut: u32,
     },
@@ -256,7 +256,7 @@ pub struct Operation {
     pub node: String,
     /// The kind of request.
     pub ask: Ask,
-    /// The request's number, unique in the plan. It is the message, the charge, or the value to write.
+    /// The request's number, unique in the plan. It is the message, the card payment, or the value to write.
     pub number: u64,
     /// The register, log or lock; 0 if there is only one.
     pub key: u64,
@@ -277,7 +277,8 @@ pub struct Fault {
     pub id: u32,
     /// When the fault is due.
     pub when: When,
-    /// How long the fault lasts, us. Absent: until the heal. Instant faults have none: a kill, a reset of connections.
+    /// How long the fault lasts, us. Absent: until the heal. Instant faults, such as a reset of connections, have none.
+    /// If a crash has one, it is the time until the restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_us: Option<u64>,
     /// The part of the cluster that the fault is limited to.
@@ -293,10 +294,11 @@ impl Fault {
         self.on.as_ref()?.process.as_deref()
     }
 
-    /// A copy of this fault with another id and length, changed to take the first chance to have an effect. `None` if a
-    /// repetition could do no more than the original did.
+    /// A copy of this fault with another id and length, for a run in which it has had no effect yet. The copy takes the
+    /// first chance to have one. `None` if a repetition could do no more than the original did.
     pub fn repeated(&self, id: u32, for_us: u64) -> Option<Self> {
-        // Power failures now wait for a write and keep no unsynced data. Faults at a disk call take the first write.
+        // Losses of unsynced data now wait for any write, not only a `new_file`, and keep nothing (`keep_ppm` is the
+        // share that survives). Faults at a disk call take the first write.
         let mut fault = self.fault.clone();
         match &mut fault {
             kind if kind.changes_members() || kind.changes_version() => return None,

@@ -33,7 +33,9 @@ const FUNCTIONS_MAX: usize = 64;
 pub struct Survey {
     syntax: Syntax,
     candidates: Vec<Candidate>,
+    /// Matches invocations with their completions, to form requests.
     pub pairing: Pairing,
+    /// Tracks the faults in the nemesis's ops.
     pub nemesis: Nemesis,
     /// The highest client number in the file. Numbers from `NAMED` on stand for clients that have names.
     pub highest_client: u32,
@@ -44,11 +46,13 @@ pub struct Survey {
     pub ops: u64,
     /// The time of the first op that has one.
     pub first_time: Option<u64>,
-    /// The first `:key` beside a value, and the line of the first request with another one.
+    /// Some tests name an op's object in a `:key` field. This is the first such key.
     key: Option<Value>,
+    /// The line of the first request with a different key, which a model of one object can't accept.
     other_key: Option<u64>,
     /// Whether the ops are wrapped in one list.
     is_list: bool,
+    /// What a log shows besides its ops, such as the `preamble`: the test's command line and options.
     pub facts: LogFacts,
 }
 
@@ -174,6 +178,7 @@ impl Survey {
                 candidate.fitting += 1;
                 candidate.has_changes |= request.f != "read";
             } else if request.outcome != Kind::Fail && request.f != "init" {
+                // `init` is exempt because it only creates the set or the accounts, and is skipped in translation.
                 candidate.misfit.get_or_insert_with(|| (request.line, request.shown()));
             }
         }
@@ -181,7 +186,7 @@ impl Survey {
 
     /// The model that fits most requests, and how to judge the history by it.
     pub fn choose(&mut self, settings: &Settings) -> Result<(Candidate, Setup), ImportError> {
-        // Of equals, the first in the table wins.
+        // A tie goes to the model for which the requests make sense together, and then to the first in the table.
         let candidates = std::mem::take(&mut self.candidates).into_iter().rev();
         let mut best = candidates
             .max_by_key(|candidate| (candidate.fitting, candidate.model.is_plausible()))

@@ -28,15 +28,18 @@ impl Judge {
         let what = match other.f.as_str() {
             // The op names an index of a replicated log. Such ops are collected, and compared at the end.
             f if applied::has_index(f, &other.value) => return self.applied(node, other),
+            // A program that temblor did not start reports its own start.
             applied::START => return self.program_started(node),
             "process-start" => return self.process_started(node, &other.value),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
             "forbidden-line" => self.forbidden_line(node, &other.value),
+            // The node's own copy of a part of the data, for comparing replicas.
             copies::COPY => return self.ledger.copies.take_copy(names.name(node), self.last, &other.value),
             "assertion" => Some(ReportContent::Asserted(other.value.clone())),
             // Lines are missing here, so the node's applied entries may resume anywhere, as after a restart.
             logs::GAP if self.ledger.logs.are_declared() => {
+                // With `anywhere`, lines may be missing between any two lines of the node's log.
                 self.ledger.logs.gaps.add(node, self.last.index, other.value["anywhere"] == true);
                 return self.ledger.applied.restart(node, self.last);
             }
@@ -44,8 +47,8 @@ impl Judge {
                 return self.log_mark(node, other);
             }
 
-            // A snapshot stands for earlier deliveries. It is ignored if messages are checked by topic or session, or
-            // no longer at all.
+            // A snapshot stands for earlier deliveries. It is ignored if messages are checked by topic or session
+            // (`expects_groups`) or no longer at all (`has_overflowed`), or if the node serves no clients.
             "installed" if self.expects_groups() => None,
             "installed" if self.ledger.members.serves(node) && !self.limits.has_overflowed => {
                 let hash = text("hash").and_then(|digits| u64::from_str_radix(digits, 16).ok());
@@ -54,6 +57,7 @@ impl Judge {
                 }
                 None
             }
+            // A server of the payments workload has charged a card.
             "charged" => {
                 self.ledger.payments.charged(self.last, node, &other.value);
                 None
@@ -103,7 +107,7 @@ impl Judge {
             self.ledger.logs.gaps.note_role(report.node, report.at.index);
         }
 
-        // Track terms and logs, unless there are several groups. A leader that names itself as leader is no follower.
+        // Track terms and logs, unless there are several consensus groups. A leader that names itself is no follower.
         let follows_itself = match report.what {
             ReportContent::Follows(_, leader) => leader == self.ledger.members.first(report.node),
             _ => false,
@@ -124,6 +128,7 @@ impl Judge {
         // As with a restart of the whole node, unsent broadcasts may be lost, and entries may be applied again.
         self.ledger.nodes.get_mut(node).comeback.restart();
         self.ledger.daemon_restarts(node);
+        // If deliveries are parsed from logs, `cut_log` records this restart at its place in the log.
         if !self.ledger.logs.has_deliveries {
             self.ledger.applied.restart(node, self.last);
         }
@@ -135,6 +140,7 @@ impl Judge {
         let log = self.ledger.logs.get_mut(node);
         let line = self.last.index;
         match f.as_str() {
+            // A final cut: the program ran until the end, but its last lines may be missing.
             logs::CUT if value["final"] == true => log.is_unflushed = true,
             logs::CUT => self.cut_log(node, value),
             logs::AMBIGUOUS => log.ambiguous = log.ambiguous.or(Some(line)),

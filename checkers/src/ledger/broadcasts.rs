@@ -38,6 +38,7 @@ pub struct StreamPosition {
 impl Ledger {
     /// Records that a client asked `node` to broadcast a message.
     pub fn record_request(&mut self, node: Node, message: Message, at: Moment) {
+        // The first mention of a message fixes its sender, so a retry at another node does not place it again.
         let id = self.messages.find_or_insert(message, node);
         if self.messages.get(id).is(MessageFlag::Invoked) {
             self.messages.get_mut(id).mark(MessageFlag::Retried);
@@ -50,6 +51,7 @@ impl Ledger {
         if entry.sender != node {
             return;
         }
+        // `mark` sets a flag, and returns whether it is new.
         let is_first_request = entry.mark(MessageFlag::Invoked);
         if !is_first_request || stream.reporting == Reporting::Reports {
             return;
@@ -59,6 +61,7 @@ impl Ledger {
         entry.after = stream.len();
         entry.life = stream.life();
         let state = self.nodes.get(node);
+        // The history line at which the sender last started, or this line if it is down.
         let started = if state.down.is_some() { at.index } else { state.started };
         stream.requests.push(Request { id, line: at.index, started });
     }
@@ -69,6 +72,7 @@ impl Ledger {
         let entry = self.messages.get_mut(id);
 
         // The reply may be recorded after a new member has taken over the sender's name. It is still the sender's.
+        // `members.first` maps a member to the first one that had its name.
         let has_senders_name = self.members.first(entry.sender) == self.members.first(node);
         let node = if has_senders_name { entry.sender } else { node };
         let stream = stream_mut(&mut self.streams, node);
@@ -135,7 +139,7 @@ impl Ledger {
 
     /// Records that a node crashed, and may have lost the broadcasts that it had neither acknowledged nor resent.
     pub fn lose_unsent(&mut self, node: Node) {
-        // temblor's bundled algorithms store a message before they report it, so they lose none.
+        // Only real systems have `guarantees`. Bundled algorithms lose nothing: they store before they report.
         let is_real_system = self.guarantees.is_some();
         if is_real_system {
             let messages = &self.messages;
@@ -144,7 +148,7 @@ impl Ledger {
     }
 
     /// Treats the exit or start of one of a node's daemons as a crash of the sender. If the node's broadcasts are
-    /// parsed from its log, a `log-cut` op marks that crash instead.
+    /// parsed from its log, that crash is recorded at the `log-cut` op instead, which marks where lines may be missing.
     pub fn daemon_restarts(&mut self, node: Node) {
         if !self.logs.declares_at(logs::BROADCAST, node) {
             self.lose_unsent(node);
@@ -200,7 +204,7 @@ impl Ledger {
     }
 
     /// Whether a message's position is final, so that its deliveries can be checked: either the checkers have seen the
-    /// report of its broadcast, or none will come.
+    /// report of its broadcast (`Judged`), or none will come.
     #[inline]
     pub fn settled(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
@@ -208,7 +212,7 @@ impl Ledger {
     }
 
     /// Whether the sender reported the broadcast of a message, or acknowledged the request and is still bound by that.
-    /// An `ok` that only means "taken" binds until the sender crashes.
+    /// `self.ok` says what an acknowledgement promises. One that only means "taken" binds until the sender crashes.
     pub fn counts_as_broadcast(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
         let has_crashed = self.nodes.get(entry.sender).crashes > 0;

@@ -7,7 +7,7 @@
 //! may wait longer than the horizon, so a pause counts as part of the fault that follows it.
 //!
 //! The times of messages are approximate: we keep at most [`MARKS_MAX`] time marks. A message between two marks counts
-//! if it would count at any time between them.
+//! only if the whole interval between them is undisturbed.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,7 @@ impl Default for Calm {
 }
 
 impl Calm {
-    /// Records the time of a line; `named` is how many messages the earlier lines have named.
+    /// Records the time of each history line in turn; `named` is how many messages the earlier lines have named.
     #[inline]
     pub fn tick(&mut self, time_ns: u64, named: usize) {
         if time_ns >= self.due_ns {
@@ -108,7 +108,7 @@ impl Calm {
         self.disturbances.iter().all(|disturbance| disturbance.harm == Harm::Delays)
     }
 
-    /// The messages that count among the first `named`, as ranges of positions in the order of the file.
+    /// The messages that count, as ranges of their indexes. Called at the end, with the number of all messages.
     pub fn stretches(&self, named: usize) -> Vec<std::ops::Range<usize>> {
         let excluded = self.excluded_periods();
         let ends = self.marks.iter().skip(1).copied().chain([Mark { time_ns: u64::MAX, named }]);

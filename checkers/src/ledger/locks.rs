@@ -6,8 +6,8 @@
 //! a reply may hold the lock too, but that proves nothing, so it is ignored. A successful renewal proves that the
 //! client has held the lock ever since the grant, and extends the lease from its own request on.
 //!
-//! A client is retired after a renewal with an unknown outcome. From then on, whoever presents its token acts on its
-//! behalf.
+//! A client is *retired* after a renewal with an unknown outcome, like a Jepsen process after `info`. From then on,
+//! whoever presents its token acts on its behalf.
 //!
 //! A `RecordedRequest` is one op of a client: `at` is its own history line and time, and `asked` that of its
 //! invocation.
@@ -38,11 +38,12 @@ pub struct Hold {
     pub node: Node,
     /// The line of the reply.
     pub line: u64,
-    /// When its lease expires, ns.
+    /// The latest end of any of its leases, ns. Mutual exclusion is checked up to this time.
     pub until_ns: u64,
     /// The line of the renewal that set this time, if any did.
     pub renewed: Option<u64>,
-    /// The line of its last acknowledged acquire or renewal, and the end of that lease, ns.
+    /// The line of its last acknowledged acquire or renewal, and the end of that lease, ns. Losses are checked up to
+    /// this time, which is before `until_ns` if a renewal has shortened the lease.
     pub lease: (u64, u64),
     /// The time of the reply, ns.
     since_ns: u64,
@@ -240,7 +241,8 @@ impl Locks {
         }
     }
 
-    /// Records a client's request to the resource of a lock, or its reply.
+    /// Records a client's `load` or `store` of the value that a lock guards, or its reply. Unlike with a renewal, only
+    /// a mismatch counts as a refusal of the token.
     pub fn access(&mut self, request: &RecordedRequest, value: &Value) {
         self.check_lease(request, value, &[MISMATCH]);
     }

@@ -51,13 +51,13 @@ use super::states::{INDIFFERENT, States};
 /// What a search follows, and how operations that never returned may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchMode {
-    /// A few ways at a time, and more where these lead nowhere. Of several ways to the same point, only the one that
-    /// uses fewest.
+    /// A few configurations at a time, and more where these lead nowhere. Of otherwise equal ones, only the one that
+    /// has used the fewest lost operations.
     Narrow,
-    /// All ways, and operations that never returned take effect as often as needed: finding no order is a proof, but an
+    /// All configurations, and lost operations take effect as often as needed: finding no order is a proof, but an
     /// order that used one twice is not valid.
     Generous,
-    /// All ways.
+    /// All configurations, and each lost operation takes effect at most once.
     Exact,
 }
 
@@ -76,7 +76,7 @@ pub enum SearchResult {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Reached<S> {
     configuration: Configuration<S>,
-    /// Whether no operation has noticed the last step.
+    /// Whether no operation has observed the last step's result. If so, rule "Unseen" forbids a write as the next step.
     is_unseen: bool,
 }
 
@@ -110,7 +110,7 @@ pub struct Search<'a, T, S> {
     reached: Vec<Reached<S>>,
     /// The configurations that steps have added to the work list, so that none is added twice.
     known: HashSet<Reached<S>, BuildHasherDefault<Mixer>>,
-    /// Whether a dropped way might have led to an order.
+    /// Whether a dropped configuration might have led to an order.
     has_dropped: bool,
     /// Whether a lost operation may have been used too often.
     may_have_reused_lost: bool,
@@ -200,8 +200,8 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
                 return (SearchResult::Nothing(self.now), self.effort);
             }
 
-            // A narrow search is stuck. Go back twice as far as last time, but from the fourth try on, not to the very
-            // start.
+            // A narrow search is stuck. Go back twice as far as last time. From the fourth try on, give up instead of
+            // repeating the whole search from its start.
             stuck_at = stuck_at.max(next - 1);
             checkpoints.truncate(checkpoints.len().saturating_sub((1 << self.tries) - 1).max(1));
             self.tries += 1;
@@ -310,6 +310,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     /// Distributes the configurations at the return of the operation in `slot`. Those in which it can still take effect
     /// go on the work list. Those in which it need not are kept, unless its value is still needed and can't come back.
     fn seed_work_list(&mut self, slot: usize) {
+        // The value that the operation leaves behind, if it is a write or a compare-and-set.
         let made = self.open[slot].action.makes();
         self.reached.clear();
         match self.known.capacity() {
@@ -319,6 +320,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
 
         for configuration in std::mem::take(&mut self.configurations) {
             let has_duty = configuration.duties.has(slot);
+            // It is too late if the operation must see another value, which nothing can write before this return.
             if has_duty && self.is_too_late(slot, &configuration) {
                 continue;
             }
@@ -328,6 +330,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             if !has_duty {
                 let done = configuration.without(slot);
                 if !made.is_some_and(|value| self.is_out_of_reach(value, &done)) {
+                    // `keep` adds it to `configurations`, subject to rule "Dominance".
                     self.keep(done);
                 }
             }

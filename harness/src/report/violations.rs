@@ -84,6 +84,7 @@ pub(crate) fn selected_lines(
     witness: &Witness,
     diagram: &Diagram,
 ) -> Result<Vec<Logged>> {
+    // These are *typed* steps: the meaning of each as data, where the witness has only a sentence.
     let steps = history.steps_of(witness)?;
     // Don't search the logs for temblor's numbers of messages if the system has ids of its own for them.
     let has_numbers = steps.message_ids().is_empty();
@@ -104,7 +105,7 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
     let Some((_, witness)) = violations(verdict).first().copied() else { return Ok(Vec::new()) };
 
     let history = History::open(run)?;
-    // The types of the steps would cost a second judgement, and faults need none.
+    // Typed steps would mean checking the history again, and faults can be described without them.
     let evidence = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
     // With an empty list of blamed faults, only those that are steps of the witness are described.
     Ok(calls::sentences(&calls::shown(witness, &evidence, &[])))
@@ -182,6 +183,7 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     let mut sources = Sources::read(history, (property, witness))?;
     let diagnosis = sources.diagnose(history, history.shrunk(witness))?;
     if let Some(traffic) = &mut sources.traffic {
+        // The `followed` suspects are those that shrinking has left, or else the likeliest one.
         traffic.blame(diagnosis.followed().iter().map(|suspect| suspect.id).collect());
     }
 
@@ -260,6 +262,7 @@ impl<'a> Sources<'a> {
 /// The traffic between the steps of a witness, if there is a trace.
 fn traffic(history: &History, witness: &Witness, evidence: &Evidence) -> Result<Option<Traffic>> {
     let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, evidence)) else { return Ok(None) };
+    // Include the traffic of backends: the nodes that get no client requests.
     let traffic = traffic.with_backends(history.roster()?, evidence);
     read_traffic(path, traffic, witness, evidence).with_context(|| format!("failed to read {}", path.display()))
 }
@@ -271,6 +274,7 @@ fn read_traffic(trace: &Path, traffic: Traffic, witness: &Witness, evidence: &Ev
         return traffic.read(unpacked(&file)?, witness, evidence);
     }
 
+    // Find the byte offset of the first relevant frame, by a binary search on time.
     let at = frames::begin(&file, traffic.begin_ns())?;
     traffic.read(FromStart { file: &file, at }, witness, evidence)
 }
@@ -283,7 +287,9 @@ pub fn frames(history: &History, witness: &Witness, evidence: &Evidence) -> Resu
     let Some(path) = history.trace() else { return Ok(Frames::default()) };
     let sought = Sought {
         messages: messages_of(witness),
+        // A step without a visible cause, such as an exit, may be due to the last frame that reached its node.
         last_before: evidence.unexplained(witness),
+        // A lost acknowledgement can explain a duplicate, since the sender can't know that its message arrived.
         acknowledgements: witness.shape == "duplicate",
         until: witness.steps.iter().map(|step| step.time).max().unwrap_or(0),
     };

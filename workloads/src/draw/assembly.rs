@@ -12,7 +12,8 @@ use super::Draft;
 use crate::chance::mix;
 use crate::plan::{Ask, Kind};
 
-/// A run continues until each fault that the user named has had an effect, for at most this many failure time-outs.
+/// A run continues until each fault that the user named has had an effect, for at most this many failure time-outs
+/// (`patience_us`, the longest that a node waits before it retries or stands for election).
 const OVERTIME: u64 = 30;
 /// Sets the choice of scenes apart from all other draws.
 const SCENES: u64 = 0x53_43_45_4E_45_53;
@@ -52,6 +53,7 @@ impl Draft<'_> {
             }
             return self.add_requested_faults();
         }
+        // A real system gets only scenes, if the run is long enough to have one for each requested fault.
         if self.has_room_for_scenes() {
             return self.draw_scenes();
         }
@@ -71,7 +73,8 @@ impl Draft<'_> {
         self.draw_ending();
     }
 
-    /// May add scenes, and returns whether it did. They need a system that keeps working, not one that decides once.
+    /// May add scenes for a system that is not real, and returns whether it did. They need a system that keeps working,
+    /// not one that decides once.
     fn maybe_add_scenes(&mut self) -> bool {
         let suits_system = !self.setting.is_real() && !self.decides_once() && !self.is_like_maelstrom();
         chooses_scenes(self.plan.seed) && suits_system && self.add_scenes()
@@ -81,10 +84,11 @@ impl Draft<'_> {
     fn maybe_add_stories(&mut self) -> bool {
         // Each `add_*` returns false if its story doesn't fit. `recovers` means that crashed nodes restart.
         match self.by_odds(if self.elects() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
+            // `add_in_turn` adds figure 8 of the Raft paper, and `add_regimes` a succession of leaders by partitions.
             Some(Source::LeadersInTurn) => self.add_in_turn() || self.add_regimes(),
             Some(Source::RotatingQuorums) if self.elects() || self.recovers() => self.add_regimes(),
             Some(Source::CompetingCandidates) => self.add_rivals(),
-            // The stories of broadcasts are over before a real system notices them.
+            // `add_stories` adds the stories of broadcasts, which are over before a real system notices them.
             Some(Source::RotatingQuorums | Source::Broadcasts) if self.elects() || !self.setting.is_real() => {
                 self.add_stories()
             }
@@ -94,7 +98,8 @@ impl Draft<'_> {
 
     /// Fits the requests and the run's settings to the faults.
     pub(super) fn finish(&mut self) {
-        // No node stays faulty after the heal if another is damaged or leaves: the rest have to be a majority.
+        // `faulty` nodes stay down or cut off when all other faults end. There must be none if another node has
+        // `damaged` files or leaves: the rest have to be a majority.
         if !self.damaged.is_empty() || self.plan.faults.iter().any(|fault| fault.fault.changes_members()) {
             self.plan.faulty.clear();
         }
@@ -103,7 +108,8 @@ impl Draft<'_> {
             |fault| !matches!(&fault.fault, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty()),
         );
 
-        // Settle which requests exist and where they go. The later steps need them sorted by time.
+        // Add clients that keep their locks until the end, drop the requests in periods that scenes want quiet, and
+        // move requests away from dead nodes. The later steps need them sorted by time.
         self.maybe_add_long_holders();
         self.empty_quiet_times();
         self.redirect_from_dead_nodes();
@@ -135,8 +141,10 @@ impl Draft<'_> {
         let may_hide_losses =
             setting.asks == Ask::Enqueue || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
         self.plan.surroundings.keeps_evidence = may_hide_losses && !self.is_like_maelstrom();
+        // For the same reason, some plans dequeue only after all faults have ended.
         self.maybe_postpone_dequeues();
 
+        // Clients may add an element to a set twice, if the system allows that.
         self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
         // In a real system, nodes that stay faulty return once the others are checked, and are then checked too.
         self.plan.surroundings.faulty_return = setting.is_real();

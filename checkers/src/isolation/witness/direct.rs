@@ -13,7 +13,7 @@ use crate::isolation::versions::Versions;
 use crate::ledger::transactions::Access;
 use crate::ledger::transactions::micro_ops::Scalar;
 
-/// The account of an anomaly.
+/// The account of an anomaly. `versions` has the history's transactions, and the order of each key's writes.
 pub fn of_anomaly(versions: &Versions<'_>, anomaly: Anomaly) -> Account {
     let mut narrator = Narrator::new(versions);
     let (gloss, sentence) = match anomaly {
@@ -31,6 +31,8 @@ pub fn of_anomaly(versions: &Versions<'_>, anomaly: Anomaly) -> Account {
     narrator.finish(anomaly.name(), format!("{}{gloss}: {sentence}", anomaly.name()))
 }
 
+// The parent module puts a micro-operation into words: `who` gives "T1", `key` "key 5", `value` what it read or wrote,
+// `verb` "appended" or "wrote", and `reading` "T1 read key 5 as [1 4]". `scalar` formats a single value.
 impl<'a> Narrator<'a> {
     /// Adds the transaction of a micro-operation to the witness, with a remark on its part in the anomaly.
     fn involve(&mut self, op: u32, role: Role, fact: impl Into<String>) {
@@ -145,6 +147,7 @@ impl<'a> Narrator<'a> {
     fn reordered(&mut self, first: u32, second: u32) -> String {
         let one = self.value(first);
         let other = self.value(second);
+        // Find the first read that shows `second`. Its `rank` is its position in the list.
         let read = self.first_reader(second, self.versions.rank(second));
 
         self.mentioned.extend([second, read]);
@@ -171,6 +174,7 @@ impl<'a> Narrator<'a> {
     fn rw_edge(&self, read: u32, other: u32) -> Edge {
         let [from, to] = [read, other].map(|op| self.versions.history.op(op).transaction);
         let ops = Some((read, self.last_write_to_same_key(other)));
+        // An inferred edge would depend on an order of writes that no read shows.
         Edge { from, to, dependency: Dependency::Rw, ops, is_inferred: false }
     }
 

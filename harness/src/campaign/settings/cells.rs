@@ -31,7 +31,7 @@ use crate::systems::launch::Launch;
 use crate::systems::trust::Consent;
 use crate::systems::upgrade::VERSION;
 
-/// The column of the planted bugs in the matrix.
+/// The column of the planted bugs in the matrix of results, whose other columns are sets of faults.
 const BUGS: &str = "bugs";
 /// Separates the random choice of a size from all others.
 const SIZES: u64 = 0x53_49_5A_45_53;
@@ -62,7 +62,7 @@ pub struct Cell {
     pub workloads: Vec<&'static str>,
     /// The options for drawing plans. Each run adds its workload and the faults.
     pub wishes: Wishes,
-    /// The topology that plain nodes receive.
+    /// The neighbours that are sent to nodes which only use stdin and stdout.
     pub topology: Topology,
     /// The most open requests at a time.
     pub clients_max: Option<u32>,
@@ -81,7 +81,7 @@ impl Cell {
         Some(format!("{}: {old}{upgrade}", self.system.algorithm()))
     }
 
-    /// How the cell's plans are run.
+    /// How the cell's plans are run, and how the runs are judged (`options`).
     pub(crate) fn settings(&self) -> RunSettings {
         RunSettings {
             system: self.system.clone(),
@@ -99,6 +99,7 @@ impl Cell {
     /// The run's system or program is gone, or the user has not allowed it to start.
     pub fn of(past: &PastRun, consent: Consent) -> Result<Self> {
         let system = past.system()?;
+        // If the system has several kinds of nodes, the size counts only those of the main kind.
         let nodes = system.main_size(&past.plan.nodes);
         Ok(Self {
             scenario: String::new(),
@@ -161,17 +162,18 @@ impl Cell {
     /// The options for drawing the plan of this round.
     pub(crate) fn plan_options(&self, round: u64) -> Result<Wishes> {
         let workload = self.workload(round).to_owned();
+        // If the user gave a program to upgrade to, the faults must include the upgrade.
         let nemesis = self.system.with_upgrade(&self.faults, self.foreign.as_ref())?;
         Ok(Wishes { workload, nemesis, ..self.wishes.clone() })
     }
 
-    /// The nodes of the run with this seed.
+    /// The nodes of the run with this seed. `search.table` is the campaign file's `[search]` section.
     pub(crate) fn nodes_of(&self, seed: u64) -> Vec<String> {
         if let Some(search) = &self.system.search {
             if !search.table.node_names.is_empty() {
                 return search.table.node_names.clone();
             }
-            // Maelstrom numbers its nodes from 0.
+            // Maelstrom numbers its nodes from 0. A fixed size can have such names in `node_names`; a random one can't.
             let is_maelstrom_node = search.table.maelstrom && self.foreign.is_some() && self.system.real().is_none();
             let has_random_size = self.nodes.len() > 1;
             if is_maelstrom_node && has_random_size {

@@ -56,8 +56,10 @@ impl ProcessExecutor<'_> {
             (Admin::Remove(peer), _) => run(AdminCommand::Remove, peer),
             (Admin::Add(peer), _) => run(AdminCommand::Add, peer),
             (Admin::Promote(peer), _) => run(AdminCommand::Promote, peer),
+            // `key` names a command in the description's `[upgrade]` section.
             (Admin::Upgrade(key), _) => run(AdminCommand::Upgrade(key), node),
             (Admin::CheckReady, _) => run(AdminCommand::Ready, node),
+            // Prints the node's own copy of the data, for comparing replicas.
             (Admin::PrintCopy, _) => run(AdminCommand::PrintCopy, node),
             (Admin::Test { test, server, seed }, JobId::Test(id)) => {
                 self.test_command(job, Execution { id, test: &self.tests[test], server, seed, kinds: &[] }, node)
@@ -88,6 +90,7 @@ impl ProcessExecutor<'_> {
     fn admin_command(&self, job: JobId, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
         let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
+        // `is_new` is only for a node's first start. The `view` has the membership changes so far.
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let mut program = real.admin_command(which, cluster, peer, &folder.data(&plan.nodes[node]))?;
         program.environment.insert(super::sandbox::WORKLOAD.to_owned(), plan.workload.clone());
@@ -119,6 +122,8 @@ impl ProcessExecutor<'_> {
             output
         };
         // The conductor gets the test's assertions, packets and remote calls before it learns that the test has ended.
+        // Assertions come from the files of the Antithesis SDK. `forget_sdk` removes this test's files, and returns
+        // whether one ended in the middle of a line.
         self.read_sdk(node, Extent::All);
         self.read_traffic();
         self.read_remote_calls();
@@ -136,7 +141,7 @@ impl ProcessExecutor<'_> {
 
     /// Passes a machine's response on to the conductor.
     pub(super) fn handle_response(&mut self, node: usize, response: Response) {
-        // What was logged until now belongs to the time of the fault.
+        // The response may end a fault, so first record what was logged during it. `Piece` means one read per file.
         self.read_logs(node, Extent::Piece);
         self.node_handles[node].note_finished(&response);
 
@@ -153,6 +158,7 @@ impl ProcessExecutor<'_> {
                 return;
             }
             Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),
+            // `is_terminated`: the daemon ended after SIGTERM, not by itself.
             Response::Ended { daemon, status, is_terminated: true } => {
                 return self.apply(Input::DaemonTerminated { node, daemon, status });
             }
@@ -164,6 +170,7 @@ impl ProcessExecutor<'_> {
             Response::Ran { job, status: Some(status), output } => {
                 (job, Outcome::Ran { status, output: self.collect_test_results(job, node, output) })
             }
+            // Without a status, the command never started, and `output` says why.
             Response::Ran { job, status: None, output } => (job, Outcome::Refused(output)),
             Response::Done { fault, effect } => {
                 if effect.is_ok() {

@@ -106,11 +106,14 @@ impl Conductor<'_> {
     }
 
     /// Whether a liveness property may still be unmet. That is assumed if it is judged from logs, whose contents the
-    /// conductor does not see.
+    /// conductor (the plan's interpreter) does not see.
     fn may_owe_liveness(&self) -> bool {
+        // `recovers` (nodes get ready and serve again after the heal) is left out, since `has_recovered` tracks it.
         let mut liveness =
             CHECKERS.iter().filter(|checker| checker.kind == PropertyKind::Liveness && checker.name != "recovers");
+        // `settles_unseen`: no reply shows when the system has settled. `judges`: the property counts in this run.
         let is_unseen = self.settles_unseen() && liveness.any(|checker| judges(self.task.header, checker.name));
+        // Obligations are what the nodes visibly still owe, such as deliveries, decisions or a leader.
         is_unseen || !self.obligations.met() || !self.has_recovered()
     }
 
@@ -122,7 +125,8 @@ impl Conductor<'_> {
             return false;
         }
 
-        // A node that has not got ready since its restart is judged by that, and a fault of its disk lets a node stop.
+        // A node that never got ready after its restart is reported for that, as is one of its processes
+        // (`unready_daemon`), so no check is needed then. A disk fault excuses a node that stops.
         let is_up = self.cluster().is_reachable_member(node) && self.nodes[node].stage == Stage::Ready;
         is_up && self.disk_excuse(node).is_none() && self.phases.unready_daemon.is_none()
     }

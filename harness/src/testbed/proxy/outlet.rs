@@ -45,7 +45,8 @@ impl Outlet {
         Self { stream, buffer: Buffer::default(), is_stalled: false, is_shut: false, has_ended: false }
     }
 
-    /// The outlet of one direction of a connection. The other direction reads the replies and their end.
+    /// The outlet of one direction of a two-way connection. It does not wait for the receiver's EOF, because the
+    /// opposite direction reads this socket.
     pub fn one_way(stream: TcpStream) -> Self {
         Self { has_ended: true, ..Self::new(stream) }
     }
@@ -91,7 +92,7 @@ impl Outlet {
         Ok(())
     }
 
-    /// Whether there is room for more frames.
+    /// Whether there is room for more frames. The buffer's `cost` is its size in bytes, metadata included.
     pub fn has_room(&self, link: &ProxyLink) -> bool {
         let max = if self.is_stalled { STALLED_MAX } else { link.network.queue_max };
         self.buffer.cost() < max
@@ -147,6 +148,8 @@ impl Outlet {
     /// connection is left half open.
     pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
         let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
+        // A batch may be partly written. The first closure gets the frames that were written whole, the second the
+        // rest.
         self.buffer.abandon(
             link.network.framing,
             |label, frames| link.record_written(label, frames, departure),
@@ -170,6 +173,7 @@ impl Outlet {
         let written = write(&mut self.stream, cx, batch);
         if written.bytes == batch.len() {
             let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: false };
+            // A `Label` has a batch's arrival time (`in_ns`) and what faults did to it; `passing` means untouched.
             link.record_written(&Label::passing(in_ns), batch, departure);
             return Ok(());
         }
@@ -177,6 +181,7 @@ impl Outlet {
         // The write may have ended within a frame, so buffer the whole batch and mark its beginning as written.
         self.is_stalled = true;
         self.buffer.push(Label::passing(in_ns), batch);
+        // The closure is called only for a batch (a "run" of frames) that has been written completely.
         self.buffer.advance(written.bytes, |_, _| unreachable!("the run has not left as a whole"));
         match written.end {
             Poll::Ready(outcome) => outcome,

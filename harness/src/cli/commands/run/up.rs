@@ -42,12 +42,14 @@ const OPERATIONS_MAX: u64 = 100_000;
 pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
     let script = Script { command: args.command.clone(), is_plain: args.plain };
     let args = run_args(args);
+    // Let a panic in any task end the process, and print the run's progress as it happens.
     die_of_panics();
     follow_runs();
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let run = block_on(run_script(&args, &script, &interrupts))?;
 
     // A user who only looked around in a shell, without any recorded request, expects no verdict.
+    // `Outcome::Nothing` means that the run left nothing to judge.
     let verdict = run.record.verdict();
     let has_started = !matches!(&verdict.outcome, Outcome::Nothing(_));
     if is_shell(&script) && has_started && verdict.counts.invoked == 0 && run.exit == Exit::Inconclusive {
@@ -107,7 +109,8 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
         return Err(usage(format!("the program {} does not exist, or is not in PATH", command[0])));
     }
 
-    // Create the run's folder, with a provisional plan. The user typed the script, so it is remembered as trusted.
+    // Create the run's folder, with a provisional plan. The user typed the script's command (`script.launch()`, `None`
+    // for a shell), so it is remembered as trusted.
     let plan = live_plan(&system, &args.wishes, script)?;
     let runner = runner(args, system.clone(), launch)?;
     let spec = runner.spec(&plan, &args.out);
@@ -121,6 +124,7 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
 
     let logs = folder.file("nodes");
     let client = plan.nodes.last().expect("it has a client");
+    // Start the relay, with a folder for its pipes and a log that gets a copy of the script's output.
     relay.begin(&control_folder(&logs)?.join(NAME), Some(&logs.join(format!("{client}.test-{NAME}.log"))))?;
     note(&format!("starting {}; its logs are in {}", system.name(), logs.display()));
     // This returns once the script has ended. `None`: no copies of a disk are wanted.
@@ -175,6 +179,7 @@ fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u6
         nodes: Some(system.main_size(&live.nodes[..live.nodes.len() - 1])),
         time_limit: Some(length_us),
         rate: system.rate().unwrap_or(50).min(rate_max),
+        // These two only shape broadcast workloads: the answers in a chain, and the messages in a burst.
         chain_depth: 1,
         burst_size: 1,
         ..WishArgs::default()
@@ -185,7 +190,7 @@ fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u6
     plan.faults = faults;
     plan.beyond_model = live.beyond_model;
 
-    // Without the disk's profile, the plan would replay with the crash rules of the older ext4.
+    // Keep the disk's profile, which says what survives a crash. A plan without one gets ext4 before Linux 5.6.
     if system.disk(&plan, Executor::Processes).is_some() {
         plan.surroundings.disk = live.surroundings.disk;
     }
@@ -195,7 +200,8 @@ fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u6
 /// Adapts a script's fault to a cluster with only these nodes. Returns whether the fault still applies.
 fn adapt_fault(Fault { fault, on, .. }: &mut Fault, system: &System, nodes: &[String]) -> bool {
     // `on` narrows a fault to a role (a kind of node) or a file. A fault that kills (`ends_lives`) and names no victim
-    // hits all nodes. Without roles, it keeps `on` only for a file.
+    // hits all nodes, so it was narrowed to the servers' role to spare the script's machine. Undo that if the system
+    // has no roles of its own.
     let has_roles = system.real().is_some_and(|real| real.description.has_roles());
     let kills_all = fault.ends_lives() && fault.victims().is_empty();
     if kills_all && !has_roles {
