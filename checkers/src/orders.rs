@@ -38,7 +38,8 @@ pub struct Orders {
     /// deliver both, with a fault in force. For a real system, all deliveries that were compared with another node's
     /// order.
     exercised: u64,
-    /// Whether positions of messages were dropped that a new node would have to be compared with.
+    /// Whether a node joined after positions that it must be compared with may have been freed. The verdict is then
+    /// unknown.
     pub has_forgotten: bool,
 }
 
@@ -160,7 +161,7 @@ impl Orders {
         self.nodes.iter().any(|deliveries| deliveries.partial_from.is_some())
     }
 
-    /// A node joins that the header gave no reason to expect.
+    /// Records that a node has joined which the history's first line did not announce.
     pub fn joined_unannounced(&mut self) {
         self.has_forgotten = !matches!(self.state, State::Agreeing);
     }

@@ -60,7 +60,8 @@ impl Property for CounterBounds {
             }
         }
 
-        // The bounds leave out fractional adds, so after one neither an OK nor a violation is certain.
+        // The bounds leave out fractional adds. After one, neither an OK (`or_unknown`) nor a violation (`or_doubt`) is
+        // certain.
         let not_whole =
             counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
         let unread = counters.reads.is_empty().then(|| "no client read the counter".to_owned());

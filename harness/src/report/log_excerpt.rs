@@ -107,6 +107,7 @@ pub(crate) fn around_typed(
 
     let mut all = Vec::new();
     for node in nodes {
+        // There is no selection if the witness has no steps.
         let Some(mut selection) = Selection::new(witness, steps, started_ms, focus) else { break };
         let was_wrong = facts.wrong_clocks.contains(node);
         let clock = Clock { began, was_wrong, zone_ms: None };
@@ -133,6 +134,7 @@ pub(crate) fn around_typed(
         all.extend(selection.into_lines());
     }
 
+    // `sort_cold_by_key` is a stable sort, so lines with equal times keep their order.
     all.sort_cold_by_key(|line| line.time_ms);
     all
 }

@@ -111,7 +111,8 @@ impl Turn {
         Asked::of(self.ask, self.number, self.key, &known)
     }
 
-    /// A number below 16 that selects among the corner cases of Maelstrom's clients, if the plan wants them.
+    /// A number below 16 that selects among the corner cases of Maelstrom's clients, if the plan is `strict`: as
+    /// demanding as Maelstrom.
     pub(super) fn variety(self, plan: &Plan) -> Option<u64> {
         if !self.is_planned || !plan.surroundings.strict {
             return None;
@@ -120,7 +121,7 @@ impl Turn {
     }
 }
 
-/// What a new client knows.
+/// What a new client knows. `principal`, the run's main kind of request, defaults to a broadcast.
 pub(super) const NOTHING: RequestContext =
     RequestContext { value: None, offset: 0, delta: 0, principal: Ask::Broadcast };
 

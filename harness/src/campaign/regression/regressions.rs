@@ -3,8 +3,9 @@
 //! The name of a file depends only on the failure (`fifo-fifo-order-5f3a90c1.json`), so the same failure always has the
 //! same file. A failure's *shape* is the way in which its property broke, and may end with the error of a crash.
 //!
-//! A *cell* is one combination of system, faults and executor in a campaign. A plan's `algorithm` is a bundled one, or
-//! the path of a real system's *description*. Its `over` has a *base* (a lower layer or a variant) and random choices.
+//! A *campaign* is a series of test runs, and a *cell* is one combination of system, faults and executor in it. A
+//! plan's `algorithm` is a bundled one, or the path of a real system's *description*. Its `over` has a *base* (a lower
+//! layer or a variant) and random choices; `selection_of` separates them.
 //!
 //! A *real system* is an external one such as etcd, and its description is a TOML file. `Regression::is_real` is about
 //! something else: whether the failure needs real time. Parameters named `base` are the campaign file's folder.
@@ -61,7 +62,7 @@ pub struct Regression {
     /// What the run was judged by, if not by the promises of its system.
     #[serde(default, skip_serializing_if = "Options::is_default")]
     pub judged_by: Options,
-    /// The planted bug.
+    /// The name of the deliberate bug that was switched on in the system, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bug: Option<String>,
     /// The user's own node, if there was one; a path is relative to the campaign file.
@@ -82,7 +83,7 @@ pub struct Regression {
     /// The faults under which campaigns have seen it, each as for `--nemesis`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub under: BTreeSet<String>,
-    /// How many such failures were fixed before this one appeared.
+    /// How many earlier failures have the same name: fixed ones, or those of another system. Gives the name a suffix.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before: u32,
     /// The smallest plan that reproduces it.
@@ -100,6 +101,7 @@ impl Regression {
         sentence: &str,
         plan: Plan,
     ) -> Self {
+        // `foreign` is the user's own node program.
         let is_external = cell.foreign.is_some() || cell.system.real().is_some();
         let mut regression = Self {
             format: FORMAT,
@@ -119,6 +121,7 @@ impl Regression {
             before: 0,
             plan,
         };
+        // Fill in `executor`, `judged_by`, `bug` and `node`, and record in the plan how nodes are started.
         regression.set_settings(&cell.settings().on(executor), base);
         regression
     }
@@ -161,12 +164,14 @@ impl Regression {
     pub fn identity(&self) -> Identity {
         let plan = &self.plan;
         let (_, stored_error) = split_error(&self.shape);
+        // Release 0.5 stored the wrong part of some tests' errors. `migration::error` recovers it from the sentence.
         let error =
             stored_error.map(|stored| migration::error(&self.property, &self.violation, &self.sentence, stored));
         Identity {
             system: self.what(),
             symptom: Symptom { property: self.property.clone(), shape: with_error(&self.violation, error.as_deref()) },
             shows: self.symptoms.clone(),
+            // `needs` has the kinds of faults in the plan, and `is_small` says whether the plan counts as shrunk.
             needs: needs(plan),
             is_small: !self.is_real(),
         }
@@ -219,6 +224,7 @@ impl Regression {
     pub(crate) fn write(&self, folder: &Path) -> Result<()> {
         let path = folder.join(format!("{}.json", self.name()));
         let mut kept = self.clone();
+        // Convert the path from relative to the current folder to relative to `folder`.
         kept.plan.algorithm = system_seen_from(folder, Path::new("."), &self.plan.algorithm)?;
         let text = serde_json::to_string_pretty(&kept).context("a regression is plain data")? + "\n";
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
@@ -235,6 +241,7 @@ impl Regression {
     fn system_over(&self, over: Option<String>) -> Result<System> {
         let Plan { algorithm, fanout, http, .. } = &self.plan;
         let args = SystemArgs { algorithm: algorithm.clone(), over, fanout: *fanout, http: *http };
+        // The workload decides a real system's promises. `upgradable` lets echo nodes restart if they have an upgrade.
         Ok(System::find(&args, self.bug.as_deref())?.serving(&self.plan.workload)?.upgradable(self.node.as_ref()))
     }
 
@@ -287,9 +294,9 @@ impl Regression {
         self.system()?.launch(self.node_in(base).as_ref())
     }
 
-    /// Like [`Regression::launch`], after the user was asked for consent. A command that can't start was not part of
-    /// that question, so this fails before it runs any of the system's probes.
+    /// Like [`Regression::launch`], after the user has consented to the commands from `untrusted_launch`.
     pub(crate) fn launch_admitted(&self, base: &Path) -> Result<Launch> {
+        // If this fails, the user was never shown the command. Stop before `launch` runs programs to inspect them.
         self.system()?.untrusted_launch(self.node_in(base).as_ref())?;
         self.launch(base)
     }
@@ -314,6 +321,7 @@ pub fn forget(folder: &Path, name: &str) -> Result<()> {
     for path in files(folder)? {
         if read(&path)?.name() == name {
             fs::remove_file(&path).with_context(|| format!("failed to remove {}", path.display()))?;
+            // Also delete `NAME.plans`, the folder with a plan for each situation in which the failure appeared.
             situations::forget(folder, name)?;
         }
     }
@@ -384,6 +392,7 @@ pub fn read(path: &Path) -> Result<Regression> {
     }
 
     let folder = path.parent().unwrap_or(Path::new("."));
+    // Convert a description's path from relative to `folder` to relative to the current folder.
     regression.plan.algorithm = system_seen_from(Path::new("."), folder, &regression.plan.algorithm)?;
     Ok(regression)
 }

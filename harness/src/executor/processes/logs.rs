@@ -40,6 +40,7 @@ impl ProcessExecutor<'_> {
         let name = &self.setup.plan.nodes[node];
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
 
+        // The node's place in the cluster fills in the placeholders in the description's log settings.
         let cluster = (Membership { names: &self.setup.plan.nodes, node, is_new: false }, self.conductor.view());
         let mut logs = real.logs_of(cluster, &folder.data(name), folder.stderr(name));
         for (_, log) in &mut logs {
@@ -79,7 +80,7 @@ impl ProcessExecutor<'_> {
             }
 
             match sign {
-                // The line matches a pattern for an event, such as a delivery.
+                // The line matches one of a daemon's `texts`: the patterns for events such as a delivery.
                 Sign::Fact(found) => self.record_match(node, daemon.expect("only daemons have texts"), stream, *found),
                 // The file was replaced, so lines may be missing.
                 Sign::Rotated => {

@@ -103,7 +103,7 @@ use traps::Traps;
 #[allow(deprecated, reason = "released names")]
 pub use crate::compat::nested::{Rehearsal, rehearse};
 
-/// The most events that may wait for the controller; the pipe slows down a node that writes faster.
+/// The most events that may wait for the event loop; the pipe slows down a node that writes faster.
 const EVENTS_MAX: usize = 64;
 /// The longest time until killed processes have ended, in ns.
 const END_TIMEOUT_NS: u64 = 5_000_000_000;
@@ -232,6 +232,7 @@ pub(crate) async fn run_in(
     continuation: Option<&mut Continuation<'_>>,
     capture: Option<&mut Capture>,
 ) -> Result<Ending> {
+    // Raise the limit on open files, if one run with these nodes needs that.
     provide_descriptors(setup.plan.nodes.len(), 1)?;
     let Setup { plan, launch, .. } = *setup;
     let tests = launch.real.as_ref().map_or(Ok(Vec::new()), |real| real.tests(plan.seed));
@@ -317,6 +318,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
     };
     // The layout tells the conductor what kind of node each one is (its role). Only those of a real system can differ.
     let layout = launch.real.as_ref().map(|real| Layout {
+        // The description may allow a downgrade only between patch releases of one series.
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
         replicas: real.replica_layout(plan, bound_ms * 1_000),
         ..real.description.layout(plan, &header.spares, tests)

@@ -61,7 +61,7 @@ pub struct Transit {
     resets: u32,
 }
 
-/// All links.
+/// All links. `B` is the type of a frame's body.
 #[derive(Debug)]
 pub struct VirtualNetwork<B> {
     seed: u64,
@@ -189,7 +189,7 @@ impl<B: Clone> VirtualNetwork<B> {
         self.links[index].policy.add(fault);
     }
 
-    /// Records that a fault has closed the connection of this link.
+    /// Counts one closed connection among the effects of fault `id` on this link.
     pub fn close(&mut self, link: (usize, usize), id: u32) {
         let index = self.link_index(link);
         self.links[index].policy.close(id, 1);
@@ -304,7 +304,7 @@ impl<B> Link<B> {
         departure
     }
 
-    /// Records how long a fault delays a frame, including its latency.
+    /// Adds one frame to its fault's statistics of delays. The delay includes the latency.
     fn record_delay(&mut self, departure: &ScheduledArrival<B>) {
         if let Some(fault) = departure.transit.fault {
             self.policy.kept(fault, departure.at_ns - departure.transit.in_ns, 1);

@@ -95,8 +95,9 @@ pub(in crate::run) struct Execution {
     /// The times of the execution's first and last use of the system, in ns.
     pub contact_ns: Option<(u64, u64)>,
     pub junit: Option<Junit>,
+    /// Whether the test has reported a failed assertion through the Antithesis SDK.
     pub has_failed_assertion: bool,
-    /// Whether the file of assertions ends in half a line.
+    /// Whether the file to which that SDK writes ends in half a line.
     pub has_torn_assertion: bool,
 }
 
@@ -112,6 +113,7 @@ impl Execution {
     }
 }
 
+// `OwnTests` is the state of the user's tests: their `executions`, and the scheduler's `turns`.
 impl OwnTests {
     /// Ends an execution for this reason. Without a reason it has failed.
     pub(in crate::run) fn cancel(&mut self, cx: &mut Context<'_>, id: u32, why: Option<&str>) {
@@ -159,6 +161,7 @@ impl OwnTests {
     }
 }
 
+// The `Conductor` interprets the plan and writes the history. It does no I/O with nodes, but issues orders.
 impl Conductor<'_> {
     /// Records the `invoke` of an execution and starts it. Only a script passes a `command`; a test has its own.
     pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, origin: Origin, command: Vec<String>) {
@@ -172,6 +175,7 @@ impl Conductor<'_> {
 
         let TestLayout { name, when, judges, .. } = &test;
         let mut value = json!({ "node": self.name(node), "name": name, "when": when, "judges": judges, "seed": seed });
+        // `fail_on` lists the cases or messages whose failure is a violation even in load.
         if !test.fail_on.is_empty() {
             value["fail_on"] = true.into();
         }
@@ -215,6 +219,7 @@ impl Conductor<'_> {
             return node;
         }
 
+        // Choose among the main role's current members. From the heal on, skip those that are down.
         let members = self.cluster().members_beside(self.layout.roles[0].nodes[0]);
         let up = Vec::from_iter(
             members.iter().copied().filter(|node| !self.phases.has_heal_begun() || self.nodes[*node].is_up()),
@@ -332,13 +337,16 @@ impl Conductor<'_> {
     /// Decides the outcome of an execution, records it, and passes it on to whoever asked for the execution.
     fn conclude_execution(&mut self, id: u32, mut status: &str, output: &str) {
         let Some(mut execution) = self.own_tests.executions.running.remove(&id) else { return };
+        // For a test during the faults, write to the history which nodes it used, and when.
         self.record_contact(&execution);
         execution.is_disturbed = self.own_tests.executions.disturbed_ns.is_some();
+        // Both kinds run after the heal: `After` once, and `Settled` until it succeeds.
         if execution.excuse.is_none() && matches!(execution.test.when, When::After | When::Settled) {
             execution.excuse = self.lost_node_excuse();
         }
 
-        // An endless test is meant to be still running in the end, but so is one that hangs.
+        // An endless test is meant to be still running in the end, but so is one that hangs. They are not told apart if
+        // the plan was interrupted or cut short (abandoned).
         if execution.test.until_end && status == "timeout" && !self.phases.is_plan_abandoned() {
             if self.counts_as_running(&execution, output) {
                 status = RUNNING;
@@ -348,6 +356,7 @@ impl Conductor<'_> {
         }
 
         let mut value = execution.value.take();
+        // `decide` chooses ok, fail or info, and adds the evidence to `value`.
         let kind = self.own_tests.executions.results.decide(&execution, status, output, &mut value);
         value["status"] = json!(status);
         value["output"] = json!(tail(output, if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE }));
@@ -361,6 +370,7 @@ impl Conductor<'_> {
             self.note_failed_execution(&execution, status, output);
         }
         if kind == Type::Info && (execution.is_cancelled || execution.excuse.is_some()) {
+            // Antithesis's `finally` tests run only if all load has ended by itself.
             self.own_tests.turns.was_cut = true;
         }
         match execution.origin {
@@ -395,6 +405,7 @@ impl Conductor<'_> {
             return;
         }
 
+        // `Free` excludes the Antithesis test commands that take turns with others.
         if status == "timeout" && test.when == When::During && test.manner == Manner::Free {
             let hint = format!(
                 "{} never finished; if it is meant to run until it finds something, set `until-end = true`",

@@ -270,6 +270,7 @@ impl Mounter<'_> {
         let target = &mount.target;
         let shown = mount.source.shown();
         let is_inside = Sources::is_inside(path);
+        // `Nothing` is a missing path, and `Something` a file or a folder with content.
         let found = self.sources.look(path);
         let is_folder = self.sources.is_folder(path) || (found == Found::Nothing && !mount.is_like_file(path));
         let is_written = if is_folder { mount.is_written() } else { Some(false) };
@@ -320,8 +321,8 @@ impl Mounter<'_> {
             self.add_data_path(target);
         }
 
-        // Text files that need replacements are inlined. `rest` is a file's path below the mount. If it is empty, the
-        // mount is that file, and the copy is not used.
+        // Text files that need replacements (`apply_to` tests that) are inlined. `rest` is a file's path below the
+        // mount. If it is empty, the mount is that file, and the copy is not used.
         let texts = self.sources.texts(path).filter(|(_, text, _)| self.replacements.apply_to(text));
         let texts = Vec::from_iter(texts.map(|(rest, text, mode)| (rest.display().to_string(), text, mode)));
         if texts.iter().all(|(rest, ..)| !rest.is_empty()) {

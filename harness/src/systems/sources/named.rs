@@ -117,6 +117,7 @@ impl Sources {
         let mut names_files = false;
         for word in words.iter().filter(|word| may_be_path(word, command)) {
             let path = normalized(&folder.join(self.expand_here(word)));
+            // Skip the system's files, and words such as `.` and `..`, which name `folder` or a folder above it.
             if self.is_installed(&path) || folder.starts_with(&path) {
                 continue;
             }

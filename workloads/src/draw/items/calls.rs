@@ -96,6 +96,7 @@ impl Aimed {
 
     pub fn kind(&self, by_position: bool) -> Kind {
         let fault = if by_position { &self.by_position } else { &self.fault };
+        // `Kind` is a fault as a plan stores it, not a kind of call.
         Kind::added(&Effect::Call(fault.clone()), self.links.clone())
     }
 }
@@ -142,15 +143,18 @@ impl ItemPlanner {
             if !is_first {
                 faults.truncate(BEST_FAULTS);
             }
+            // The proxy can make up a status only for HTTP/1.
             faults.retain(|(_, fault)| call.is_http1() || !matches!(fault.caller, Response::Status(_)));
 
             for (better_faults, (name, fault)) in (0..).zip(faults) {
                 let mut rank = rank_of(call, occurrence, (!is_first).then_some(alike));
                 rank += match better_faults {
                     0 => 0,
+                    // For HTTP/1, this is "done, but 500". Other protocols lack that fault.
                     1 if is_first && call.is_http1() => SECOND_BEST,
                     _ => RARER + better_faults * PER_BETTER_FAULT,
                 };
+                // The hold needs another client's write. The recording had neither such a client nor requests.
                 if fault.hold == Some(Hold::Write) && occurrence.is_alone && call.during.is_none() {
                     rank += NO_RIVAL;
                 }
@@ -166,6 +170,7 @@ impl ItemPlanner {
 
     /// The links of a call; `None` if the user has aimed the fault elsewhere.
     fn links_of(&self, RemoteCall { roles: (caller, server), .. }: &RemoteCall) -> Option<Vec<Link>> {
+        // A target is a fault that the user allows. Its `aim` may limit it to some roles.
         let mut targets = self.targets.iter().filter(|target| target.fault.name == Call::NAME);
         if !targets.any(|target| target.aim.as_ref().is_none_or(|aim| covers_roles(aim, caller, server))) {
             return None;
@@ -180,6 +185,7 @@ impl ItemPlanner {
     /// The faults for a call, with their names, the most promising first.
     fn faults_for(&self, call: &RemoteCall, reads: bool) -> Vec<(&'static str, Call)> {
         // A variant's name gives the fate of the request, then the response: "done, but 500", "late, and closed".
+        // A read changes nothing, so it does not matter whether the server gets it now, late or never.
         let plain = Call::VARIANTS
             .iter()
             .filter(|(name, ..)| !reads || !name.starts_with("late") && !name.starts_with("lost, and 500"));
@@ -208,13 +214,16 @@ impl ItemPlanner {
             ]);
         }
 
+        // A kill needs nodes that restart, and a role of the caller (`roles.0`) that may have faulty nodes.
         let may_crash = self.setting.crashes == Crashes::Recover
             && self.setting.role(&call.roles.0).is_ok_and(|role| role.faulty_max > 0);
         if may_crash {
             more.push(("done, but killed", Call { caller: Response::Kill, ..Call::default() }));
         }
 
+        // A read only gets the held replies, which may be stale when they arrive.
         more.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
+        // S3 answers 409 if a conditional write conflicts with another request.
         if call.is_to_s3 && call.is_conditional() && !reads {
             let conflict = Call { server: Delivery::Never, caller: Response::Status(409), ..Call::default() };
             more.push(("lost, and 409", conflict));
@@ -260,6 +269,7 @@ fn text_of(name: &str, fault: &Call, position: u32) -> String {
     if fault.payload.is_some() || position > 1 {
         text += &format!(" at #{position}");
     }
+    // The hash is zero if the payload has no known structure.
     if let Some(payload) = fault.payload.as_ref().filter(|hash| hash.bytes().any(|digit| digit != b'0')) {
         text += &format!(" (payload {payload})");
     }
@@ -330,7 +340,8 @@ impl Script<'_> {
             self.lift(id);
         }
         if let (Requests::First, Some(node)) = (requests, nodes.last()) {
-            // The first write must not be the plan's last request, which `add_each_request` may turn into a read.
+            // Send one more write, to key 0. Otherwise the first write could be the plan's last request, which
+            // `add_each_request` may turn into a read.
             self.draft.add_request(self.now(), node.clone(), self.draft.setting.asks, 0);
             self.await_replies(&nodes);
         }
@@ -345,6 +356,7 @@ impl Script<'_> {
             Requests::Later => REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64),
         };
         for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
+            // `asks` is the workload's main type of request, its write. `draw_ask` draws a type and a key.
             let ask = if nth < 2 { self.draft.setting.asks } else { self.draft.draw_ask(nth + 1).0 };
             self.draft.add_request(self.now(), node.clone(), ask, nth % 2);
             self.await_replies(nodes);
@@ -358,6 +370,8 @@ impl Script<'_> {
 
 /// Makes sure that a plan has each type of request, however rare, of `appends` or of a user-defined workload.
 pub(super) fn add_each_request(plan: &mut Plan) {
+    // `operations` are the requests to send, and `bodies` their content. `requests` has the user-defined types. The
+    // built-in workload `appends` adds numbers and seldom reads them, so end it with a read.
     if plan.workload == "appends"
         && plan.requests.is_empty()
         && let Some(last) = plan.operations.last()

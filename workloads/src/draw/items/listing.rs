@@ -43,7 +43,8 @@ const VARIANT: u32 = 20;
 const FORMING_CLUSTER: u32 = 24;
 /// Breaks ties in favour of situations with calls of their own.
 const NO_OWN_WORK: u32 = 1;
-/// The reduced penalty for an ordinary step during a start or an action, where it belongs to rare work.
+/// The reduced penalty for an ordinary step during a start or an action, where it belongs to rare work. `ORDINARY` is
+/// the penalty for a step of ordinary service, which random plans hit anyway.
 const ORDINARY_IN_RARE_WORK: u32 = priority::ORDINARY / 4;
 /// A common step counts so many times for a held action, because the hold may catch other work instead.
 const HELD_STEP_WEIGHT: u32 = 3;
@@ -143,6 +144,7 @@ impl Listing<'_> {
         for (at, target) in self.planner.targets.iter().enumerate() {
             let fault = target.fault;
             let has_own_items = [ACTION, CALL].contains(&fault.name);
+            // A fault of all nodes, or the join of a new one, is not aimed at the leader. One sweep is enough.
             let is_same_for_follower = situation.is_of_leader() && (fault.has(ON_ALL) || fault.name == "join");
             if target.role != self.role || has_own_items || is_same_for_follower {
                 continue;
@@ -156,9 +158,11 @@ impl Listing<'_> {
                 continue;
             }
 
-            // A basic fault gives its class its name, like `kill`. `is_of_machines` marks disk and clock faults.
+            // A basic fault gives its class its name, like `kill`. `is_of_machines` marks disk and clock faults, which
+            // the description has to claim.
             let rank = if fault.name == fault.class || fault.is_of_machines() { BASIC_FAULT } else { VARIANT };
             let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { target: at });
+            // The position says where the item may stand if several share one run.
             items.push(Item { position: script.plain_position(target), ..item });
         }
         items
@@ -173,6 +177,7 @@ impl Listing<'_> {
             let situation = &candidate.situation;
             let shorter = self.with_shorter_prelude(at);
             let is_next_longer = !shorter.is_empty() && shorter.iter().all(|other| other.steps.is_some());
+            // A longer prelude may bring the missing event, so the next one is recorded sooner.
             let rank = if lacks_event && is_next_longer { candidate.rank * 2 / 3 } else { candidate.rank };
             items.push(self.item(situation, "no fault", "record its steps".to_owned(), rank, Task::Record));
 
@@ -192,10 +197,11 @@ impl Listing<'_> {
     fn with_shorter_prelude(&self, index: usize) -> Vec<&Candidate<'_>> {
         let Situation { state, prelude, .. } = &self.candidates[index].situation;
         let same_state = self.candidates[..index].iter().filter(|other| other.situation.state == *state);
+        // Preludes whose writes a minority of nodes misses (`peer_lags`) form a series of their own.
         same_state.filter(|other| other.situation.prelude.peer_lags == prelude.peer_lags).collect()
     }
 
-    /// A torn write at each kind of call where one was possible, unless it was after a shorter prelude too.
+    /// A torn write at each call and file where one was possible, except those that a shorter prelude covers.
     fn tears(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
         let known = shorter.iter().filter_map(|other| other.disk).flat_map(|disk| &disk.tearable);
         let mut tears = Vec::new();
@@ -250,6 +256,7 @@ impl Listing<'_> {
             aimed.push(RankedInjection { rank: priority::of(&injection, 0), injection });
         }
 
+        // Prefer the situations that make disk calls which no other state makes.
         if !has_own_work {
             for action in &mut held {
                 action.rank += priority::ORDINARY;
@@ -302,7 +309,8 @@ impl Listing<'_> {
     /// The events that a run must show to prove that it reached the situation: those peculiar to it that came before
     /// the fault's step in the recording.
     fn proofs(&self, candidate: &Candidate<'_>, injection: &Injection) -> Vec<String> {
-        // The step of a held action is not one of the situation, and the hold may keep any event away.
+        // `ends_the_wait` is false only for an action. Its step is not one of the situation, and holding it may keep
+        // any event away.
         if !injection.ends_the_wait() {
             return Vec::new();
         }
@@ -314,6 +322,7 @@ impl Listing<'_> {
         };
 
         let events = steps[..count].iter().map(|step| &step.event);
+        // `proof()` is the event that the state itself requires: becoming leader, for `IsElected`.
         events.filter(|event| candidate.situation.proof() == Some(event) || self.is_peculiar(event)).cloned().collect()
     }
 
@@ -342,6 +351,7 @@ impl Listing<'_> {
         for (depth, nth) in (0..).zip(step.occurrences()) {
             for mode in Mode::ALL {
                 let penalty = match mode {
+                    // `PartialLoss` is a power failure that keeps some unsynced data. A directory has no file data.
                     Mode::PartialLoss if syncs_directory => priority::ORDINARY,
                     _ => commonness,
                 };
@@ -363,6 +373,7 @@ impl Listing<'_> {
         for Candidate { situation: acting, steps, .. } in &self.candidates {
             let State::Acts(action) = &acting.state else { continue };
             let Some(steps) = steps else { continue };
+            // Here, `Role` says where an action runs: on any node, on the leader or on a follower.
             let runs_on_victim = action.on == Role::Any || acting.is_of_leader() == situation.is_of_leader();
             if acting.state == situation.state || !runs_on_victim {
                 continue;
@@ -396,8 +407,10 @@ impl Listing<'_> {
         Item::new(situation.name(self.planner), fault, text, rank, situation.clone(), task)
     }
 
-    /// The penalty for a step that is not peculiar to its situation.
+    /// The penalty for a step that is not peculiar to its situation: large if ordinary service has it too, and small
+    /// (`SHARED`) if just another state has.
     fn commonness(&self, situation: &Situation, step: &Step) -> u32 {
+        // These situations exist to test the ordinary steps.
         if is_service(situation) || situation.state == State::BacksUp {
             0
         } else if self.situations_with(&step.event).any(is_service) {

@@ -28,10 +28,12 @@ const STEP: RangeInclusive<u64> = 5..=100;
 /// How many faults are tried for a place, since the model may not let its node crash.
 const TRIES: usize = 3;
 
+// A `Draft` is a plan under construction, with its source of random choices.
 impl Draft<'_> {
     /// A fault for this node that lasts so long; `None` if the model does not allow it there.
     pub(super) fn fault_for(&mut self, fault: &FaultEntry, cast: &Cast, node: &str, lasts_us: u64) -> Option<Kind> {
         let is_dead = !self.survives(node);
+        // `ends_lives` means that the fault crashes nodes.
         if is_dead || fault.ends_lives() && !fault.has(ON_ALL) && !self.reserve_crash(node) {
             return None;
         }
@@ -43,7 +45,9 @@ impl Draft<'_> {
         let direction = self.direction(Direction::Both);
         let links = Some(links(node, &cast.linked_with(node), direction)).filter(|links| !links.is_empty())?;
         Some(match fault.name {
+            // The partition has no named shape. `mode` draws whether it drops, holds or resets traffic.
             "partition" => cut("", self.mode(), links),
+            // Any other link fault, such as a delay. `None` draws its strength at random.
             name => self.disturbance(name, links, lasts_us, None),
         })
     }
@@ -60,6 +64,7 @@ impl Draft<'_> {
         match fault.name {
             // A degradation is a lasting fault of a disk or a clock.
             name if self.degrades(name) => self.degradation(name, node, lasts_us, is_sure),
+            // `None` picks any action.
             _ if fault.has(IS_ACTION) => self.action(None, Some(&node)),
             _ if fault.has(ON_POWER) => self.power_failure_of(vec![node], lasts_us),
             name if fault.has(ON_ALL) => self.reboot(name, 0..lasts_us).expect("it needs no victim"),
@@ -85,11 +90,13 @@ impl Draft<'_> {
         node: &str,
         lasts_us: u64,
     ) -> Option<Kind> {
-        // Start from the faults that may accompany a main one in this plan.
+        // Start from the faults that may accompany a main one. Disk and clock faults must be in the swarm, the random
+        // subset of faults that this plan uses.
         let mut faults = self.auxiliaries(scene.swarm, scene.slot.time.start);
         faults.retain(|fault| fault.has(wanted) && !fault.has(unwanted));
         // Don't change members or damage files around a requested fault, which needs the cluster as planned.
         faults.retain(|fault| scene.slot.requested.is_none() || !fault.has(ON_MEMBERS.or(DAMAGES)));
+        // A cluster that is still starting for the first time gets no membership changes or actions.
         faults.retain(|fault| !scene.slot.is_first_start || !fault.has(ON_MEMBERS.or(IS_ACTION)));
 
         for _ in 0..TRIES {
@@ -108,6 +115,7 @@ impl Draft<'_> {
     }
 
     /// Adds a fault for `node` with one of `traits[0]` and none of `traits[1]`. Returns whether there is such a fault.
+    /// `time` is in us, and is extended to at least 4 us.
     pub(super) fn add_any(&mut self, scene: &Sketch<'_>, traits: [Traits; 2], node: &str, time: Range<u64>) -> bool {
         let lasts_us = (time.end - time.start).max(4);
         let Some(mut kind) = self.any_fault_for(scene, traits, node, lasts_us) else { return false };
@@ -133,6 +141,7 @@ impl Draft<'_> {
         if slot.requested.is_some() {
             self.ensure_effect(&mut kind, lasts_us);
         }
+        // Unless the point asks for a short fault, three of four stalls last for the fault's whole time.
         if matches!(kind, Kind::StallAtIo { .. }) && !point.is(Short) && !self.one_in(4) {
             lasts_us += self.prolong_stall(&mut kind, lasts_us);
         }
@@ -146,6 +155,7 @@ impl Draft<'_> {
         // Choose the trigger: a time, or an event of the run.
         let TimedFault { when, kind, lasts_us } = self.at_moment(scene, kind, lasts_us);
         let id = self.add_for(when, lasts_us, kind);
+        // The point may limit a disk fault to one kind of file that earlier runs had.
         if point.is(OneFile) {
             self.aim_at_file(id);
         }
@@ -171,7 +181,9 @@ impl Draft<'_> {
             _ if point.fault.has(IS_ACTION) => self.action(slot.requested, Some(&cast.focus)),
             "partition" => self.main_partition(scene),
             name if point.fault.has(ON_LINKS) => {
+                // A sure fault has a fixed strength. If it reorders, a message is late by half the pace.
                 let sure = is_sure.then(|| Sure { overtaken_us: self.percent(50) });
+                // `partial_links` applies if the point asks for only one link or one direction.
                 let links =
                     self.partial_links(scene).unwrap_or_else(|| self.main_links(cast, is_sure, Direction::Both));
                 self.disturbance(name, links, lasts_us, sure)
@@ -190,6 +202,7 @@ impl Draft<'_> {
             at.call = self.any_of(&[Call::Write, Call::Sync]);
             at.nth_file = Some(1);
         }
+        // The wait has to fit into `AFTER`, the calm time that ends a scene.
         if self.options.interval_us.is_some() { 0 } else { self.percent(super::AFTER - 10) }
     }
 
@@ -200,6 +213,7 @@ impl Draft<'_> {
             self.add_burst(scene, time.clone());
         }
         if !self.actions.is_empty() && !self.one_in(4) {
+            // `BRIEF` is a negligible time: 5 to 20 percent of the pace.
             let at_us = time.start + self.uniform_us(BRIEF);
             self.add_action_at(&cast.focus, at_us);
         }

@@ -57,6 +57,7 @@ impl Draft<'_> {
         // The witness's `node` is the one that broke the property, and its `shape` is the kind of violation.
         let guilty = Some(&self.evidence.nodes[passage.to]) == self.witness.node.as_ref();
         let never = match self.witness.shape.as_str() {
+            // Under gap-free order, a gap only shows that two sequences differ. The message may be delivered later.
             "gap" => guilty && self.property != "gap-free-order",
             "missing" | "undelivered" => !self.is_down(passage.to),
             _ => false,

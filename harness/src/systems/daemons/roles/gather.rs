@@ -60,8 +60,8 @@ impl Description {
         let top = self.take_top_level(!tables.is_empty(), text)?;
         let has_top = top.is_some();
         self.roles.extend(top);
-        // Two conditions cover all tests, here and below. `has_tests` and `places_of_tests` include a folder of
-        // Antithesis tests, but skip the entries of `test` that only send unchecked load.
+        // `has_tests` and `places_of_tests` skip the entries of `test` that only send background requests, whereas
+        // `test` lacks a folder of Antithesis tests. So both are asked, here and below.
         for (name, table) in tables.clone() {
             check_table(&name, &table, has_top, self.has_tests() || !self.test.is_empty())?;
             check_spelling(&name, &table, &tables)?;
@@ -88,6 +88,7 @@ impl Description {
         if let Some(first) = first {
             self.adapter = first;
         } else if !self.has_tests() && self.process.is_empty() {
+            // A description with daemons is not rejected here, because their logs or replicas may be checked.
             let message = "the description needs an [adapter], at the top level or in a role, or a [[test]]".to_owned();
             return Err(Mistake { message, span: tables.keys().next().map(Spanned::span) });
         }

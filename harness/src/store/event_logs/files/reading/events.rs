@@ -1,4 +1,5 @@
-//! Turns one log line into events, and gives each to its node and its test run.
+//! Turns one log line into events, and gives each to its node and its *test run*. A log may hold several runs of the
+//! user's test, separated by lines that match the `run` pattern.
 //!
 //! A `Fact` is what one of the user's patterns has found in a line. A fact with a *flaw* can't be trusted. It is
 //! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated. A
@@ -28,7 +29,8 @@ impl Reading<'_> {
 
         let mut writer = node;
         for (nth, mut fact) in facts.into_iter().enumerate() {
-            // `owner` is the pattern's `<self>`. It names the writer, unless that is known already.
+            // `owner` is the writer's name, from the pattern's placeholder `<self>`. If the writer is known already,
+            // `check_owner` gives the fact a flaw if that name has changed since the pattern's last match.
             if let Some(node) = node {
                 self.nodes[node].check_owner(&mut fact);
             } else if let Some(name) = &fact.owner {
@@ -38,7 +40,8 @@ impl Reading<'_> {
             if nth == 0 && writer.is_some_and(|writer| self.is_copy(writer, text, cursor)) {
                 break;
             }
-            // A fact gets a flaw if its line was wrapped, or if its term is from a line that may not be the latest.
+            // A fact gets a flaw if its last value seems to continue on the next line. It also gets one if it takes its
+            // election term from an earlier line, and a line with a newer term may be missing.
             damage::check_end(&mut fact, cursor);
             if let Some(writer) = writer {
                 self.check_earlier_term(&mut fact, writer, cursor);
@@ -55,8 +58,10 @@ impl Reading<'_> {
             }
         }
 
+        // Count the line, and keep it as a hint if it is the closest yet to a pattern that has never matched.
         self.matches.take_line(writer, text);
         if let Some(writer) = writer {
+            // Any line shows that its writer took part in this test run.
             cursor.present.insert(writer);
         }
         Ok(has_event)
@@ -73,6 +78,7 @@ impl Reading<'_> {
                 // The name may be cut off: `n1` could be the beginning of `n12`.
                 Some(_) if end != LineEnd::Complete && fact.is_open_ended => {}
                 Some(name) => node = Some(self.node_named(name, cursor)?),
+                // The `node` pattern has matched without a name.
                 None if fact.key == Key::Node => {}
                 // Only the `run` pattern is left.
                 None => self.begin_run(text, cursor),
@@ -85,14 +91,16 @@ impl Reading<'_> {
     fn begin_run(&mut self, separator: &str, cursor: &mut Cursor) {
         self.end_run(cursor);
         cursor.run += 1;
+        // Forget which nodes lost lines in the previous run: all of them, or those named by `--cut`.
         cursor.has_common_gap = false;
         cursor.cut_names.clear();
+        // The timeline holds the timestamps that reveal repeated lines.
         cursor.timeline.begin_run();
         cursor.title = format!("{}: {}", cursor.place(), clipped(separator.trim(), 100));
     }
 
-    /// The facts in a line of this node, or of an unknown one. Without patterns, lines have the format of university
-    /// courses.
+    /// The facts in a line of this node, or of an unknown one. Without patterns (`texts`), lines have the format of
+    /// university courses: `b 7` broadcasts message 7, and `d 2 7` delivers message 7 of node 2.
     pub(super) fn facts_in(&mut self, text: &str, node: Option<usize>) -> Vec<Fact> {
         match node {
             _ if self.settings.texts.is_empty() => parse_course_line(text).into_iter().collect(),
@@ -103,6 +111,7 @@ impl Reading<'_> {
 
     /// Adds an event to the current test run, and keeps its line as a *quote* for reports.
     fn push(&mut self, node: usize, fact: Fact, text: &str, cursor: &Cursor) -> Result<()> {
+        // For a repetition that syslog has only reported, quote its `notice`, which is what the file has here.
         let quote = self
             .quotes
             .add(&cursor.file, cursor.line, cursor.notice.as_deref().unwrap_or(text))
@@ -120,7 +129,8 @@ impl Reading<'_> {
             events.end(node, Arrival::default(), Ending::Killed);
             events.begin(node, Arrival::default());
         }
-        // A node's log is a single stream, number 0. It has no times, so the `Arrival` only carries the quote.
+        // A node's log is a single stream, number 0. Its timestamps are not passed on, so the `Arrival` only carries
+        // the quote.
         events.push(node, 0, Arrival { quote, ..Arrival::default() }, fact);
         Ok(())
     }
