@@ -52,7 +52,7 @@ pub enum Place {
     Operation(usize),
     /// A fault.
     Fault(usize),
-    /// A rule.
+    /// A rule, which has a node broadcast one message as soon as it delivers another.
     Rule(usize),
 }
 
@@ -67,6 +67,7 @@ impl Place {
 pub fn check(plan: &Plan) -> Result<(), Flaw> {
     check_head(plan)?;
 
+    // Entries may refer only to the nodes, messages and faults that the plan defines.
     let names = Names::collect(plan)?;
     for (at, operation) in plan.operations.iter().enumerate() {
         let place = Place::Operation(at);
@@ -82,6 +83,7 @@ pub fn check(plan: &Plan) -> Result<(), Flaw> {
         names.check_node(&rule.node, Place::Rule(at))?;
         names.check_message(rule.on_deliver, Place::Rule(at))?;
     }
+    // After the heal, `faulty` nodes stay faulty, and `unprobed` ones get no requests.
     for (key, nodes) in [("faulty", &plan.faulty), ("unprobed", &plan.unprobed)] {
         nodes.iter().try_for_each(|node| names.check_node(node, Place::Whole(key)))?;
     }
@@ -105,7 +107,7 @@ fn check_scenes(plan: &Plan, names: &Names) -> Result<(), Flaw> {
     Ok(())
 }
 
-/// Checks a plan against the model of a system, unless it allows faults beyond the model.
+/// Checks that a plan fits a system and, unless it has `beyond_model`, stays within the system's fault model.
 pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     check_system(plan, setting)?;
     check_requests(plan, setting)?;
@@ -125,6 +127,7 @@ pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
 /// Nodes may stay faulty after the heal only if the others are a majority and the system needs no more.
 fn check_faulty_nodes(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     let faulty = Place::Whole("faulty");
+    // `consensus` means that a majority can go on for ever without the other nodes.
     if !plan.faulty.is_empty() && !setting.consensus {
         let what = format!("{} needs every node that can restart, not just a majority", setting.algorithm);
         return Err(faulty.flaw(what));
@@ -144,7 +147,8 @@ fn check_system(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     let planned = name(&plan.algorithm, &plan.over, plan.fanout, plan.http);
     let wanted = name(&setting.algorithm, &setting.over, setting.fanout, setting.http);
 
-    // For a real system, `over` also holds choices that differ from plan to plan. Only its base has to match.
+    // For a real system, `over` is a variant (the base) with choices that differ from plan to plan, such as
+    // `serializable+batch-limit=1`. Only the base has to match.
     let base = |over: &Option<String>| Selection::parse(over.as_deref()).base;
     let is_same_variant = setting.is_real()
         && name(&plan.algorithm, &base(&plan.over), plan.fanout, plan.http)
@@ -214,7 +218,8 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
         check_name(name)?;
     }
 
-    // A requested name, without a suffix like `:db`, is a fault, a class, or an operator's command that the plan runs.
+    // `requested` lists the faults that must have an effect. Without a suffix like `:db`, each name is that of a fault,
+    // a class of faults, or an operator's command that the plan runs.
     for (name, _) in plan.requested.iter().map(|name| Aim::split(name)) {
         let is_fault = FAULTS.iter().any(|fault| fault.name == name || fault.class == name);
         let mut kinds = plan.faults.iter().map(|fault| &fault.fault);

@@ -152,8 +152,9 @@ impl PastRun {
         Ok(past)
     }
 
-    /// Changes to the folder that the run's paths are relative to. `out` is made absolute first.
+    /// Changes to the folder that the run's paths are relative to. The output path `out` is made absolute first.
     pub(crate) fn enter_working_directory(&mut self, out: &mut PathBuf) -> Result<()> {
+        // If the system's files were packed with the run, their manifest names the folder.
         let folder = match self.start_of_packed()? {
             Some(folder) => Some(folder),
             None => self.likely_start()?,
@@ -198,6 +199,7 @@ impl PastRun {
 
     /// The folder in which temblor was started, if this user can enter it.
     fn recorded_start(&self) -> Option<&Path> {
+        // Looking up `.` in a folder needs the permission to enter it.
         self.started_in.as_deref().filter(|folder| folder.join(".").is_dir())
     }
 
@@ -294,7 +296,8 @@ impl PastRun {
         }
         self.admit_programs(&launch, consent)?;
 
-        // A description that defines its own requests may also bring its own checker.
+        // A description that defines its own requests may also bring its own checker. `--trust` allows that program
+        // too. Without the flag, this does nothing.
         if !self.plan.requests.is_empty()
             && let Ok(history) = History::open(&self.folder)
         {
@@ -346,6 +349,7 @@ impl PastRun {
     /// A sentence if the system names another version than in the run.
     pub(crate) fn changed_version(&self, launch: &Launch) -> Option<String> {
         let then = self.system_version.as_ref()?;
+        // `real` is the description of the daemons, if there is one.
         let identity = launch.real.as_ref()?.identity();
         let now = identity["version"].as_str().filter(|now| now != then)?;
         Some(format!("the run used version \"{then}\", but this is \"{now}\"; use --bin to choose a version"))
@@ -376,7 +380,7 @@ impl PastRun {
     }
 
     /// The plan that earlier shrinking has left, if it is another valid plan for the same system, workload and variant.
-    /// It counts only once it has failed again.
+    /// The caller has to run it, to see whether it still fails.
     pub(crate) fn shrunk_plan(&self, system: &System) -> Option<Plan> {
         let plan = read_plan(&self.folder.join(SHRUNK)).ok()?;
         // `base` is the variant. `choices` are configuration values, which may differ if the system accepts them.
@@ -387,6 +391,7 @@ impl PastRun {
             return None;
         }
 
+        // The plan must fit the system's features and fault model (its setting).
         check_against(&plan, &system.setting(plan.nodes.clone())).ok()?;
         Some(plan)
     }
@@ -403,9 +408,10 @@ impl PastRun {
         })?;
         let file = File::open(&trace).with_context(|| format!("failed to open {}", trace.display()))?;
 
+        // The history says when requests and faults happened, and the decompressed trace when each message arrived.
         let begin_ns = self.main_phase_ns.unwrap_or(0);
         let mut plan = concrete(&self.plan, begin_ns, history.bytes()?, unpacked(&file)?)?;
-        // The new plan uses a link fault to drop what other faults had lost, which may exceed the system's fault model.
+        // One link fault now drops all lost messages, even those that a kill lost. The fault model may not allow that.
         let within = check_against(&plan, &system.setting(plan.nodes.clone())).is_ok();
         plan.beyond_model = plan.beyond_model || !within;
         Ok(plan)

@@ -114,6 +114,7 @@ impl Registers {
             setup.initially = self.initial.guess(self.is_single(), context).unwrap_or_default();
             if !setup.initially.is_null() {
                 let what = if self.is_single() { "the register starts as" } else { "each register starts as" };
+                // Warn that the guess may hide a violation, unless the test's own checker accepted the history.
                 setup.guess_initial(what, &setup.initially.clone());
             }
         }
@@ -209,7 +210,8 @@ impl Model for Registers {
     fn survey(&mut self, request: &Request) -> bool {
         let access = Access::of(&request.f);
 
-        // Transactions belong to other models, and so do writes whose value only the reply has.
+        // Transactions belong to other models, and so do writes such as `[7 nil]`, whose value only the reply has.
+        // `argument` is the invocation's value or, if that is nil, the value of a successful reply.
         let has_steps = |value| is_transaction(value) || pair(value).is_some_and(|(_, rest)| is_transaction(rest));
         let is_chosen_later = access == Access::Write && request.is_ok() && request.answered != request.asked;
         if has_steps(request.argument()) || is_chosen_later && has_only_key(&request.asked) {
@@ -228,6 +230,8 @@ impl Model for Registers {
         self.shapes.is_plausible()
     }
 
+    /// Decides how to read the values. `context` has the user's settings and the file's origin. `setup` receives the
+    /// decisions, for the checker and the user.
     fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         let layout = self.layout.map_or_else(|| self.shapes.layout(), Ok).map_err(ImportError::of_file)?;
         self.layout = Some(layout);
@@ -240,11 +244,12 @@ impl Model for Registers {
         let is_single = self.is_single();
         self.choose_initial_value(context, setup);
 
-        // Taking nil for "no result" could hide a lost write. With several keys, watch for that, unless the test's own
-        // checker found the history valid.
+        // `cas-register` is the name of the model that takes nil for "no result".
         if guesses_nil && self.initial.has_nil {
             setup.model = "cas-register";
         }
+        // Taking nil for "no result" could hide a lost write. With several keys, watch for that, unless the test's own
+        // checker found the history valid.
         if guesses_nil && !is_single && setup.was_valid != Some(true) {
             self.nil_reads = Some(NilReads::new(&setup.initially));
         }
@@ -284,6 +289,7 @@ impl Model for Registers {
         })
     }
 
+    /// Why skipping the reads of nil may have hidden a violation, if it may.
     fn doubt(&self) -> Option<String> {
         self.nil_reads.as_ref()?.doubt()
     }

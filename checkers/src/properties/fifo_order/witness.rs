@@ -10,7 +10,7 @@ use crate::op::{Message, Node};
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::Ending;
 
-/// `late` was broadcast before `early`, and `early` was delivered at `node` without it.
+/// `node` delivered `early` too early: without `late`, which was broadcast before it.
 pub(super) struct Inversion {
     pub node: Node,
     pub early: Id,
@@ -19,12 +19,14 @@ pub(super) struct Inversion {
     pub late: Id,
     /// When the node delivered `late`, if it did.
     pub late_at: Option<Moment>,
-    /// The message that an earlier violation already named, if any: `late`, or `early` where gaps are allowed.
+    /// The message that an earlier violation already blamed, if any: `late` for being skipped or, if the system may
+    /// skip messages, `early` for overtaking another.
     pub already_reported: Option<Id>,
 }
 
 impl Inversion {
-    /// Builds the proof: first the order at the sender, then the deliveries that contradict it.
+    /// Builds the proof: first the order at the sender, then the deliveries that contradict it. `end.ledger` has the
+    /// facts of the whole history, and `end.message` and `end.name` give the names to print.
     pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
         let early_number = end.ledger.messages.get(self.early).number;
         let late_number = end.ledger.messages.get(self.late).number;
@@ -49,6 +51,7 @@ impl Inversion {
             points,
             nodes: vec![self.node, sender],
             messages: vec![early_number, late_number],
+            // The verdict's name for this kind of violation.
             shape: if self.late_at.is_some() { "swap" } else { "gap" },
             consequence_of,
         }
@@ -70,9 +73,11 @@ impl Inversion {
         if self.late_at.is_some() {
             format!("{node} delivered {early} before {late}, {why}")
         } else if end.ledger.logs.gaps.is_after(self.node, 0) || end.ledger.nodes.get(self.node).ever(self.late) {
-            // "Never" would claim too much: the log lacks lines, or the node delivered the message at some point.
+            // "Never" would claim too much: the node's log may lack lines (after line 0, so anywhere), or the node
+            // delivered the message at some point, perhaps before a restart.
             format!("{node} skipped {late} and delivered {early}, {why}")
         } else {
+            // This says "the new n1" or "an earlier n1" if several nodes have had the name.
             let node = end.distinct_name(self.node);
             // `except` is empty unless the node reported the message at a log position that already held another.
             let except = end.except_in_conflict(&[self.node], self.late);
@@ -82,7 +87,8 @@ impl Inversion {
 }
 
 /// The ops that prove that `late` comes before `early`: the two broadcasts if the sender reports them, or else the
-/// acknowledgement of one and the client's later request for the other.
+/// acknowledgement of one and the client's later request for the other. `Point::find` names an op whose line is looked
+/// up later.
 fn order_at_the_sender(early: Message, late: Message, reporting: Reporting) -> Vec<Point> {
     let first = format!("m{late} comes before m{early}");
     let second = format!("after m{late}, so m{late} must come first everywhere");

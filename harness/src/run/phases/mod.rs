@@ -8,7 +8,7 @@
 //!
 //! A missed time limit proves nothing if the host was too busy. So a timed phase asks the executor, which runs the
 //! nodes, to start measuring *lag*, the time spent waiting for a CPU (`Order::Watch`). At its end it requests the
-//! result (`Order::Weigh`), and waits for it in a `LagAfter*` phase. Enough lag earns the nodes more time.
+//! result, a `Lateness` (`Order::Weigh`), and waits for it in a `LagAfter*` phase. Enough lag earns more time.
 //!
 //! After `begin_run`, the executor triggers `advance_phase` whenever the time of `look_ns` has come, and
 //! `handle_lag_report` with each result. `task.bound_ms` is the time to settle. `must_recover()` means that the system
@@ -150,14 +150,15 @@ impl Task<'_> {
 }
 
 impl Conductor<'_> {
-    /// Begins the run by starting the first nodes.
+    /// Begins the run, whose state the conductor holds, by starting the first nodes. Spares and nodes that serve no
+    /// clients are exempt: they owe nothing at first.
     pub(super) fn begin_run(&mut self, now_ns: u64) {
         self.set_time(now_ns);
         self.exempt_non_serving_nodes();
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
             self.begin_with_faults()
         } else {
-            // The usual case: the nodes get their time to start before any fault.
+            // The usual case: enter `Phase::Starting`, in which the nodes get their time to start before any fault.
             self.prolong_start()
         }
         self.start_measuring_lag();
@@ -223,6 +224,7 @@ impl Conductor<'_> {
             Phase::Preparing { since_ns, .. } => self.poll_preparation(since_ns),
             Phase::FinalTests { since_ns, conclusion, .. } => self.poll_final_tests(conclusion, since_ns),
             Phase::Comparing(_, conclusion) => self.poll_replicas(conclusion),
+            // The plan has ended, and the comparison of the replicas before the heal is still under way.
             Phase::Main(_) if self.is_comparing_before_heal() => self.compare_and_heal(),
             Phase::Main(_) => match self.next_scene() {
                 Some(wait) => self.poll_scene(wait),
@@ -239,6 +241,7 @@ impl Conductor<'_> {
             }
             Phase::Healing { .. } => self.begin_drain(),
             Phase::Draining(drain) => self.poll_drain(drain),
+            // These calls send the next reads or schedule retries, and return whether there were any.
             Phase::Reading(_, met) if self.read_next_finals() || self.repeat_refused_reads() => {
                 let until_ns = self.phases.finals.repeat_ns.unwrap_or(self.now_ns + self.longest_timeout_ns());
                 self.phases.current = Phase::Reading(until_ns, met);
@@ -251,6 +254,7 @@ impl Conductor<'_> {
             Phase::Rewriting(_, conclusion) if self.will_faulty_nodes_return() && self.is_rewrite_idle() => {
                 self.bring_back_faulty_nodes(conclusion)
             }
+            // `poll_rewrite` sends the requests that are due, and returns whether the rewrite is over.
             Phase::Rewriting(_, conclusion) if self.poll_rewrite() => {
                 self.await_lag_report(Phase::LagAfterRewrite(conclusion));
             }
@@ -269,7 +273,8 @@ impl Conductor<'_> {
         true
     }
 
-    /// Handles the end of the plan: extends the main phase if tests or faults need more time, or else begins the heal.
+    /// Handles the end of the plan. Extends the main phase for a test that requests its own faults, for a load test
+    /// that outlasts the plan, or to repeat faults without an effect (each call returns whether it did). Else heals.
     fn end_main_phase(&mut self) {
         if self.extend_for_scripted_tests() {
             return;
@@ -311,6 +316,7 @@ impl Conductor<'_> {
     pub(super) fn handle_interrupt(&mut self, now_ns: u64, reason: &str) {
         self.set_time(now_ns);
         self.phases.is_interrupted = true;
+        // Record what the run was waiting for.
         self.sightings.awaited = Some(self.awaited());
 
         // Nothing more of the plan may begin.
@@ -321,7 +327,7 @@ impl Conductor<'_> {
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         self.report.notes.push(format!("interrupted by {reason}; checking the history so far"));
         match self.phases.current {
-            // The workload has not begun, so there is nothing to wait for.
+            // The workload has not begun, so there is nothing to wait for. `drained` ends the history for the checker.
             Phase::Starting(_)
             | Phase::LagAfterStart
             | Phase::Preparing { .. }
@@ -361,12 +367,13 @@ impl Conductor<'_> {
             Phase::LagAfterDrain { met, again } => self.repeat_or_end_drain(lateness, met, again),
             Phase::LagAfterReads(met) => {
                 // New obligations during the final reads need another drain: a node that had no CPU for seconds takes
-                // up its requests only now.
+                // up its requests only now. `true` marks the drain as a repeated one.
                 let is_still_met = met && self.obligations.met();
                 if met && !is_still_met && self.grant_more_time() {
                     self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
                     return;
                 }
+                // Go on to the final writes or tests. The lag of the host's other processes no longer counts.
                 self.close(is_still_met, lateness.of_settled_nodes());
             }
             _ => self.end_final_check(lateness),
@@ -384,16 +391,19 @@ impl Conductor<'_> {
             return;
         }
 
+        // Keep the lag if it excuses the node for not being ready.
         self.phases.restart_lateness = is_excused.then_some(lateness);
         self.begin_drain();
     }
 
     /// Repeats the drain if lag explains why obligations are not `met`. Otherwise begins the final reads.
     fn repeat_or_end_drain(&mut self, lateness: Lateness, met: bool, was_repeated: bool) {
+        // Lag may also explain why a daemon exited during the drain.
         self.record_lag_behind_exits(lateness);
 
         let lateness = if was_repeated { lateness.of_settled_nodes() } else { lateness };
         if !met && lateness.excuses(self.task.bound_ms * 1_000_000) && self.grant_more_time() {
+            // Track which data and reads the nodes still owe beyond their time to settle.
             self.begin_extra_time();
             self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
             return;
@@ -435,7 +445,8 @@ impl Conductor<'_> {
         is_left
     }
 
-    /// Schedules the plan, and starts its clock and the background load.
+    /// Schedules the plan, and starts its clock, the lag samples and the background load. Simulated disks are flushed
+    /// first, so that no power failure loses the cluster's set-up.
     pub(super) fn begin_main_phase(&mut self) {
         self.report.main_phase_ns = self.now_ns;
         self.schedule = Schedule::new(self.task.plan, self.now_ns);

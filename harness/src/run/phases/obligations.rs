@@ -21,13 +21,13 @@ use super::sets::{NodeSet, RunSet};
 pub struct Obligations {
     /// The correct nodes, which owe every message.
     live: NodeSet,
-    /// The nodes that owe no messages, but whose logs show when they lead.
+    /// The nodes that owe no messages, but may be the leader that the run waits for.
     candidates: NodeSet,
     /// The nodes that owe nothing now, but will again. A message stays open until they have it too.
     suspended: NodeSet,
     /// The messages that some node lacks, by their numbers.
     open: BTreeMap<u64, Open>,
-    /// The numbers of the messages that every correct node has.
+    /// The numbers of the messages that every correct node has, stored as ranges.
     closed: RunSet,
     /// Whether a node must deliver what it broadcast, also if no client got a reply.
     owes_own: bool,
@@ -38,7 +38,8 @@ pub struct Obligations {
     /// For each role (group of like nodes) that elects: the latest `(node, term)` to lead; `None` once that has ended.
     leaders: BTreeMap<usize, Option<(usize, u64)>>,
     counter: Counter,
-    /// The progress of consensus, if every node must decide on a value.
+    /// The progress of consensus, if every node must decide on a value. A broadcast or an acknowledgement then counts
+    /// as a proposal, and a delivery as a decision.
     decision: Option<Decision>,
     /// The index of a replicated log that every node must reach.
     owed_index: Option<u64>,
@@ -244,7 +245,7 @@ impl Obligations {
         }
     }
 
-    /// Records that a fault crashed `node`, which ends all its obligations and all others to it.
+    /// Records that a fault crashed `node`. It owes nothing more, and no longer leads (`exited`).
     pub fn crashed(&mut self, node: usize) {
         self.live.remove(node);
         self.candidates.remove(node);
@@ -262,7 +263,7 @@ impl Obligations {
         }
     }
 
-    /// Stops waiting for `node` until it resumes.
+    /// Stops waiting for `node` until it resumes, and ends its leadership.
     pub(crate) fn suspend(&mut self, node: usize) {
         if self.live.contains(node) {
             self.live.remove(node);
@@ -296,8 +297,8 @@ impl Obligations {
         self.live.insert(node);
     }
 
-    /// The number of open obligations: one for each missing delivery, for a missing leader, and for each node whose
-    /// counter, decision or log index is behind.
+    /// The number of open obligations: one for each missing delivery, for a promised leader that is missing, and for
+    /// each node whose counter (`miscounting`), decision or log index is behind.
     pub fn unmet(&self) -> usize {
         let deliveries: usize = self.open.values().map(|open| open.owed(&self.live)).sum();
         deliveries + usize::from(self.lacks_leader()) + self.miscounting() + self.undecided() + self.behind()

@@ -73,7 +73,8 @@ struct Resolver<'a> {
     has_invention: bool,
     /// The messages whose broadcast may be among missing lines, though it is unknown where.
     anonymous: BTreeSet<u32>,
-    /// The messages of earlier segments that were broadcast again in a segment which did not end in a kill.
+    /// The messages of earlier segments that were broadcast again in a segment which did not end in a kill. They carry
+    /// their sender's order across its restart.
     resent: BTreeSet<u32>,
 }
 
@@ -84,6 +85,7 @@ impl EventLogs {
         if self.naming.has_groups {
             // A sender's numbers may arrive in any order, if they are of different groups.
             promised.fifo = None;
+            // If two groups use the same key, the group becomes part of every key: `a/1`.
             self.qualify_reused_names(has_requests);
         } else if self.subscriptions == Subscriptions::FromNow {
             // A node that subscribes late misses earlier numbers.
@@ -92,9 +94,10 @@ impl EventLogs {
 
         let naming = self.naming;
         let mut all = self.take_segments(records_leaders);
+        // Without broadcast lines, the order between a node's broadcasts and its deliveries is unknown.
         self.summary.separate_streams |= naming.has_numbers && !naming.has_broadcasts;
         let senders = Vec::from_iter(all.iter().map(|log| Sender::new(log, naming.has_numbers, naming.has_broadcasts)));
-        // If a restarted sender has reused a number, the logs may be unable to show that its message was delivered.
+        // Leave validity or agreement undecided if a receiver lacks a message of a sender whose numbers began anew.
         self.compare_reused_numbers(&all, &senders);
 
         let mut resolver = Resolver {
@@ -119,6 +122,7 @@ impl EventLogs {
         for (node, segments) in all.iter_mut().enumerate() {
             drafts.push(resolver.translate(node, segments));
         }
+        // Scratch space for `assemble`: by position, whether a broadcast has yet to be placed among the ops.
         let mut is_pending = vec![false; resolver.messages.len()];
         let mut ops = Vec::new();
         for (node, drafts) in drafts.into_iter().enumerate() {
@@ -126,6 +130,7 @@ impl EventLogs {
         }
 
         let summary = &mut resolver.logs.summary;
+        // `anonymous` tells the checker that a delivery may lack a broadcast op. That must not excuse an invention.
         summary.anonymous &= !resolver.has_invention;
         summary.has_invention = resolver.has_invention;
         Resolved { ops, messages: resolver.messages, groups: resolver.groups }
@@ -226,6 +231,7 @@ impl Resolver<'_> {
         }
         let id = self.logs.id_of(name);
         if self.logs.naming.has_groups {
+            // Leave undecided all that depends on broadcast lines. A `Key` is a kind of line, not a message's key.
             self.logs.skip(Key::Broadcast, format!("{id:?} was broadcast twice (give each message a unique <id>)"));
         }
         self.logs.summary.reused = Some(id);
@@ -292,6 +298,7 @@ impl Resolver<'_> {
                     }
                     What::Election(fact) => self.logs.election_op(node, &fact),
                     What::Deliver { sender, key } => match self.delivered_name(sender, key, at, &mut refuted) {
+                        // `delivered` returns the message's position, and infers an unlogged broadcast if it can.
                         Some(name) => Some(Op::Deliver(self.delivered(name, at))),
                         None => {
                             self.logs.summary.ambiguous += 1;
@@ -317,6 +324,7 @@ impl Resolver<'_> {
 
     /// Finds the restarted senders whose messages this segment delivers out of order, whichever epochs they are from.
     /// For each, returns the most favourable epoch of every delivery, so that the checker can show the violation.
+    /// `is_first` means that the segment has all of its node's deliveries from the beginning.
     fn refutations(&mut self, segment: &Segment, is_first: bool) -> BTreeMap<usize, VecDeque<usize>> {
         let mut numbers: BTreeMap<usize, Vec<(u64, Arrival)>> = BTreeMap::new();
         if self.senders.iter().any(|sender| sender.epochs.len() > 1) {
@@ -354,6 +362,7 @@ impl Resolver<'_> {
         };
         let epoch = match refuted.get_mut(&sender) {
             Some(epochs) => epochs.pop_front()?,
+            // Only the sender's first epoch had begun when this line was read.
             None if self.senders[sender].epochs_by(at) == 1 => 0,
             None => return None,
         };

@@ -11,7 +11,7 @@
 //! The entry point is `play`. It calls `prepare`, arms the fault, calls `enter`, and lets `end` write the rest. Nothing
 //! runs here; these methods of `Script` only add entries to the plan:
 //!
-//! - `send(nodes, count, None, are_writes)` adds requests at the workload's rate.
+//! - `send(nodes, count, within_us, are_writes)` adds requests, at the workload's rate if `within_us` is `None`.
 //! - `wait(condition, fault)` waits for the condition, or until that fault strikes.
 //! - `wait_for(conditions, us)` waits for at most that long, and for the whole time if there are no conditions.
 //! - `wait_until_it_works(true)` waits for the system, and then lets the first node's name stand for the leader.
@@ -72,7 +72,7 @@ pub(super) struct Prelude {
     pub is_long: bool,
     /// Whether the writes go on during the situation.
     pub is_busy: bool,
-    /// Whether a minority misses the writes, so that the victim's copy decides in the ending.
+    /// Whether a minority misses the writes, so that the checks after the fault depend on the victim's copy.
     pub peer_lags: bool,
 }
 
@@ -164,6 +164,8 @@ impl Prelude {
     }
 }
 
+// A script's `draft` has the plan so far, the allowed faults and actions, and the `setting` (the properties) of the
+// victim's role. `planner.setting` describes the whole system. `now_us` is the time of the next entry.
 impl Script<'_> {
     /// Whether the system, with the faults that the user allows, can have the situation.
     pub fn is_possible(&self) -> bool {
@@ -175,27 +177,32 @@ impl Script<'_> {
 
         let has_state = match state {
             State::Follows => true,
+            // The first node leads either by election or as a fixed primary.
             State::Leads => (has_leader || !self.has_failover()) && nodes > 1,
             State::BacksUp => nodes > 2 && can_isolate,
             State::IsElected | State::Votes => has_leader && nodes > 2 && can_isolate && self.has_failover(),
             State::IsDeposed => has_leader && nodes > 1 && can_isolate && self.has_failover(),
             State::IsFarBehind | State::IsNeeded => nodes > 1 && can_isolate,
+            // The crash must hit the whole node, not just one of its processes.
             State::Recovers => self.crash().is_some_and(|target| target.aim.is_none_or(|aim| aim.process.is_none())),
             State::Joins => self.allowed(&["join", "replace"]).is_some(),
             State::Leaves => self.allowed(&["leave"]).is_some(),
             State::Acts(action) => self.draft.actions.contains(action),
             State::FirstStart => {
+                // Faults must be allowed during the first start, and one of them must kill nodes.
                 self.planner.has_first_start && self.draft.faults.iter().any(|fault| fault.ends_lives())
             }
         };
 
+        // Restarting all other nodes needs a fault model that does not limit how many may crash.
         has_state
             && (!prelude.peer_lags || nodes > 2 && can_isolate)
             && (!prelude.restarts || self.crash().is_some() && !self.draft.limits_crashes())
             && (!prelude.actions || self.draft.actions.iter().any(|action| action.on == Role::Any))
     }
 
-    /// Whether the other nodes have to serve while the first one is away.
+    /// Whether the other nodes have to serve while the first one is away. Only the main role (0) can have a fixed
+    /// primary, without which nothing is served.
     pub fn has_failover(&self) -> bool {
         self.situation.role > 0 || !self.planner.setting.features.fixed_primary
     }
@@ -221,8 +228,8 @@ impl Script<'_> {
         if self.counts_from_start { self.at(STARTS) } else { self.now() }
     }
 
-    /// Writes the plan of a recording, or of this fault. Returns the faults that need an effect, and the scenes of the
-    /// situation.
+    /// Writes the plan of a recording, or of this fault. Returns the ids of the faults that must take effect for the
+    /// run to count, and the positions of the situation's scenes.
     pub fn play(&mut self, injection: Option<&Injection>) -> (Vec<u32>, Range<usize>) {
         let down = self.prepare();
 
@@ -267,6 +274,7 @@ impl Script<'_> {
     pub fn open(&mut self) {
         self.wait_until_it_works(self.situation.state != State::FirstStart);
         if self.episode == 0 {
+            // In a workload with leases, clients of the other nodes take locks, and renew them until all faults end.
             self.hold_locks();
         } else {
             // The run goes on only if the replicas have recovered from the previous episode.
@@ -306,11 +314,13 @@ impl Script<'_> {
             State::IsDeposed => {
                 // The cut is silent, because the victim must not notice it before it has accepted the writes.
                 self.isolate(&victim, PartitionMode::Drop);
+                // Send the writes just after the cut has begun.
                 self.now_us += 2_000;
                 self.send(&victim, 2 * FEW, None, true);
                 self.wait(Condition::Served(self.others()), None);
             }
             _ if self.situation.prelude.peer_lags => {
+                // `copies` returns two disjoint minorities without the victim.
                 let (_up_to_date, lagging) = self.copies();
                 self.isolate_only(&lagging);
             }
@@ -322,6 +332,7 @@ impl Script<'_> {
         match state {
             State::IsNeeded => {
                 self.isolate(&self.minority(), PartitionMode::Reset);
+                // Wait until the other nodes have given the minority up.
                 self.wait_for(Vec::new(), self.draft.percent(ABSENCE));
             }
             State::Acts(_) => self.delete(),
@@ -389,6 +400,7 @@ impl Script<'_> {
         let node = self.victim.clone();
         let leader = &self.nodes()[..1];
         let served = Condition::Served(vec![node.clone()]);
+        // The first of the faults that now keep nodes away.
         let absence = self.absences.first().map(|absence| absence.fault_id);
 
         let (end, cause) = match &self.situation.state {
@@ -438,6 +450,7 @@ impl Script<'_> {
 
         // A node may pass writes on before it has caught up, but can't answer a read.
         if matches!(self.situation.state, State::IsFarBehind | State::IsDeposed) {
+            // Read key 0 at the victim.
             self.draft.add_request(self.now(), self.victim.clone(), self.draft.read(), 0);
             self.wait(Condition::Answered(vec![self.victim.clone()]), awaited);
         }

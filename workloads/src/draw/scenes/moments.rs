@@ -4,7 +4,8 @@
 //! The scene's *point* has already chosen the kind of moment, such as `AtWrite`, and the situation, such as
 //! `Recovering`. A search passes what earlier runs showed in the *guide*, and reads from `scenery.drawn` what was aimed
 //! at. Faults with the trait `AT_CALL` wait for a disk call themselves. Times without `_us` are percentages of the
-//! *pace*, which is about the system's failure time-out.
+//! *pace*, which is about the system's failure time-out. `BRIEF` times are negligible, a `SHORT` fault ends before the
+//! other nodes react, and a `LONG` one outlasts their reaction.
 //!
 //! `at_moment` and `aim_at_file` are called for the main fault, and `aim_at_spot` once the scene is complete. A spot's
 //! `stage` says whether its node was starting, recovering or in service. Its `after_us` counts from the beginning of
@@ -35,11 +36,14 @@ pub(super) struct TimedFault {
 impl Draft<'_> {
     /// Chooses the trigger of the scene's main fault, and adapts the fault to it.
     pub(super) fn at_moment(&mut self, scene: &Sketch<'_>, mut kind: Kind, lasts_us: u64) -> TimedFault {
+        // `slot` is the scene's place in the plan, and `time` is when the main fault is in force if it need not wait.
         let Sketch { cast, point, time, slot, .. } = scene;
         let focus = Some(cast.focus.as_str());
         let start_us = self.guide.and_then(|guide| guide.start_us).unwrap_or(START_US);
         let wait_us = if point.is(FirstStart) { 2 * start_us } else { self.percent(*SHORT.end()) };
         let wait = time.start..time.start + wait_us;
+        // A search may ask to `revisit` a spot. During the first start, the main fault itself aims at that spot. Later
+        // scenes get a second fault for it, from `aim_at_spot`.
         if let Some(spot) = slot.revisit.and_then(|revisit| revisit.spot.as_ref())
             && slot.is_first_start
         {
@@ -62,6 +66,7 @@ impl Draft<'_> {
             AtLogLine => next(&Behaviour::Logs("*").to_string(), focus, wait),
             // The remaining moment is a disk call. To hit one during a start, the fault is armed as the node starts.
             _ if point.fault.has(AT_CALL) && point.is_any(&[FirstStart, Recovering]) => {
+                // Sometimes aim at a file that the starting node creates.
                 if let Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } = &mut kind
                     && self.one_in(3)
                 {
@@ -111,7 +116,7 @@ impl Draft<'_> {
     /// Limits the fault with this id to a kind of file that earlier runs had.
     pub(super) fn aim_at_file(&mut self, id: u32) {
         let files = self.guide.map_or(&[][..], |guide| &guide.files);
-        // The draw favours the first files, which were tried least.
+        // The draw favours the first files, which were tried least. It is at least 1, even if there are no files.
         let Some(file) = files.get(self.log_uniform(1, files.len() as u64) as usize - 1) else { return };
 
         let fault = self.plan.faults.iter_mut().find(|fault| fault.id == id).expect("it was just added");
@@ -130,13 +135,15 @@ impl Draft<'_> {
     }
 
     /// Adds a fault at a spot that this scene led to earlier, if a search asks for that. Returns the fault's end, or 0.
+    /// `end_us` is the end of the scene without that fault.
     pub(super) fn aim_at_spot(&mut self, scene: &Sketch<'_>, end_us: u64) -> u64 {
         let spot = scene.slot.revisit.and_then(|revisit| revisit.spot.as_ref());
         let Some(spot) = spot.filter(|spot| !scene.slot.is_first_start && self.plan.nodes.contains(&spot.node)) else {
             return 0;
         };
 
-        // Watch for the spot in a window around its earlier time.
+        // Watch for the spot in a window around its earlier time. For a recovery, the window opens earlier: by
+        // `PRELUDE`, the usual time for a situation to come about.
         let due_us = (scene.slot.time.start + spot.after_us).min(end_us + self.percent(*SHORT.start()));
         let early_us = self.percent(if spot.stage == Stage::Recovery { PRELUDE } else { *SHORT.start() });
         let wait = due_us.saturating_sub(early_us).max(scene.slot.time.start)..due_us + self.percent(*SHORT.end());
@@ -154,6 +161,7 @@ impl Draft<'_> {
         let delay_us =
             if is_disk_call(spot) || !self.one_in(3) { 0 } else { self.log_uniform_us(*BRIEF.start()..=*SHORT.end()) };
         self.add_for(delayed(when, delay_us), lasts_us, kind);
+        // A long fault extends the scene by no more than the window's length, and never beyond its slot.
         (due_us + delay_us + lasts_us.min(wait.end - wait.start)).min(scene.slot.time.end)
     }
 
@@ -172,6 +180,7 @@ impl Draft<'_> {
     /// Makes a fault wait for a spot. A crash at a call becomes `CrashAtIo`, which is exact since the disk holds the
     /// call.
     fn at_spot(&mut self, spot: &Spot, mut kind: Kind, lasts_us: u64, wait: Range<u64>) -> TimedFault {
+        // A fault's `target` is the single node that it affects. That is also its `victim` if the fault kills it.
         let node = kind.target().map_or_else(|| spot.node.clone(), str::to_owned);
         let id = self.next_id();
         if let Some(scene) = self.scenery.drawn.last_mut() {
@@ -183,7 +192,8 @@ impl Draft<'_> {
             return TimedFault { when: watched, kind, lasts_us };
         };
 
-        // Successive tries of a spot alternate between just before the call and just after it.
+        // The earlier run made the call `spot.times` times; aim at one of the first. Successive tries of a spot
+        // alternate between just before the call and just after it.
         let nth = self.log_uniform(1, spot.times.min(8)) as u32;
         let at = IoPoint { file: Some(file.to_owned()), nth, after: spot.tries % 2 == 1, ..IoPoint::after(call) };
         match &mut kind {
@@ -206,6 +216,7 @@ impl Draft<'_> {
         if spot.stage == Stage::Service {
             TimedFault { when: When::AtUs(wait.start), kind, lasts_us: lasts_us.max(wait.end - wait.start) }
         } else {
+            // In the earlier run, the call came `after_start_us` after its node's start.
             let lasts_us = lasts_us.max(CALL_WAIT_US).max(2 * spot.after_start_us);
             TimedFault { when: next(STARTS, Some(&node), wait), kind, lasts_us }
         }

@@ -67,7 +67,9 @@ pub(crate) struct Settings {
     pub roles: Option<Box<dyn Roles>>,
     /// The nodes that owe no deliveries.
     pub publishers: Vec<String>,
+    /// Whether a receiver gets all messages, or only those since it subscribed.
     pub subscriptions: Option<Subscriptions>,
+    /// Whether messages that a restarted node gets again must be in order.
     pub redelivery: Option<Redelivery>,
     /// The nodes that only subscribe to some groups of messages, each with its groups.
     pub subscribes: Vec<(String, Vec<String>)>,
@@ -97,6 +99,7 @@ struct Conversion<'a> {
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
     publishers: BTreeSet<usize>,
+    /// Which messages each receiver owes, and in which order it may get them again.
     messaging: Messaging,
     crashed: BTreeSet<usize>,
     /// The nodes whose logs lack lines, by reason.
@@ -148,7 +151,8 @@ fn first_line(path: &Path) -> Option<String> {
     BufReader::new(Utf8::new(file).take(100)).lines().next()?.ok()
 }
 
-/// Writes the history to a file without a name. Of several test runs, it is that of the one which decides the result.
+/// Writes the history to a file without a name. Of several test runs, one decides the result and is written: the first
+/// with a violation, or else the first undecided one, or else the one with the most checks.
 pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, Source)> {
     let own: Vec<(Key, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
     let texts = if own.is_empty() { &COURSE[..] } else { &own };
@@ -186,6 +190,7 @@ fn history_of(
     let mut runs: Vec<TestRun> = std::mem::take(&mut reading.runs).into_values().collect();
     for run in &mut runs {
         run.add_nodes(&reading.nodes);
+        // Deliveries that have a number but no sender must all come from the one node that broadcasts.
         if reading.naming.has_one_sender() {
             run.events.assume_one_sender()?;
         }
@@ -193,6 +198,7 @@ fn history_of(
 
     let mut members =
         if settings.has_shared_files() { members(&reading.nodes, &runs) } else { (0..reading.nodes.len()).collect() };
+    // An empty log stands for a node too, though it has no events.
     members.extend((0..reading.nodes.len()).filter(|node| reading.is_empty(*node)));
     let find = |flag: &str, name: &str| node_called(flag, name, &reading.nodes, inputs);
     let crashed = settings.crashed.iter().map(|name| find("--crashed", name)).collect::<Result<_>>()?;
@@ -203,6 +209,7 @@ fn history_of(
         let node = &reading.nodes[find("--subscribes", name)?];
         messaging.subscribes.entry(node.name.clone()).or_default().extend_from_slice(groups);
     }
+    // Refuse a property that needs every message at every node, if subscribers may miss some.
     let promises = settings.options.require.as_ref().unwrap_or(&settings.promises);
     if let Some(why) = promises.iter().find_map(|name| messaging.subscriptions.conflict(name)) {
         return Err(usage(why));
@@ -211,6 +218,7 @@ fn history_of(
     let cuts = declared_cuts(settings, inputs, &reading, &members, is_truncated)?;
     let mut conversion =
         Conversion { settings, texts, reading: &reading, members, publishers, messaging, crashed, cuts, is_truncated };
+    // Add the logs that are rotated, are empty, or seem to begin late in the given test run.
     conversion.infer_cuts(if has_beginning { None } else { runs.first() });
     let mut sentences = conversion.sentences(inputs);
     let count = runs.len();

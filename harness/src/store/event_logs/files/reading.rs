@@ -42,6 +42,7 @@ const RUNS_MAX: usize = 100_000;
 /// All that has been read.
 pub(super) struct Reading<'a> {
     settings: &'a Settings,
+    /// The patterns in use: those of the course format if `settings.texts`, the user's own, is empty.
     texts: &'a [(Key, &'a str)],
     /// How the patterns identify messages.
     pub naming: Naming,
@@ -145,6 +146,7 @@ impl<'a> Reading<'a> {
             nodes: Vec::new(),
             by_name: BTreeMap::new(),
             runs: BTreeMap::new(),
+            // `OF_FILES` has the keys `node` and `run`. `to_owned` leaves variables such as `{name}` unfilled.
             prefix_reader: LineReader::new(texts, str::to_owned).only(|key| Key::OF_FILES.contains(&key)),
             // The node's name and number are unknown, so any text (`<*>`) matches in their place.
             shared_reader: reader_for(texts, "<*>", None),
@@ -256,10 +258,12 @@ impl<'a> Reading<'a> {
             }
             cursor.file = path.display().to_string();
             other_lines += self.read_file(path, &mut cursor)?;
+            // Refuse a file that has its newest lines first, if the order matters.
             self.check_order(&cursor)?;
         }
         self.end_run(&mut cursor);
-        // An empty log that the user has named stands for a node that logged nothing.
+        // An empty log that the user has named stands for a node that logged nothing. `previous` reveals a line
+        // that matched a pattern but gave no event, which neither count includes.
         if other_lines == 0 && self.events == earlier_events && cursor.previous.is_empty() && !self.is_full() {
             self.empty_logs.insert(at);
             if self.has_shared_files && log.is_named && !self.by_name.contains_key(&log.name) {
@@ -267,6 +271,7 @@ impl<'a> Reading<'a> {
             }
         }
         // Refuse a file without events that was merely found in a directory. As a node, it would lack every message.
+        // That matters in the course format, and if the user says that all messages had time to arrive (`is_settled`).
         let owes_messages = self.settings.texts.is_empty()
             || self.naming.has_deliveries && self.settings.is_settled && !self.has_shared_files;
         let may_deliver =
@@ -291,6 +296,7 @@ impl<'a> Reading<'a> {
         let mut lines = Lines::open(path).with_context(failed)?;
         let mut other_lines = 0;
         let mut first_other = None;
+        // `end` says whether the line is complete, was shortened, or lacks its newline.
         while let Some(end) = lines.advance().with_context(failed)? {
             cursor.line = lines.number;
             if self.is_full() {
@@ -309,6 +315,7 @@ impl<'a> Reading<'a> {
             // for that.
             let is_excerpt = cursor.line <= excerpts::LINES_MAX;
             cursor.is_wrapped = is_excerpt && excerpts::wraps_in_number(text, &decoded(lines.peek()));
+            // The call returns whether the line has an event or is a logger's notice, such as "message repeated".
             if self.read_line_or_notice(text, end, cursor)? || text.trim().is_empty() {
                 cursor.paragraph.end();
             } else {
@@ -386,6 +393,7 @@ impl<'a> Reading<'a> {
             if self.texts.iter().any(|(_, pattern)| pattern.contains('<') && text.contains(pattern)) {
                 continue;
             }
+            // `None`: the line's node is unknown.
             for fact in self.facts_in(&without_colours(&text), None) {
                 let why = "its file was left out (list the files to read; NAME=OLDER NAME=NEWER joins two)";
                 self.leave_unused(fact.key, &format!("{}:{}", path.display(), lines.number), why);

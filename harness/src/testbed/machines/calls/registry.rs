@@ -10,8 +10,8 @@
 //!
 //! For each call, its connection calls `choose`, then `open`, and at the reply `answered`. The connection itself
 //! injects the chosen fault, and updates the public fields of its `Armed`. `Delivery::Now` means that the server gets
-//! the call as usual, rather than late or never. A call's `Identity` has its names, and its `Access`: whether it may
-//! write.
+//! the call as usual, rather than late or never. A `Head` is what is known of a call when it begins. Its `Identity` has
+//! the call's names, and its `Access`: whether it may write.
 
 use std::collections::BTreeMap;
 
@@ -140,7 +140,7 @@ pub(super) struct Armed {
     lacked_http: bool,
     /// The evidence, from the moment when a call is chosen. It is cleared if that call ends without an effect.
     pub hit: Option<Hit>,
-    /// The chosen call, for recognizing its retry.
+    /// The chosen call, which its connection stores here so that its retry can be recognized.
     pub call: Option<OpenCall>,
     /// Whether a retry of that call, or a call with the same content, has been answered since.
     pub is_repeated: bool,
@@ -218,6 +218,7 @@ impl Registry {
                 hit.at_ns = self.now_ns;
 
                 armed.hit = Some(hit);
+                // The connection has yet to delay or drop a call that the server must not get now.
                 armed.is_pending = fault.server != Delivery::Now;
                 chosen = Some((*id, fault));
             }
@@ -229,6 +230,7 @@ impl Registry {
     pub(super) fn open(&mut self, route: Route, head: Head, previous: &mut Option<u64>) -> OpenCall {
         let Head { identity, line, fingerprint, .. } = head;
         let mut id = None;
+        // A turn has no full name if it only carries HTTP/2 streams, which are the real calls.
         if self.records && identity.full_name.is_some() && self.notices.len() < NOTICES_MAX {
             self.recorded += 1;
             id = Some(self.recorded);
@@ -255,8 +257,8 @@ impl Registry {
         }
     }
 
-    /// Handles the server's reply to any call, which may be the write or the retry that a fault waits for. `hit_by` is
-    /// the fault on the call's own connection, for which the call is no retry.
+    /// Handles the server's reply to any call, which may be the write or the retry that a fault waits for. `reply` is
+    /// its status. `hit_by` is the fault on the call's own connection, for which the call is no retry.
     pub(super) fn answered(&mut self, call: &OpenCall, reply: &str, hit_by: Option<u32>) {
         let access = call.identity.access;
         if let Some(id) = call.id {
@@ -291,6 +293,7 @@ impl OpenCall {
         self.content.extend(payload.iter().take(CONTENT_MAX - self.content.len()));
     }
 
+    /// Records that a later part of the turn may change the server's data.
     pub fn note_write(&mut self) {
         self.identity.access = Access::Writes;
     }
@@ -365,6 +368,7 @@ impl Armed {
         during: Option<&String>,
     ) -> Option<&'h str> {
         let fault = &self.fault;
+        // The port must suit both the conductor's order and the plan's fault.
         let fits = self.links.contains(&(from, to))
             && (self.ports.is_empty() || self.ports.contains(&port))
             && fault.port.is_none_or(|wanted| wanted == port)
@@ -386,6 +390,7 @@ impl Armed {
             {
                 return Some(name.as_str());
             }
+            // Match the fault's name or pattern. Without one, any call that has a short name matches.
             identity.name_for(fault.name.as_deref(), fault.exact)
         })
     }
