@@ -45,11 +45,11 @@ pub(super) struct Limits {
     pub unsettled: Option<String>,
     /// Whether there are more nodes than the judge supports.
     pub is_crowded: bool,
-    /// Whether so many lines had to wait that the judge stopped following messages.
+    /// Whether the judge stopped following messages, because it had to hold too many deliveries in memory.
     pub has_overflowed: bool,
     /// Whether snapshots have indexes, but deliveries don't.
     pub lacks_indexes: bool,
-    /// Reports that the nodes offered, and never made.
+    /// The kinds of op that the nodes said they could report, but never did.
     pub offered: Vec<String>,
     /// How long after the faults ended a replica still lacked data, if it caught up only in extra time.
     pub behind_us: Option<u64>,
@@ -76,7 +76,8 @@ fn outranks(other: Feed, feed: Feed) -> bool {
 impl Evidence<'_> {
     /// A checker's finding, with all that the history leaves open.
     pub fn weigh(&self, checker: &Checker, mut finding: Finding) -> Finding {
-        // If deliveries carry their index in a replicated log, they are compared by it, and stand in for commits.
+        // `ledger.comparison` is set if deliveries carry their index in a replicated log. They are then compared by
+        // that index, and stand in for commits.
         let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
         let feed = if is_by_index && checker.feed == Feed::Commits { Feed::DeliveryOrder } else { checker.feed };
         let checker = &Checker { feed, ..*checker };
@@ -90,12 +91,13 @@ impl Evidence<'_> {
         if (is_promised || is_classified)
             && let Some(missing) = self.missing(feed)
         {
+            // The closure selects violations by the sender of their message.
             let has_violations = finding.tally.count(|_| true) > 0;
             if is_promised && !has_violations && self.is_optional(feed) {
                 return not_judged(missing.why);
             }
             // Keep the reason of doubted violations: a late harness or a truncated history explains more than missing
-            // events do. Otherwise, only missing reports replace a reason that the checker gave.
+            // events do. Otherwise, the checker's reason yields only to a missing report, which the user can add.
             let is_explained = has_violations && finding.doubt.is_some();
             if !is_explained && (feed.report().is_some() || finding.unknown.is_none()) {
                 finding.unknown = Some(missing);
@@ -106,10 +108,12 @@ impl Evidence<'_> {
             finding.unknown = Some(doubt.clone());
             finding.doubt = Some(doubt);
         } else if finding.unknown.is_none() {
+            // `unproven` looks for other limits, such as lines that the judge had to drop.
             finding.unknown = self.unproven(checker, is_by_index).map(Unknown::from);
         }
 
-        // Reused ids and replayed deliveries can fake a violation, unless indexes identify the deliveries.
+        // An id that was broadcast twice, or a replayed delivery, can fake a violation unless indexes identify the
+        // deliveries. `no-duplication` relies on unique ids even then.
         if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
             finding = finding.or_doubt(self.end.ledger.logs.reused());
         }
@@ -128,7 +132,7 @@ impl Evidence<'_> {
         let is_promised = promises.contains_key(checker.name);
         let is_listed = match ledger.guarantees.as_ref().and_then(|guarantees| guarantees.other_workloads.as_ref()) {
             Some(names) => names.iter().any(|name| name == checker.name),
-            // Older histories of `up` have no such list.
+            // Older histories of `temblor up`, which runs a user's script against a cluster, have no such list.
             None => {
                 is_promised
                     && ledger.executions.has_script
@@ -174,6 +178,7 @@ impl Evidence<'_> {
             }
             Feed::Sums => !ledger.counters.reads.is_empty(),
             Feed::AnyRequest => self.end.requests.asked > 0,
+            // The replicas' data was compared at the end of the run. This is unrelated to `ledger.comparison`.
             Feed::Copies => !ledger.copies.end.comparison.rounds().is_empty(),
             Feed::Tests => !ledger.executions.spans.is_empty(),
         }
@@ -219,6 +224,7 @@ impl Evidence<'_> {
         // An order needs deliveries from every receiver. A node passes for a publisher only if enough others deliver.
         let mut silent = self.silent_nodes();
         let receivers = end.processes.iter().filter(|node| self.has_deliveries(**node)).count();
+        // Delivery orders are compared between two receivers; a sender's order can be checked at one.
         let receivers_needed = if feed == Feed::DeliveryOrder { 2 } else { 1 };
         if receivers >= receivers_needed {
             silent.retain(|node| !self.seems_to_only_send(*node));
@@ -238,7 +244,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// The correct nodes whose `deliver` pattern matched no known message.
+    /// The correct nodes whose `deliver` pattern matched no known message, except those whose topics had none.
     fn silent_nodes(&self) -> Vec<Node> {
         let mut nodes = self.end.correct();
         nodes.retain(|node| self.end.ledger.logs.declares_at(DELIVER, *node) && !self.has_deliveries(*node));
@@ -282,6 +288,7 @@ impl Evidence<'_> {
     /// Explains that no node reported the op `f`, with the likely remedy.
     fn unreported(&self, f: &str) -> String {
         let logs = &self.end.ledger.logs;
+        // `key` names the log pattern that would supply the op. A `term` pattern yields no op, but votes carry terms.
         let key = if f == "term" { "vote" } else { f };
         if key == DELIVER && logs.summary.ambiguous > 0 {
             return "the number of each delivery fits several incarnations of its sender (log a unique <id>)"
@@ -293,6 +300,7 @@ impl Evidence<'_> {
         if logs.declares(key) {
             logs.unknown_name(key).unwrap_or_else(|| format!("{fact} (no log line matched the `{key}` pattern)"))
         } else if is_real_system && !["append", "commit"].contains(&f) {
+            // No log pattern exists for appends or commits, so they don't get this advice.
             format!("{fact} (report it, or give the log a `{key}` pattern)")
         } else {
             fact

@@ -42,6 +42,7 @@ impl Property for ReplicasAgree {
         let copies = &end.ledger.copies;
         if copies.has_dropped {
             let why = "a line about the replicas' copies is invalid, or there are more than temblor can compare";
+            // A finding has a tally of violations, and how often the property was tested. `or_unknown` rules out an OK.
             return Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
         }
         // `closed` is the line that ends the last round. Without it, a comparison that has begun is unknown.
@@ -58,7 +59,8 @@ impl Property for ReplicasAgree {
         let last = comparison.rounds().last().expect("a round has closed the comparison");
         let mut found = comparison.disagreements();
 
-        // A replica that gets no processor does not move either. So on a busy machine only a divergence is certain.
+        // `late_us` is set if the harness or a node waited long for a processor. A starved replica looks stuck, so only
+        // a divergence is certain then. A *doubt* makes the violations inconclusive.
         let mut doubt = None;
         if let Some(late_us) = copies.end.late_us {
             if found.iter().any(|disagreement| disagreement.shape == Shape::Diverged) {
@@ -68,9 +70,11 @@ impl Property for ReplicasAgree {
             }
         }
 
+        // The violations are to be shown side by side, each with a witness.
         let mut tally = Tally::keeping_all();
         for disagreement in &found {
             let witness = Witness { disagreement, round: last, closed, within_ns: comparison.within_ns(), end };
+            // It concerns no message's sender (`None`), follows from no other violation (`First`), and sorts by line.
             tally.add(None, Rank::First, closed.index, || witness.proof());
         }
 
@@ -88,7 +92,7 @@ fn is_tested(part: &str, round: &Round, end: &Ending<'_>) -> bool {
     holders.len() >= 2 && holders.iter().any(|(node, copy)| end.ledger.copies.has_changed(node, copy))
 }
 
-/// Names the nodes whose copies a disk fault has kept out of the comparison.
+/// Names the nodes that were not fully compared and are `excused`: a disk fault allows them to stop working.
 fn left_out(round: &Round) -> Option<String> {
     let nodes =
         Vec::from_iter(round.excused.iter().filter(|node| !is_fully_compared(node, round)).map(|node| shortened(node)));
@@ -130,6 +134,7 @@ impl Witness<'_> {
         let fact = format!("neither {usual} nor {odd} has come closer for {}", seconds(self.within_ns));
         // Failures with the same shape are told apart by their fields.
         let message = (!fields.is_empty()).then(|| Vec::from_iter(fields.iter().copied()).join(" "));
+        // A point has a line, its process, what that did, and the fact that this shows.
         let last = Point::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
         points.push(last.with_details(Details { message, ..Details::default() }));
 

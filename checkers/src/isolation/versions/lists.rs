@@ -36,6 +36,7 @@ impl Versions<'_> {
         for &op in ops {
             match history.op(op).access {
                 Access::Prefix(length) if length as usize > readers.len() => readers.resize(length as usize, op),
+                // `Access::Read` returned something other than a list. Null counts as the empty list.
                 Access::Read(value) if value != Scalar::NULL => self.anomalies.add(Anomaly::NoList { read: op }),
                 _ => {}
             }
@@ -60,6 +61,7 @@ impl Versions<'_> {
         if has_repeated_value
             && let Some(position) = longest.iter().position(|element| writes.possible(*element).len() > 1)
         {
+            // Remember the history's first such key and element.
             self.repeated.get_or_insert((key, longest[position]));
             if self.reading == Reading::Cautious {
                 appends.truncate(position);
@@ -125,6 +127,7 @@ impl Versions<'_> {
 
     /// Gives the appends and reads of a list their bases.
     pub(super) fn order_list(&mut self, list: &List, ops: &[u32]) {
+        // The first append follows the empty list, which has a version number of its own.
         let mut last = self.initial(list.key);
         for (&append, rank) in list.appends.iter().zip(0..).filter(|(append, _)| **append != NONE) {
             self.bases[append as usize] = last;
@@ -142,7 +145,7 @@ impl Versions<'_> {
             }
         }
 
-        // Nothing orders the unseen appends of different transactions.
+        // Nothing orders the unseen appends of different transactions, so they leave the key's version order open.
         self.is_open[list.key as usize] = unseen_writers > 1;
     }
 
@@ -152,6 +155,7 @@ impl Versions<'_> {
         let mut base = last;
         let mut previous = None;
         for &append in transaction_ops.iter().filter(|op| self.history.op(**op).is_write()) {
+            // An unseen append has the rank `NONE`, which is `u32::MAX`, so it compares as later than all seen ones.
             if self.ranks[append as usize] == NONE {
                 self.bases[append as usize] = std::mem::replace(&mut base, append);
             } else if let Some(first) = previous.filter(|first| self.rank(*first) > self.rank(append)) {

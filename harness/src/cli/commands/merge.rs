@@ -42,12 +42,12 @@ use crate::store::folder::point_latest;
 use crate::store::history::History;
 use crate::store::sparse::punch_holes;
 
-/// The content of a shard's folder.
+/// The content of one attempt's folder. After `one_per_shard`, only the best part of each shard remains.
 struct Part {
     folder: CampaignFolder,
     /// The campaign file.
     text: String,
-    /// The seed, budget and shard from the command line.
+    /// The seed, budget and shard from the command line, and the campaign's `outline`: its name, hash and run count.
     invocation: Invocation,
     /// The content of the journal.
     entries: Entries,
@@ -56,7 +56,7 @@ struct Part {
     adopted_entries: Vec<Entry>,
 }
 
-/// What any attempt at a shard has to pass on, even if a later one replaces its runs.
+/// The facts that are kept of every `Part`, even of one that loses to a better attempt at its shard.
 struct Attempt {
     folder: CampaignFolder,
     was_killed: bool,
@@ -97,15 +97,18 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
 
     let shards: Vec<Shard> = (1..=shard_count).map(|number| Shard { number, of: shard_count }).collect();
     let mut summary = Summary::of_entries(&whole.outline, whole.seed, entries, &shards);
+    // Link each failure that only a regression showed to the folder of that retry.
     summary.add_saved_runs(&folder);
     let exit = add_shard_problems(&mut summary, &shards, &parts);
     let merged_failures = failed_runs(entries);
     summary.reasons.extend(attempts.iter().flat_map(|attempt| attempt.replaced_failures(&merged_failures)));
+    // `here.shards` has the number of runs of each shard.
     for (shard, runs) in &summary.here.shards {
         note(&wrap(&format!("shard {shard}: {}", counted(runs, "run", "runs")), 0));
     }
 
-    // Merge what a search has learned, and the regressions. The result is published even if either fails.
+    // If the campaign is a search for bugs, merge what its shards have learned and the regressions that they saved. The
+    // result is published even if either fails.
     let search_result = if shard_count == 1 {
         search::merge::copy_report(first.folder.path(), &folder)
     } else {
@@ -180,7 +183,8 @@ impl Part {
 
     /// Ranks the attempts at a shard: by whether they finished, by the runs that they could make, and by their date.
     fn rank(&self) -> (bool, u64, Option<String>) {
-        // The mark `Failed` is for a run that could not be executed, not for a violation.
+        // An item of `runs()` is one run, or a sum of similar ones. The mark `Failed` is for a run that could not be
+        // executed, not for a violation.
         let made = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
         let date = self.lines().rev().find_map(|line| match line {
             Line::Began(began) => Some(began.date.clone()),
@@ -237,7 +241,8 @@ impl Part {
         self.adopted_entries.iter().try_for_each(|entry| whole.append_entry(entry))
     }
 
-    /// The counts of the runs that a very long journal has no lines for, minus those that an adopted run replaces.
+    /// A very long journal omits the lines of some runs, and only sums them up in `counts.json`. Returns those sums
+    /// without the runs that adopted ones replace, which would otherwise count twice.
     fn counts_without_adopted(&self) -> Result<Counts> {
         let path = self.folder.journal();
         let adopted_runs = self.adopted_entries.iter().filter_map(|entry| match &entry.line {
@@ -255,6 +260,7 @@ impl Part {
             })?;
         }
 
+        // A run that this attempt finished but has no line for must be in the sums.
         for run in without_line.into_values() {
             if counts.finished.contains(run.k) {
                 counts.remove(run);
@@ -269,7 +275,7 @@ impl Part {
         for (subject, from) in &self.adopted {
             let run = match subject {
                 Subject::Run(k) => CampaignFolder::run(*k),
-                // The name may be a stranger's. It stays inside `runs`, because this replaces its slashes.
+                // The name is untrusted. The path stays inside `runs`, because `run_of_saved` replaces slashes.
                 Subject::Regression(name) => CampaignFolder::run_of_saved(name),
             };
             whole.remove(&run)?;
@@ -415,7 +421,7 @@ fn rewrite_pages(runs: &Path) {
             // The old page stays if its violation can't be shown here.
             let _ = rewrite_page(&run);
         }
-        // Shrunk runs and replays are nested in the folder of their run.
+        // Shrunk runs and replays are nested in the folder of their run. `nodes` has only the nodes' own files.
         if run.is_dir() && run.file_name().is_some_and(|name| name != "nodes") {
             rewrite_pages(&run);
         }

@@ -76,13 +76,15 @@ impl Continuation<'_> {
         if self.records {
             conductor.record_inputs();
         }
-        // Every recording was hasty, so the replay must be too.
+        // A past was recorded in a hasty run, so its replay must be hasty too. The argument is a node's time to get
+        // ready, which is not shortened yet.
         conductor.hasten(setup.init_timeout_us);
         if let Some(Past { inputs, crash, .. }) = &self.past {
             let earlier_power_failures = conductor.replay(inputs);
             // The recorded run did not crash here, so make up the inputs that the crash would have caused.
             let crash = crash.clone().inputs(conductor.now_ns());
             recording.boots = Some(earlier_power_failures + conductor.replay(&crash));
+            // The count of disk calls began in the past, and must not start over.
             recording.is_counting = true;
         }
 
@@ -112,10 +114,11 @@ impl ProcessExecutor<'_> {
                 disk.begin(fault.id, &fault.fault, Some(&at));
             }
         }
+        // Carry over how often the node has lost power.
         self.node_handles[node].boots = self.recording.boots.unwrap_or(0);
 
         if continuation.records {
-            // This file exists while the node's data directory is still being prepared.
+            // This file exists while the node's data directory is being prepared. No points are taken until it is gone.
             let mark = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
             disk.record(CrashPoints::after(past.map_or(&[], |past| past.calls), mark));
         }
@@ -135,8 +138,8 @@ impl ProcessExecutor<'_> {
         let Recording { node, records: true, is_counting, .. } = &mut self.recording else { return };
         let mut progress = self.conductor.progress(*node);
 
-        // Crash points are only taken within a period, such as service or closing. Calls count from the first period
-        // on.
+        // The `period` is what the node is doing, such as serving or recovering. It is `None` while a crash could not
+        // be judged, and then no points are taken. Disk calls count from the first period on.
         let begins_counting = progress.period.is_some() && !*is_counting;
         if begins_counting {
             *is_counting = true;

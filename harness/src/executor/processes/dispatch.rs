@@ -1,5 +1,5 @@
 //! Turns the events of a run (output, exits, signals) into inputs for the conductor, which interprets the plan and
-//! writes the history. `notify` and `apply` pass an input on.
+//! writes the history. `apply` passes an input on, and `notify` does so for an `order::Event`, one kind of input.
 //!
 //! Nodes write Maelstrom's JSON envelopes to stdout, and each line is routed by its `dest`: an *indication* (an event
 //! such as a delivery) to `observer`, a reply to a client or to the controller, a request to a built-in service, or a
@@ -40,7 +40,8 @@ impl ProcessExecutor<'_> {
     pub(super) fn handle(&mut self, event: ControllerEvent) {
         match event {
             ControllerEvent::Output { node, lines } => {
-                // The remote calls that led to a reply precede it in the history.
+                // First record the calls (such as HTTP requests) that the proxy saw, since they may have led to a
+                // reply.
                 self.read_remote_calls();
                 for line in lines.split_inclusive(|byte| *byte == b'\n') {
                     self.handle_line(node, line);
@@ -64,6 +65,8 @@ impl ProcessExecutor<'_> {
                 }
                 self.end_topology_wait(node);
             }
+            // A fault has sent SIGSTOP. If the kernel confirmed the stop, `paused` measures the node's output
+            // meanwhile.
             ControllerEvent::Stopped { signalled, paused } => {
                 if let Some(paused) = paused {
                     self.paused_nodes.insert(signalled.fault, paused);
@@ -87,7 +90,7 @@ impl ProcessExecutor<'_> {
             }
             ControllerEvent::Disconnected(connection) => self.apply(Input::Disconnected { connection }),
             ControllerEvent::Disk => self.report_disk_notices(),
-            // temblor itself was suspended, and runs again.
+            // temblor itself was suspended, and runs again. `HALTED` is the text for the history.
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
             // The network has carried a frame that an entry of the plan was waiting for.
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
@@ -166,6 +169,7 @@ impl ProcessExecutor<'_> {
     /// count: a correct node repeats frames without limit on a busy machine, and its replies grow with its data.
     fn admit_report(&mut self, node: usize, bytes: u64) -> bool {
         let plan = self.setup.plan;
+        // `rules` are further broadcasts, which deliveries trigger.
         let steps = (plan.operations.len() + plan.rules.len()) as u64 + plan.length_us / 1_000_000;
         let most = REPORTS_MIN + steps * REPORTS_PER_STEP;
 
@@ -198,17 +202,18 @@ impl ProcessExecutor<'_> {
             let why = "sent init_ok without the msg_id of init in in_reply_to".to_owned();
             return self.notify(order::Event::Refused { node, why });
         }
-        // What the node has logged until now belongs to its start.
+        // What the node has logged until now belongs to its start. `Piece` makes a single read of each log.
         self.read_logs(node, Extent::Piece);
         self.node_handles[node].is_initialized = true;
         self.node_handles[node].can_reread = body.observe.iter().flatten().any(|f| f == "reread");
-        // A node that names no address is a plain one, and a shim listens in its place.
+        // Tell the network where to connect the node's peers. A node that names no address is a plain one, so a *shim*,
+        // which makes its TCP connections for it, listens in its place.
         let listen = body.listen.as_deref().and_then(|listen| listen.parse::<SocketAddr>().ok());
         self.node_handles[node].listen = listen;
         if let Some(listen) = listen.or_else(|| self.open_shim(node)) {
             self.network.target(node, listen);
         }
-        // `observe` lists the kinds of indications that the node will write.
+        // `observe` lists the kinds of indications that the node will write. `synced` says which data is durable.
         self.apply(Input::Offered { node, reports: body.observe.clone().unwrap_or_default() });
         let reports_syncs = body.observe.iter().flatten().any(|f| f == "synced");
         if listen.is_none() && self.send_topology(node) {

@@ -3,7 +3,7 @@
 //! The first one ends the main phase: all faults end, and temblor judges the history so far. The second one ends the
 //! run immediately. Nobody is there to repeat a SIGTERM or a SIGHUP, so after a few seconds each counts twice.
 //!
-//! A separate thread listens, because a run in virtual time never waits.
+//! A separate thread listens, because a simulated run never waits, so a task on its thread would get no turn.
 
 use std::io;
 use std::sync::OnceLock;
@@ -107,6 +107,7 @@ impl Interrupts {
 
 /// Starts the listening thread, which lives as long as the process.
 fn spawn_listener() -> io::Result<watch::Receiver<InterruptState>> {
+    // Raise the open file limit if it is so low that the runtime would panic.
     super::descriptors::provide_least().map_err(io::Error::other)?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
 
@@ -139,6 +140,7 @@ fn listen(
                 else => return,
             };
             repeated = is_repeated.then_some(last);
+            // Also count the signal in a global, for code that waits without a tokio runtime.
             stop_signals::record();
             count.send_modify(|state| *state = InterruptState { count: state.count + 1, last });
         }

@@ -84,7 +84,8 @@ pub(crate) enum FailureKind {
     Refusal,
     /// The node never becomes idle.
     Endless,
-    /// The node does not answer `init`, although it does on a quiet state.
+    /// The node does not answer `init`, although it does on the files that a plain kill leaves. This is assigned later,
+    /// when the two recoveries are compared.
     Unready,
     /// The node dies of a signal, logs a crash, or fails only at its second start.
     Crash,
@@ -150,6 +151,7 @@ impl<'a> Solo<'a> {
             timeout(Duration::from_nanos(END_TIMEOUT_NS), gone).await.context("the node did not end after SIGKILL")?;
         }
 
+        // End the dead node's mount, so that its late disk calls are rejected.
         self.disk().end_life();
         // Remove the logs and the containers' files. The next start must not be blamed for these errors.
         for (_, log) in &watch.logs {
@@ -173,6 +175,7 @@ impl<'a> Solo<'a> {
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, members);
         let real = launch.real.as_ref().context("it is not a real system")?;
         let mut logs = real.logs_of(cluster, &place.data, place.stderr.clone());
+        // Ignore what the logs contain before this start. They may be on the restored disk.
         for (_, log) in &mut logs {
             log.skip(Some(disk));
         }
@@ -205,6 +208,7 @@ impl<'a> Solo<'a> {
                 }
                 return;
             }
+            // A daemon has exited. `Exited` means that its restart policy covers that; here it fails all the same.
             ControllerEvent::Responded {
                 response: Response::Ended { daemon, status, .. } | Response::Exited { daemon, status },
                 ..
@@ -217,7 +221,7 @@ impl<'a> Solo<'a> {
         };
 
         watch.note_progress();
-        // Take the log's last error, or else its last line. `template` masks numbers and ids.
+        // Take the log's last error after byte 0, or else (`true`) its last line. `template` masks numbers and ids.
         let error = last_error(&log, 0, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
         let kind = match ProcessStatus::parse(&status) {
             ProcessStatus::Code(_) => FailureKind::Refusal,
@@ -248,10 +252,12 @@ impl Watch {
         self.calls += calls.values().sum::<u64>();
         let calls = calls.into_keys().map(|(call, path)| format!("{} {}", call.name(), pattern_of_file(&path)));
         let mut steps = Vec::from_iter(calls);
+        // `signs` reads and classifies all new complete lines.
         for sign in self.logs.iter_mut().flat_map(|(_, log)| log.signs(Extent::Lines, Some(disk))) {
             match sign {
                 Sign::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
-                // A forbidden line is a failure, unless it is about a connection: the peers are down.
+                // A text that the system's description forbids in logs is a failure, unless it is about a connection:
+                // the peers are down.
                 Sign::Hit(hit) if hit.is_forbidden && !hit.is_of_connection => {
                     let line = hit.lines.first().unwrap_or(&hit.text);
                     let text = format!("logs \"{}\"", template(line));

@@ -31,7 +31,7 @@ use super::silence::Silence;
 use super::{OrderOf, Table, messages_of};
 use crate::host::sort::SortCold;
 
-/// The number of lines to read after the last step, because pipes race and faults may still end.
+/// The most lines to read after the last step, to find the ends of the faults that are still in force.
 const SLACK: u64 = 100_000;
 /// The number of lines to read after the last step, to find the next deliveries.
 const NEIGHBOURS: u64 = 1_000;
@@ -50,7 +50,7 @@ pub struct Evidence {
     pub seen: Vec<RelevantOp>,
     /// All faults that had begun.
     pub faults: Vec<FaultSpan>,
-    /// The kills that belong to larger faults.
+    /// The kills that are part of another fault, such as a crash loop.
     pub kills: Vec<Kill>,
     /// The relevant parts of the nodes' orders.
     pub tracks: Vec<Track>,
@@ -82,7 +82,7 @@ pub enum OpMeaning {
     Broadcast(u64),
     /// The node delivered a message.
     Deliver(u64),
-    /// A client asked the node to broadcast a message, or got the reply. Reads have no message.
+    /// A client's request to the node, or its reply, with the number of the message or payment charge if it has one.
     Client(Option<u64>),
     /// The node claims a term.
     Leads(u64),
@@ -120,6 +120,7 @@ pub(crate) fn read_with_ids(
     let mut reader = Reader::new(input);
     let mut collector = Collector::new(witness, &steps);
     while let Some(op) = reader.next()? {
+        // The header names a checker program only if the user defines the requests.
         collector.has_own_requests = reader.header().is_some_and(|header| header.checker.is_some());
         if !collector.record(&op, reader.names()) {
             break;
@@ -131,8 +132,8 @@ pub(crate) fn read_with_ids(
 }
 
 impl Evidence {
-    /// When the first of these messages was requested or broadcast, in ns; no earlier frame carried it. `None` if this
-    /// is unknown for one of them.
+    /// When the first of these messages was requested or broadcast, in ns; no earlier network traffic carried it.
+    /// `None` if this is unknown for one of them.
     pub fn first(&self, messages: &BTreeSet<u64>) -> Option<u64> {
         let times: Option<Vec<u64>> = messages.iter().map(|message| self.created_ns(*message)).collect();
         times?.into_iter().min()
@@ -168,7 +169,7 @@ fn short_label(other: &Other) -> String {
     object.map_or_else(|| other.f.clone(), |object| format!("{} {object}", other.f))
 }
 
-/// Collects the evidence op by op.
+/// Collects the evidence op by op. Its fields record the ops that are passed to their `take` methods.
 struct Collector {
     /// The messages of the witness.
     messages: BTreeSet<u64>,
@@ -237,6 +238,7 @@ impl Collector {
 
     fn finish(mut self, steps: TypedSteps, names: &Names) -> Evidence {
         let nodes: Vec<String> = names.iter().map(|(_, name)| name.to_owned()).collect();
+        // `numbers` gives the terms, log indexes or charges that the steps mention.
         let tables = [
             self.elections.table(&steps.numbers(Subject::Term), &nodes),
             self.logs.table(&steps.numbers(Subject::Entry), names),
@@ -284,6 +286,7 @@ impl Collector {
                 self.track(*node, OrderOf::Deliveries, *message, *pos, names);
             }
             _ if is_past_steps => {}
+            // An `event` op is a named event from the node's log.
             (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.steps.contains(&op.index) => {
                 self.events.take(op, *node, other);
             }
@@ -392,8 +395,8 @@ impl Collector {
         }
     }
 
-    /// Whether to keep the election at this line. Apart from steps, only the last one before the first step matters,
-    /// so this drops older ones, and the next [`LEADERS_AFTER`].
+    /// Whether to keep the election at this line. Apart from steps, we keep the last election before the first step and
+    /// [`LEADERS_AFTER`] after it. So an election before the first step removes the older ones from `seen`.
     fn wants_leader(&mut self, index: u64) -> bool {
         let first = self.steps.first().copied().unwrap_or(0);
         let is_bystander =

@@ -30,6 +30,7 @@ impl Draft<'_> {
     /// is read, the nodes restart, and the final reads show what they kept: a damaged log may do no harm until then.
     /// `requested` is the number of faults that the user named, each of which needs time for a scene.
     pub(super) fn time_for_last_restart(&mut self, requested: usize) -> u64 {
+        // `SCENE_MAX` is the time to allow for one scene. A fault that `ends_lives` crashes nodes.
         let needed_us = self.percent(SCENE_MAX * (requested as u64 + 1) + LAST_RESTART);
         let crashes = self.faults.iter().any(|fault| fault.ends_lives());
         let is_possible = self.setting.is_real() && self.recovers() && crashes && needed_us <= self.plan.length_us;
@@ -38,18 +39,20 @@ impl Draft<'_> {
 
     /// Reserves the first half of `time` for reads, and restarts the nodes after three quarters of it.
     pub(super) fn add_last_restart(&mut self, swarm: &Swarm, time: Range<u64>) {
+        // The last scene may have run into the reserved time. Give up if less than half is left.
         if time.start + self.percent(LAST_RESTART / 2) > time.end {
             return;
         }
 
         // A `Scene` entry makes the run wait until the system works again, for at most its time to recover
-        // (`bound_ms`). `None` means that no node is renamed to stand for the leader.
+        // (`bound_ms`). It could also make a node name refer to the current leader; `None` leaves the names alone.
         let wait_us = self.setting.bound_ms.saturating_mul(1_000);
         self.plan.scenes.push(Scene::new(time.start, wait_us, None));
         self.scenery.last_reads = Some(time.start..time.start + (time.end - time.start) / 2);
 
         let due_us = time.end - (time.end - time.start) / 4;
         for role in 0..self.roles.len() {
+            // `as_role` narrows the draft, including `plan.nodes`, to this role.
             self.as_role(role, |draft| draft.restart_role(swarm, role, due_us));
         }
     }
@@ -63,15 +66,18 @@ impl Draft<'_> {
             return;
         }
 
+        // If only other kinds of crash are allowed, use `restart`: SIGKILL and an immediate start.
         let name = if crashes.is_empty() { "restart" } else { self.weighted_fault(&crashes).name };
         let mut nodes = self.plan.nodes.clone();
-        // Keep the nodes that the model lets crash. All times are 0, so that no crash waits for a write.
+        // Keep the nodes that the system's fault model lets crash.
         nodes.retain(|node| self.reserve_crash(node));
+        // The zeros are the downtime, uptime and duration. With no duration, a crash never waits for a write.
         let kinds = match name {
             "power-failure" if !nodes.is_empty() => vec![self.power_failure_of(nodes, 0)],
             name => nodes.into_iter().map(|node| self.crash(name, node, 0, 0, 0)).collect(),
         };
         for kind in kinds {
+            // `None`: the fault has no planned end.
             self.add(When::AtUs(due_us), None, kind);
         }
     }
@@ -95,7 +101,8 @@ impl Draft<'_> {
     pub(super) fn maybe_leave_for_good(&mut self) {
         let Some(target) = self.targets.iter().find(|target| target.fault.name == "leave").cloned() else { return };
 
-        // The plan must have an earlier membership change, which must be long over.
+        // The node leaves 1 to 2.2 paces (`CLOSE`) before the end. The plan must have earlier membership changes, which
+        // must be over 4 paces (the end of `LONG`) before that.
         let changes = self.plan.faults.iter().filter(|fault| fault.fault.changes_members());
         let last_us = changes.filter_map(|fault| Some(fault.when.earliest_us()? + fault.for_us.unwrap_or(0))).max();
         let at_us = self.plan.length_us.saturating_sub(self.uniform_us(CLOSE));
@@ -156,7 +163,8 @@ impl Draft<'_> {
         self.plan.faults.retain(|fault| !matches!(fault.fault, Kind::Action { .. }) || !is_early(&fault.when));
     }
 
-    /// Adds the reads before the last restart, now that the keys are known, and gives damage its files.
+    /// Aims each fault that damages data at the file that its scene chose. Also adds the reads before the last restart,
+    /// now that the keys are known.
     pub(in crate::draw) fn finish_scenes(&mut self) {
         if !self.plan.bodies.is_empty() {
             // Drop the bodies of the requests that have been removed.

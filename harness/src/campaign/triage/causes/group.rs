@@ -40,6 +40,7 @@ struct ExampleRank {
     is_unreplayed: bool,
     /// For a case of an exploration: whether it is in the first start, and the length of its history.
     explored_size: Option<(bool, u64)>,
+    /// How many of a hundred tries of the case's plan would fail.
     failure_percent: Reverse<u32>,
     /// For a case of a real system (such as etcd) or a user's program that virtual time has not reproduced.
     unshrunk: Option<UnshrunkRank>,
@@ -59,11 +60,13 @@ struct UnshrunkRank {
 impl ExampleRank {
     fn new(case: &Case<'_>) -> Self {
         let is_first_start = case.cause.shape == FIRST_START;
-        // Only the runs of an exploration have `run.cause()`.
+        // `run.cause()` is the name that an exploration gave the failure; other runs have none.
         let is_explored = case.run.cause().is_some();
+        // `has_cause` holds for real systems and user programs, whose runs list their failures in `recorded_causes`.
         let is_unshrunk = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
         Self {
             lacks_files: case.is_dropped,
+            // A case's `state` is the progress of its triage.
             is_unreplayed: !case.state.is_some_and(|state| state.is_replayed),
             explored_size: is_explored.then_some((is_first_start, case.run.ops)),
             failure_percent: Reverse(case.triage.map_or(0, |triage| triage.percent)),
@@ -91,6 +94,7 @@ impl<'g> Group<'g> {
             !case.is_dropped && !case.is_isolated() && case.cause.crash().is_none() && case.triage.is_some()
         });
         let unexplained = open.clone().filter(|case| self.lacks_needed_fault(case)).min_by_key(|case| case.run.took_ms);
+        // After a second isolation, only unexplained runs are still tried.
         if unexplained.is_some() || isolated > 1 {
             return unexplained;
         }
@@ -104,7 +108,7 @@ impl<'g> Group<'g> {
         unneeded.map(|(_, hits)| hits).sum()
     }
 
-    /// For each proof that could explain a run, the class of one fault that it needs.
+    /// One fault class from each proof that could explain a run, because all its classes had an effect there.
     pub(super) fn explaining_classes(&self, case: &Case<'_>) -> Vec<String> {
         let fitting = self.proofs().filter(|faults| case.has_all(faults));
         fitting.filter_map(|faults| faults.first().cloned()).collect()
@@ -128,6 +132,7 @@ impl<'g> Group<'g> {
             let Some(state) = case.state else { continue };
             // The example is replayed before it is isolated, but an outlier is not.
             let is_outlier = state.is_isolated && !state.is_replayed;
+            // `failed_with` has the faults of the smaller plans that still failed.
             let has_smaller_failure = !state.failed_with.is_empty();
             if is_outlier && (self.lacks_needed_fault(case) || has_smaller_failure) {
                 notes += &format!("; run {} failed without that, so it may be another bug", case.run.k);
@@ -191,6 +196,7 @@ impl<'g> Group<'g> {
             let others = case.run.reached.iter().flat_map(|reached| &reached.other_witnesses);
             for sentence in [&case.cause.sentence].into_iter().chain(others) {
                 let first = Wording { failure, sentence: sentence.clone(), run: case.run.k, count: 0 };
+                // `wording` strips numbers, names and data. A case may stand for several runs (`count`).
                 all.entry(wording(sentence)).or_insert(first).count += case.count;
             }
         }
@@ -214,6 +220,7 @@ impl<'g> Group<'g> {
         let mut others: Vec<u64> = self.cases[1..].iter().map(|case| case.run.k).collect();
         others.sort_unstable();
         let scenarios = self.cases.iter().map(|case| &case.run.scenario).filter(|name| !name.is_empty());
+        // Unlike the cause `failure` above, `case.failure` is the run's first violation.
         let symptoms = self.cases.iter().flat_map(|case| &case.failure.symptoms).map(|symptom| &symptom.property);
         let violated = self.cases.iter().map(|case| &case.failure.property).chain(symptoms);
         let also = violated.filter(|name| **name != failure.property);
@@ -227,13 +234,18 @@ impl<'g> Group<'g> {
             scenarios: distinct(scenarios),
             property: failure.property.clone(),
             also: distinct(also),
+            // The faults under which it appeared.
             under: distinct(self.cases.iter().map(|case| &case.run.under)),
+            // Whether the last campaign violated this property too, along with another failure.
             was_hidden: known.is_none() && triage.is_some_and(|triage| triage.was_hidden),
+            // A stored shape may have an error appended, which is cut off here.
             shape: split_error(triage.map_or(&failure.shape, |triage| &triage.shape)).0.to_owned(),
             sentence: triage.map_or(&failure.sentence, |triage| &triage.sentence).clone(),
             is_new: known.is_none(),
+            // The regression that may be back, and what it violated.
             back: back.map(|line| line.name.clone()),
             was: back.map_or_else(String::new, |line| line.identity.symptom.to_string()),
+            // Whether the user's program has changed since the failure became known.
             is_changed: known.is_some_and(|line| line.is_changed),
             count: self.cases.iter().map(|case| case.count).sum(),
             runs: std::iter::once(run.k).chain(others).take(NAMED).collect(),
@@ -249,7 +261,7 @@ impl<'g> Group<'g> {
     /// The note on replaying and shrinking the example and the outliers.
     fn triage_note(&self, example: &Case<'_>) -> String {
         let (Some(triage), Some(state)) = (example.triage, example.state) else { return String::new() };
-        // The reports list the situations separately.
+        // `unshrunk` says why no smaller plan was tried. Cut off its situation, which the reports list separately.
         let note = triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk);
         note.to_owned() + &self.outlier_notes()
     }
@@ -268,8 +280,8 @@ impl<'g> Group<'g> {
         regressions.iter().find(|line| self.matches_unfixed(line, &members))
     }
 
-    /// Whether this group is a known cause of an exploration that is saved in this failing regression. Several causes
-    /// can share a regression, whose retry has joined only one of their groups.
+    /// Whether an exploration found this group, and this failing regression already had a plan for its cause. One
+    /// regression can hold the plans of several causes, but is a member of only one of their groups.
     fn shares_regression(&self, line: &RegressionLine) -> bool {
         line.today == Today::Fails
             && self.cases.iter().all(|case| case.new_explored_cause().is_none())
@@ -278,7 +290,8 @@ impl<'g> Group<'g> {
 
     /// Whether a regression that is not known to be fixed is this group, whose members have these identities.
     fn matches_unfixed(&self, line: &RegressionLine, members: &[Identity]) -> bool {
-        // The error of a crash or test identifies a failure, whatever the saved plan shows today.
+        // The error of a crash or test identifies a failure, whatever the saved plan shows today. `is_cause_of`
+        // compares the systems and causes of two identities.
         let saved = &line.identity;
         if saved.error().is_some() {
             return line.today != Today::Fixed && saved.is_cause_of(&self.identity);
@@ -306,6 +319,7 @@ fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
 
 /// The summary of a failure that only the retry of a regression showed.
 fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
+    // `shown` is the failure that the plan has today, which may differ from the saved one.
     let Identity { system, symptom, .. } = regression.shown();
     let is_changed = !is_new && regression.is_changed;
     FailureSummary { is_new, is_changed, ..without_runs(system, symptom, &regression.why, &regression.name) }

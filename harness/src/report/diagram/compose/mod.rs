@@ -88,6 +88,7 @@ pub fn compose(
     traffic: Option<&Traffic>,
 ) -> Diagram {
     let material = Material { property, witness, evidence, frames, traffic, roster: &Roster::default() };
+    // Diagnose without further observations from the history, and without a result of shrinking (`None`).
     compose_with(material, &Diagnosis::new(material, &Observations::default(), None))
 }
 
@@ -108,11 +109,11 @@ pub(crate) struct Material<'a> {
 /// The diagram of a witness that follows its diagnosis, with the sentences and tables around it.
 pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Diagram {
     let Material { witness, evidence, traffic, .. } = material;
-    // Only a violation has faults to blame. `shape` names the kind of violation, or is `story` for a witness that
-    // illustrates a clean run. `opening` is the diagnosis in words. `followed` gives the faults that shrinking has
-    // left, or else the top suspect.
+    // Only a violation has faults to blame. `shape` names its kind, or is `story` if the witness shows a clean run.
     let is_violation = witness.shape != "story" && !witness.shape.is_empty();
+    // The diagnosis in words, for the text above the drawing.
     let opening = if is_violation { diagnosis.opening(material) } else { None };
+    // The faults that remained when the plan was shrunk to a smaller failing one, or else the top suspect.
     let suspects = if is_violation { diagnosis.followed() } else { &[] };
     let mut blamed = Vec::from_iter(suspects.iter().map(|suspect| suspect.position));
     blamed.sort_unstable();
@@ -136,6 +137,7 @@ pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Dia
     }
     diagram.obstacles.splice(..0, [call_sentences, machines::sentences(&faults)].concat());
 
+    // A table of the files that the blamed disk faults affected.
     diagram.tables.extend(machines::table(&faults));
     diagram.cluster.opening = opening;
     diagram
@@ -168,7 +170,7 @@ fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
         arrows: Vec::new(),
     };
 
-    // The rows of nodes and clients come first, because they decide which frames matter.
+    // The ops of nodes and clients and the named events from logs come first: they decide which frames matter.
     draft.add_ops();
     draft.add_events();
     draft.sort();
@@ -185,6 +187,7 @@ fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
     draft.add_arrows();
     draft.sort();
 
+    // A kill and the exit right after it share one row.
     draft.merge_kills();
     draft.shorten();
     draft
@@ -259,11 +262,14 @@ impl Draft<'_> {
             others: without_lane.map(|node| nodes[node].clone()).collect(),
             arrows: self.drawn_arrows(),
             spans: self.spans(),
+            // For a violation of order: the nodes' sequences of messages, and how to lay them out.
             orders: self.orders(),
             arrangement: self.arrangement(),
+            // For a violation of liveness: which nodes delivered each message.
             holders: self.holders(),
             tables: self.evidence.tables.clone(),
             suspicion: self.evidence.suspicion.clone(),
+            // The nodes' roles, and changes of members and versions.
             cluster: Cluster { row_kinds: self.row_kinds(), ..self.cluster() },
             rows: self.entries.into_iter().map(|entry| entry.row).collect(),
             ..Diagram::default()

@@ -59,10 +59,12 @@ pub fn diagram(acts: &Acts, sent: &[DrawnMessage], lost: Option<&Witness>) -> Di
     add_messages(sent, &mut entries);
     add_faults(acts, &mut entries);
     entries.extend(closing_row(acts, lost));
+    // A stable sort, like `sort_by_key` but quicker to compile.
     entries.sort_cold_by_key(|entry| (entry.row.time, entry.order));
 
     let arrows = (0..sent.len()).filter_map(|at| arrow(acts, sent, at, &entries)).collect();
     let spans = spans(acts, &entries);
+    // A lane's title is its node's name. The payment workload appends `service` or `shop`.
     let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.role(at, name)).collect();
     let rows = entries.into_iter().map(|entry| entry.row).collect();
     let cluster = Cluster { roles: acts.roster.roles(0..acts.nodes.len()), ..Cluster::default() };
@@ -97,6 +99,7 @@ fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
 /// What the row of an act says; `None` for a request that was answered at once, whose reply says it all.
 fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessage]) -> Option<String> {
     let act = &acts.all[at];
+    // A suffix for the note, such as a timestamp; usually empty.
     let more = &act.more;
     // A reply has two texts. `alone` is the one for when its request has no row.
     let own = match &act.what {
@@ -126,7 +129,8 @@ fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessa
 
 /// The nodes whose answers a reply needed, if it needed some; `n1 and n2`.
 fn quorum(acts: &Acts, cause: &DrawnMessage, sent: &[DrawnMessage]) -> String {
-    // Only the answers of a register's replicas, to a query or to a write, form a quorum.
+    // A frame's key begins with its protocol step, as in `vote/3`. Only the answers of a register's replicas, to a
+    // query (`have`) or to a write (`stored`), form a quorum.
     let step = cause.frame.key.split('/').next();
     if !matches!(step, Some("have" | "stored")) {
         return String::new();
@@ -207,7 +211,8 @@ fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
         return (effect, "it runs again");
     }
 
-    // The links, and any groups of nodes that the fault was restricted to: `n1 | n2, between db and dcs`.
+    // The links, and any groups of nodes that the fault was restricted to: `n1 | n2, between db and dcs`. With `&[]`,
+    // no node's links are listed first.
     let place = fault.place(nodes, &[]) + &fault.aim();
     match (fault.f.as_str(), fault.mode.as_str()) {
         ("partition", "hold") => (format!("messages are held back: {place}"), "and arrive now"),
@@ -216,6 +221,7 @@ fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
         ("delay", _) => (format!("messages are late: {place}"), "the delay ends"),
         ("duplicate", _) => (format!("messages arrive twice: {place}"), "no more duplicates"),
         ("stutter", _) => (format!("{} stutters: many short pauses", nodes[fault.node.unwrap_or(0)]), "that ends"),
+        // A pause whose node exited instead of continuing.
         _ if fault.ends_with_node => (format!("{} is paused", nodes[fault.node.unwrap_or(0)]), "that ends the pause"),
         _ if fault.pauses() => (format!("{} is paused", nodes[fault.node.unwrap_or(0)]), "it continues"),
         (name, _) => (format!("{name}: {place}"), "that ends"),
@@ -292,6 +298,7 @@ fn spans(acts: &Acts, entries: &[Entry]) -> Vec<Span> {
     let mut spans = Vec::new();
     for (row, entry) in entries.iter().enumerate() {
         match entry.origin {
+            // Of the faults with rows, those without a label are the link faults and the pauses of whole nodes.
             Origin::Begin(at) if acts.faults.all()[at].label().is_none() => {
                 let node = acts.faults.all()[at].node;
                 let lasts = node.map_or(Lasts::Links, Lasts::Paused);
