@@ -33,9 +33,9 @@ impl Judge {
         let crash = self.crash(node, daemon.as_deref(), status);
         let crash = crash.or_else(|| self.memory_error(node, daemon.as_deref(), status, value));
 
-        // A node gives up if it exits again after a disk error that is over, and that the system claims to recover
-        // from. The exit itself is reported as excused, but the node is not faulty, so the property `recovers` judges
-        // it.
+        // A node *gives up* if it exits again after a disk error that is over, and that the system claims to recover
+        // from. The exit is reported as excused. But the ledger records it as the node's own, with its line
+        // (`self.last`), so that the property `recovers` blames the node for staying down.
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // `may_stop` still holds after such an error, but `is_excused` ends with the first start after it.
@@ -57,6 +57,7 @@ impl Judge {
         if let Some(crash) = crash {
             self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, crash));
         }
+        // The exit may change which healthy majority has to serve requests.
         self.recount_majority(names);
     }
 
@@ -76,6 +77,7 @@ impl Judge {
         // The daemon starts anew, so its next crash is a different one.
         self.ledger.nodes.get_mut(node).crashed_life = None;
         let error = value["error"].as_str().map(quoted);
+        // `steps_down` says that this daemon made the node's claims to lead, which end with it.
         let steps_down = value["steps_down"] == true;
         self.report(node, ReportContent::ProcessExited { daemon, status, error, steps_down });
     }
@@ -85,6 +87,7 @@ impl Judge {
         let crashed = crashed(daemon, status)?;
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
+        // A disk fault excuses the crash. A member with all its daemons may not exit at all, which `exit` reports.
         if state.impairment.is_some() || is_member && !state.lacks_process {
             return None;
         }
@@ -115,6 +118,7 @@ impl Judge {
     fn io_error_without_excuse(&self, node: Node) -> Option<&str> {
         let state = self.ledger.nodes.get(node);
         let is_memory_safe = self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.memory_safe);
+        // Damaged files may hold anything, so they excuse even a memory error.
         if !is_memory_safe || state.disk_excuse.has_damaged_files() {
             return None;
         }

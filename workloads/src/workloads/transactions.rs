@@ -33,6 +33,7 @@ const READ: &str = "r";
 
 /// The request for a transaction. `form` validates the reply, and `fields` builds the request.
 pub(super) const TXN: RequestType = RequestType {
+    // The result is in the reply's field `txn`, and the history records it unshortened.
     result: Some("txn"),
     record: Record::Exact,
     form: Some((
@@ -41,6 +42,7 @@ pub(super) const TXN: RequestType = RequestType {
     )),
     fields: |plan, number, key| plan.bodies.get(&number).cloned().unwrap_or_else(|| probe(plan, number, key)),
     substitute,
+    // The request's `type`, and the main property that judges such requests. A workload has its own `properties`.
     ..request!("txn", "serializable")
 };
 /// A transaction that only reads.
@@ -54,12 +56,16 @@ pub(super) const LIST_APPEND: Workload = Workload {
     what: "concurrent clients run transactions that read a few lists and append to them",
     options: "--key-count, --max-txn-length, --max-writes-per-key",
     asks: Ask::Txn,
+    // The bundled system that this workload implies.
     algorithm: "txn-store",
     requests: &[&TXN],
     properties: &["strict-serializable"],
     // A run ends with a read of each key. These reads are not in the plan, and have the number 0.
     finals: Finals::Keys(|key| FINAL.with(0, key)),
+    // If the system promises durability, these clients reread a key after the heal until it shows the acknowledged
+    // writes.
     clients: |_| Box::<Sessions>::default(),
+    // Several requests go to different nodes at once.
     pattern: Pattern::Contended,
     read: Some(Ask::Query),
     bodies: Some(Bodies {
@@ -177,6 +183,7 @@ fn draw(plan: &mut Plan, verb: &str, wanted: Transactions, chance: &mut Generato
             if !is_write || must_read_first {
                 ops.push(json!([READ, live.key, null]));
             }
+            // Even with a maximum length of 1, a write must fit after its read.
             if is_write && ops.len() < most.max(2) as usize {
                 live.writes += 1;
                 ops.push(json!([verb, live.key, live.writes]));

@@ -276,19 +276,24 @@ impl<'a> Graph<'a> {
             };
             let Some((cause, effect)) = pair else { continue };
 
-            // Each cause is one violation at a node; further reports of it are consequences.
+            // Each cause is one violation at a node; further reports of it are consequences. The tally counts both by
+            // sender, and keeps the earliest few of each `Rank` (which is unrelated to a rank in a stream).
             let is_consequence = !reported.insert(cause);
             let rank = if is_consequence { Rank::Consequence } else { Rank::First };
             outcome.tally.add(Some(self.ledger.messages.get(id).sender), rank, line, || Inversion {
                 node,
+                // `None`: the trace does not keep the times of deliveries.
                 effect: (effect, None),
                 cause: (cause, None),
                 is_consequence,
+                // Whether the report may say that the effect's sender had itself delivered the cause.
                 may_be_direct: self.was_delivered_before(cause, effect),
             });
         }
 
-        // Count the implausible excuses that the strict form relied on: the node delivered an effect of the message.
+        // Count the *implausible* excuses (possible, but too unlikely to support a pass) that the strict form relied
+        // on: the node delivered an effect of the message. A message that the node logs later, out of order, is not
+        // counted, because it already makes every order property unknown.
         for (id, excuse) in self.ledger.logs.lost.at_node(node) {
             let is_implausible = !excuse.is_plausible && !excuse.is_logged_later;
             if gaps == FifoGaps::Forbidden && is_implausible && earliest[id.at()].0 != NONE {

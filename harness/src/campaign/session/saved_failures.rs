@@ -50,13 +50,14 @@ const FAILED_FAST: &str = "--fail-fast stopped at an earlier one";
 /// In a search, the first clean tries of the open failures may take this multiple of the time share for retries.
 const REQUIRED_SHARES: u32 = 4;
 
-/// The part of a campaign's time in which required tries begin, in percent.
+/// The part of a campaign's time in which *required* tries begin, in percent. Without those, nothing can be said about
+/// an *open* (not yet fixed) failure. All other tries are *optional*.
 fn required_percent(definition: &Definition) -> u32 {
     let share = u32::from(definition.regressions_share);
     if is_search(definition) { (share * REQUIRED_SHARES).min(100) } else { share }
 }
 
-/// Whether the campaign searches or explores.
+/// Whether the campaign is a search. `temblor explore`, which tests the files left by crashes, counts as one.
 fn is_search(definition: &Definition) -> bool {
     definition.cells.iter().any(Cell::chooses_its_plans)
 }
@@ -71,7 +72,8 @@ pub(super) fn deadlines(definition: &Definition, time: Option<Duration>) -> Dead
     }
 }
 
-/// Tries the regressions in scope, and records a line for every regression. Returns whether one has returned.
+/// Tries the regressions in scope, and records a line for every regression. Returns whether one has *returned* (failed
+/// again), not counting those that the user has declared as *expected*. `lines` is the journal so far.
 pub(super) fn try_regressions(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
@@ -85,7 +87,7 @@ pub(super) fn try_regressions(
     // Run the tries; each policy records its own results. An error is returned only after those are in the journal.
     let time_needed = retries.make(&mut policies);
 
-    // If a try has violated another property, report that too, unless a returned regression already does.
+    // Report the other failures that the tries showed (`beside`), unless a returned regression has the same property.
     let returned = policies.iter().filter(|policy| policy.today() == Today::Fails && !policy.is_expected());
     let reported = Vec::from_iter(returned.map(|policy| policy.regression.property.clone()));
     for policy in &mut policies {
@@ -102,6 +104,8 @@ pub(super) fn try_regressions(
         }
 
         let mut line = policy.line();
+        // `Unclear`: the plan could not be run or judged. `Untried`: time ran out, or the user interrupted. `NotRun`:
+        // it was skipped on purpose.
         let lacks_result = matches!(line.today, Today::Unclear | Today::Untried);
         if lacks_result && context.is_interrupted() {
             line = unrun_line(regression, Today::Untried, INTERRUPTED);
@@ -126,6 +130,7 @@ fn record_retry(
     policy: &RetryPolicy,
     line: RegressionLine,
 ) -> Result<()> {
+    // `FailsOtherwise`: the plan now shows a different failure, which may hide the saved one.
     let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
     let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
     journal.append_entry(&Entry::regression(line, state))?;
@@ -158,6 +163,7 @@ fn due<'a>(
     let mut due = Vec::new();
     for regression in all {
         let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(context, &regression, cell)?, cell)));
+        // Scopes sort by how closely they match, with `Within` first.
         let nearest = scopes.min_by_key(|(scope, _)| *scope);
         let is_own = context.shard.has(turn);
         if matches!(nearest, Some((Scope::Within, _))) {
@@ -234,9 +240,11 @@ fn policy(
     let results = [results_near(folder), results_near(context.folder.path())].concat();
     regression.recover_settings(&results, Some(&cell.settings()));
 
+    // With `checks_faults`, a plan that fails again also runs without its faults, to see if that is another failure.
     let mut effort = Effort { checks_faults: !retries.fails_fast, ..regression.effort() };
     if retries.deadlines.optional.is_none() {
-        // Without a deadline, nothing else would bound the tries of a rare failure. They add up over campaigns.
+        // Without a deadline, a rare failure could take very many tries, so cap the passing runs of each saved plan.
+        // They add up over campaigns.
         effort.passes = Some(regression.attempts());
     }
     let earlier = RegressionState::read(folder, &regression.name());
@@ -308,7 +316,7 @@ pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, earlier_lin
         }
     }
 
-    // A new failure that no ordinary run had may not be saved yet.
+    // `count` is the number of ordinary runs with a failure. A new one that only a retry showed may not be saved yet.
     let mut found: Vec<String> = kept.into_iter().cloned().collect();
     for failure in summary.failures.iter().filter(|failure| failure.is_new && failure.count == 0) {
         match save_from_retry(context, failure, &summary.regressions) {
@@ -362,6 +370,7 @@ fn save_from_retry(
     };
     // Only failures on real processes need saving. In virtual time, the same retry shows the failure again.
     let retried = saved.iter().find(|saved| saved.name() == line.name && saved.is_real());
+    // `other_symptom` is the different failure that the saved plan showed today.
     let Some((retried, symptom)) = retried.zip(line.other_symptom()) else { return Ok(None) };
 
     let run = context.folder.below(&CampaignFolder::run_of_saved(&line.name));
@@ -370,6 +379,7 @@ fn save_from_retry(
         violation: failure.shape.clone(),
         shape: symptom.shape.clone(),
         sentence: failure.sentence.clone(),
+        // Reset the old failure's program hash, failure rate, symptoms, need for faults, and count of earlier fixes.
         program: None,
         found: None,
         symptoms: BTreeSet::new(),
@@ -381,10 +391,12 @@ fn save_from_retry(
     let name = regression.name();
     let is_new = regression.keep(folder)?;
     if !is_new {
+        // The regression exists already, so add this plan to those that it tries.
         situations::keep_latest(folder, &name, &regression.plan)?;
     }
 
-    // Record what later tries are compared with: which faults had an effect, and the signature of a failed test.
+    // Void any clean tries (`reopened`). Record what later tries are compared with: which faults had an effect, and the
+    // signature of a failed test.
     let mut progress = RegressionState::read(folder, &name).reopened();
     progress.learn_from_run(&regression.plan, &run);
     if let Ok(record) = RunRecord::open(&run, &regression.judged_by)

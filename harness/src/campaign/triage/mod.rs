@@ -1,9 +1,9 @@
 //! Triage: finds the smallest plan that fails like a given run, and turns it into a *regression*, a saved failure.
 //!
-//! For a run on real processes, temblor tries the plan in virtual time (`lockstep`), first as it is and then message by
-//! message. Smaller plans of temblor's own nodes run in `sim`, the fastest executor; those of other programs in
-//! `lockstep`. The budget is a number of plans, not a time, so the result is the same on every machine. A failure that
-//! virtual time can't show is saved with its whole plan, and replayed later.
+//! For a run on real processes, temblor tries the plan in virtual time (`lockstep`), first as it is and then with the
+//! recorded fate of each message. Smaller plans of temblor's own nodes run in `sim`, the fastest executor; those of
+//! other programs in `lockstep`. The budget is a number of plans, so the result is the same on every machine unless a
+//! deadline cuts it short. A failure that virtual time can't show is saved with its whole plan, and replayed later.
 //!
 //! A *cell* is one system under one set of faults. A failure's *shape* is the way in which its property broke. A *real
 //! system* is an existing one, such as etcd, which only runs on real processes. The *journal* is the campaign's log of
@@ -80,7 +80,8 @@ pub fn triage(
     of_cause(context, (k, cell), &failed.cause(), earlier, None).map(|(triaged, _)| triaged)
 }
 
-/// Like [`triage`] for one of the run's failures, with the state for the journal. No plan is tried after `bound`.
+/// Like [`triage`] for one `Cause`: a single failure of the run, with its property, shape and any error message. Also
+/// returns the state for the journal. No plan is tried after `bound`.
 pub(crate) fn of_cause(
     context: &CampaignContext<'_>,
     (k, cell): (u64, &Cell),
@@ -171,6 +172,7 @@ fn new_regression(
 
     let regression =
         Regression::new(cell, executor, &context.definition.base, &failure, &shape, &failed.sentence, plan);
+    // `under` lists the sets of faults under which campaigns have seen the failure.
     Regression { under: [cell.under()].into(), ..regression }
 }
 
@@ -287,6 +289,7 @@ pub(crate) fn failure_rate_note(Regression { found, plan, .. }: &Regression) -> 
 /// # Errors
 /// The journal or the regressions can't be read or written.
 pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Option<Instant>) -> Result<()> {
+    // 1: one run at a time.
     follow_up_rest(context, journal, until, 1)
 }
 
@@ -317,7 +320,8 @@ fn known(
         .find(|saved| is_same_failure(context, cell, saved, &identity, earlier) && is_of_system(context, saved, cell)))
 }
 
-/// Whether a saved regression is still open, and is the failure with the identity `new`.
+/// Whether a saved regression is not fixed yet, and is the failure `new`. An `Identity` has a failure's system, its
+/// violations, the kinds of faults in its plan, and whether that plan was shrunk (`is_small`).
 fn is_same_failure(
     context: &CampaignContext<'_>,
     cell: &Cell,
@@ -328,14 +332,15 @@ fn is_same_failure(
     let name = saved.name();
     let mut identity = Identity { system: cell.what(), ..saved.identity() };
     // Failures of real systems and of the user's programs are compared by cause, which includes the error of a crash.
-    // The others are compared by the properties that they violate and the faults that they need.
+    // Otherwise the saved failure `explains` a new one with a matching violation and at least the same kinds of faults.
     let by_cause = has_causes(cell);
 
     let is_open = match earlier.get(&name) {
         None | Some(Today::Fails) => true,
         Some(Today::Fixed) => false,
         Some(Today::FailsOtherwise) => identity.error().is_some(),
-        // Today's retry has not confirmed it. So unless it is unshrunk and has a cause, it must resemble the new one.
+        // Today's retry has not confirmed it. So unless it is unshrunk and compared by cause, it must also resemble the
+        // new one: break a property in the same way, or have exactly the same kinds of faults.
         Some(Today::NotSeen | Today::Unclear | Today::NotRun | Today::Untried) => {
             by_cause && !identity.is_small || identity.resembles(new)
         }

@@ -95,7 +95,9 @@ struct LinkTraffic {
 }
 
 impl Traffic {
-    /// The traffic of a witness before any frame was read; `None` if the witness has no two steps.
+    /// The traffic of a witness before any frame was read; `None` if the witness has fewer than two steps besides
+    /// faults. `evidence` comes from the history: its nodes, its faults, and the ops that matter to the witness
+    /// (`seen`).
     pub fn of(witness: &Witness, evidence: &Evidence) -> Option<Self> {
         let numbered = witness.steps.iter().zip(1..);
         let steps: Vec<(&Step, usize)> = numbered.filter(|(step, _)| !is_fault(step, &evidence.steps)).collect();
@@ -149,12 +151,13 @@ impl Traffic {
         self.window.0.saturating_sub(LINE_NS)
     }
 
-    /// Reads a trace. `None` if that adds nothing: there was no traffic, or the nodes report their own steps and name
-    /// their frames.
+    /// Reads a trace. `None` if that adds nothing: there was no traffic, or the frames have keys and a node reported
+    /// one of the steps. A witness without such a step `is_about_requests`.
     ///
     /// # Errors
     /// The trace can't be read.
     pub fn read(mut self, trace: impl Read, witness: &Witness, evidence: &Evidence) -> io::Result<Option<Self>> {
+        // Only the frames of backends and of the nodes that the witness is about are counted.
         let concerned = [lanes::concerned(witness, evidence), self.backends.clone()].concat();
         let (_, end) = self.window;
 
@@ -171,6 +174,7 @@ impl Traffic {
                 }
                 self.count(frame, evidence);
             }
+            // Returning false stops the reading.
             sent <= until
         })?;
 
@@ -215,7 +219,8 @@ impl Traffic {
         *sum = sum.saturating_add(amount);
     }
 
-    /// What became of a frame, such as `dropped by partition #1`; empty if it arrived in time and untouched.
+    /// What became of a frame, such as `dropped by partition #1`; empty if it arrived in time and untouched. Only a
+    /// single message can count as in flight, not a flow.
     fn outcome(&self, frame: &TracedFrame, evidence: &Evidence) -> String {
         let why = passage::why(evidence, frame);
         if why.is_empty() && self.is_missed(frame) && self.naming != Naming::Flows { IN_FLIGHT.to_owned() } else { why }

@@ -93,7 +93,7 @@ impl OwnTests {
     }
 
     /// Whether a test from the main phase is still running. Once the time to settle is over, cancels the tests that may
-    /// never finish: endless ones, and load that has never passed.
+    /// never finish: endless ones, and those that don't judge and have never passed.
     fn awaits_load(&mut self, cx: &mut Context<'_>) -> bool {
         let is_late = cx.now_ns >= self.executions.healed_ns.unwrap_or(0) + cx.bound_ms * 1_000_000;
         let running = self.executions.running.iter();
@@ -217,7 +217,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Cleans up after failed load, once all load has ended. Returns whether new load has to wait.
+    /// Cleans up after failed load. Returns whether new load has to wait. The cleanup waits for each execution that
+    /// `ends_by_itself`: load that is meant to finish, and is still within its time limit.
     fn clean_up(&mut self) -> bool {
         let mut running = self.own_tests.executions.running.values();
         if self.own_tests.turns.needs_cleanup
@@ -272,7 +273,8 @@ impl Conductor<'_> {
 
     /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.
     pub(in crate::run) fn resume_load(&mut self) {
-        // A closed-loop plan (operations back to back) keeps its pauses: it replays a run that had no such fault.
+        // A closed-loop plan (operations back to back, as in `temblor explore`) keeps its pauses, so that the fault
+        // does not change the timing of the recorded run that the plan repeats.
         if self.layout.tests.is_empty() || self.task.plan.surroundings.closed_loop {
             return;
         }
@@ -293,8 +295,8 @@ impl Conductor<'_> {
     fn execute_in(&mut self, slot: Slot) {
         let mut test = self.layout.tests[slot.test].clone();
 
-        // Load gets a tighter limit once its duration is known. If it hung on a dead connection, it would leave the
-        // next faults without any.
+        // A test that doesn't judge gets a tighter limit once its duration is known, rounded up to the next whole ms.
+        // If it hung on a dead connection, the next faults would meet no load.
         if !test.judges
             && self.is_in_main_phase()
             && let Some(took_ns) = self.own_tests.turns.passed.get(&test.name)
@@ -309,8 +311,10 @@ impl Conductor<'_> {
         test.judges &= !self.scripts.has_failed_start;
 
         if test.when == When::Script {
+            // Show the user the addresses of the ready nodes.
             self.announce_cluster();
         }
+        // The command is empty because a test has its own.
         self.execute(test, slot.node, Origin::Test(slot), Vec::new());
     }
 
@@ -411,6 +415,7 @@ impl Conductor<'_> {
     /// Whether nothing but the passing of time shows that the system has settled for the tests after the heal.
     pub(in crate::run) fn awaits_settling(&self) -> bool {
         let has_final = self.has_final_tests() && self.layout.tests.iter().all(|test| test.when != When::Settled);
+        // `disturbed_ns` is `None` if no fault was ever in force.
         has_final
             && self.own_tests.executions.disturbed_ns.is_some()
             && !self.phases.is_interrupted()
@@ -433,6 +438,7 @@ impl Conductor<'_> {
         if !self.own_tests.turns.has_mistake && self.run_next_in_turn() {
             self.phases.enter(Phase::FinalTests { poll_ns, since_ns: Some(since_ns), conclusion });
         } else {
+            // Before the run ends, wait for the measurement of how busy the host was during these tests.
             self.await_lag_report(Phase::LagAfterTests(since_ns, conclusion));
         }
     }

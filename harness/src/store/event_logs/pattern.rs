@@ -80,7 +80,7 @@ impl Pattern {
         Self {
             finder: Finder::new(&keyword).into_owned(),
             keyword,
-            // A `leader` pattern may match in the middle of a word, unless it begins with a variable.
+            // Only `leader` patterns may begin inside a word, and not with a variable: the name `n1` is not in `an1`.
             begins_word: (written.starts_with('{') || key != Key::Leader)
                 && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
             ends_number: written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()),
@@ -117,15 +117,17 @@ impl Pattern {
         }
     }
 
-    /// Whether the pattern occurs in a line, even in the middle of a word. Short patterns would by chance, and don't
-    /// count.
+    /// Whether the pattern occurs even in the middle of a word, as when a restarted program appends its first line to
+    /// one that a kill cut off. A lone word of up to 6 bytes could occur by chance, and doesn't count. Only the first 4
+    /// occurrences of the pattern's first word are tried as starts.
     pub fn is_appended_in(&self, line: &str) -> bool {
         let Some(Part::Literal(first)) = self.parts.first() else { return false };
         let is_distinct = self.parts.len() > 1 || first.len() > 6;
         is_distinct && line.match_indices(first).take(4).any(|(at, _)| self.find(&line[at..], &mut Fact::default()))
     }
 
-    /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it.
+    /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it. Only `<entry>`, the
+    /// content of an entry in a replicated log, may be empty.
     pub fn cover(&self, value: &str, fact: &mut Fact) -> bool {
         if let [Part::Word(placeholder) | Part::Phrase(placeholder)] = self.parts[..]
             && (!value.is_empty() || placeholder == "<entry>")
@@ -219,6 +221,7 @@ impl<'a> Search<'a> {
 
     /// Matches a placeholder with as little of `room` as it can, or with all of it at the end of the pattern.
     fn capture(&mut self, placeholder: &str, part: usize, room: Range<usize>) -> bool {
+        // Only an `<entry>` at the end of the pattern may be empty.
         if room.is_empty() && !(placeholder == "<entry>" && self.is_last(part)) {
             return false;
         }
@@ -256,12 +259,14 @@ impl<'a> Search<'a> {
         for next in [next, ""] {
             let mut number = numbers::read(self.line, at, is_hex, next);
             if number.is_none() && has_fixed_start && placeholder != "<number>" {
-                // A word like `f3` matches without a value, so that the user is advised to write `:hex`.
+                // A word like `f3` matches without a value, so that the user is advised to write `:hex`. `<number>` has
+                // no such form.
                 number = numbers::unmarked_hex(self.line, at);
             }
             let Some(number) = number else { return false };
             if self.matches(part + 1, number.end) {
                 self.fact.set_number(placeholder, number.value, &self.line[at..number.end]);
+                // A final comma may be a thousands separator: `1,` could be what is left of `1,001`.
                 self.fact.is_open_ended |= ["", ","].contains(&&self.line[number.end..]);
                 return true;
             }
@@ -337,6 +342,7 @@ impl Fact {
             "<group>" => &mut self.group,
             "<entry>" => &mut self.entry,
             "<hash>" => &mut self.hash,
+            // `<self>` is the node that wrote the line.
             SELF => &mut self.owner,
             _ => &mut self.node,
         };

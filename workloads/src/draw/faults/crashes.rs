@@ -35,6 +35,7 @@ struct Outage {
     lasts_us: u64,
 }
 
+// A `Draft` is the plan being drawn. The *model* is the limit on crashes that `durable` and `faulty_max` set.
 impl Draft<'_> {
     /// Whether crashed nodes come back.
     pub(in crate::draw) fn recovers(&self) -> bool {
@@ -56,6 +57,7 @@ impl Draft<'_> {
         match name {
             "kill-all" => return Some(Kind::KillAll {}),
             "rolling-restart" => {
+                // Each node is down for a quarter of its share, and a minimum of 4 keeps that above zero.
                 let share = (lasts / self.plan.nodes.len() as u64).max(4);
                 return Some(Kind::RollingRestart { down_us: share / 4, up_us: share / 4 * 3 });
             }
@@ -105,7 +107,7 @@ impl Draft<'_> {
         }
     }
 
-    /// The `for_us` of a fault. A crash has none if it is for good, or if it restarts its node by itself.
+    /// The length (`for_us`) of a fault. A crash has none if it is for good, or if it restarts its node by itself.
     pub(in crate::draw) fn down_us(&self, kind: &Kind, lasts_us: u64) -> Option<u64> {
         let has_length = !kind.ends_lives() || (self.recovers() && kind.leaves_down());
         has_length.then_some(lasts_us)
@@ -136,6 +138,7 @@ impl Draft<'_> {
     /// Counts a node among the victims, as one that is never killed for good. The plan may crash it again.
     pub(in crate::draw) fn count_as_victim(&mut self, node: &str) {
         if !self.setting.durable && !self.victims.iter().any(|(victim, _)| victim == node) {
+            // The number is the time at which the node is killed for good.
             self.victims.push((node.to_owned(), u64::MAX));
         }
     }
@@ -211,6 +214,7 @@ impl Draft<'_> {
 
     /// Adds the crash with this name so that it is sure to have an effect.
     pub(in crate::draw) fn reboot_surely(&mut self, name: &str) {
+        // These faults need a write, and a node that stores little may only write at the beginning.
         let needs_early_write = match name {
             "lose-unsynced" => !self.setting.is_real(),
             "power-failure" | "crash-at-io" => !self.setting.is_real() && !self.setting.foreign,
@@ -247,6 +251,7 @@ impl Draft<'_> {
         if let Kind::LoseUnsynced { new_file, .. } = &mut kind {
             *new_file = false;
         }
+        // `ensure_effect` tunes a disk crash to hit any node that writes: a power failure keeps no unsynced data, say.
         self.ensure_effect(&mut kind, lasts);
         self.add(When::AtUs(0), Some(lasts), kind);
 
@@ -259,6 +264,7 @@ impl Draft<'_> {
     /// Adds the crash with this name at a node that is up during `time`. Returns whether there is such a node.
     fn reboot_within(&mut self, name: &str, time: Range<u64>) -> bool {
         let up = self.crashable_nodes(&time);
+        // A crash of all nodes needs all to be crashable, except in the 1 us last resort of `reboot_surely`.
         let hits_all = matches!(name, "kill-all" | "rolling-restart") && time.end - time.start > 1;
         if up.is_empty() || hits_all && up.len() < self.plan.nodes.len() {
             return false;
@@ -270,6 +276,7 @@ impl Draft<'_> {
         let Some(kind) = self.reboot_at(name, node, time) else { return false };
         let for_us = self.down_us(&kind, lasts);
         self.add(When::AtUs(begin), for_us, kind);
+        // Apply `ensure_effect` to the fault just added.
         self.ensure_effect_at(self.plan.faults.len() - 1);
         true
     }

@@ -66,6 +66,7 @@ impl Shortcut {
         let disk = continuation.past.as_ref().map(|past| past.disk).filter(|disk| !disk.is_empty())?;
         let (mut conductor, boot_id) = replay_past(setup, continuation)?;
 
+        // A transcript is reused if the metadata, the boot id and its *footprint* (the pages read) are all the same.
         let key = (disk.digest_of_metadata(), boot_id.clone());
         let known = lock(cache).find(&key, disk);
         if let Some(transcript) = known {
@@ -93,6 +94,7 @@ impl Shortcut {
 fn replay_past<'a>(setup: &Setup<'a>, continuation: &Continuation<'_>) -> Option<(Conductor<'a>, String)> {
     // No test commands, and no file for the history.
     let mut conductor = conductor(setup, &[], None).ok()?;
+    // `prepare` replays the past and the crash.
     let (_, recording) = continuation.prepare(&mut conductor, setup);
     // The final writes get the same values in plans of any length, so that transcripts can be shared.
     conductor.number_probes_alike();
@@ -131,12 +133,14 @@ fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Stor
                 }
                 Order::Ask { node, request } => {
                     let OutgoingRequest { client, msg_id: in_reply_to, .. } = request;
+                    // 0 is the fixed `msg_id`.
                     let text = wire_body(request.asked, setup.plan, 0);
                     let reply = store.ask(request, text)?;
                     Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to, reply }) }
                 }
                 // `Watch` and `Weigh` measure the host's lag, and virtual time has none.
                 Order::Weigh => Event::Weighed(Lateness::default()),
+                // `WriteBack` (flush the node's writes to its disk) is skipped, like `Watch`.
                 Order::Watch | Order::WriteBack => continue,
                 _ => return None,
             };
@@ -159,6 +163,7 @@ impl Store for Live<'_> {
 
     fn ask(&mut self, request: OutgoingRequest, text: String) -> Option<Reply> {
         let (reply, bytes) = self.machine.ask(self.setup.plan, request)?;
+        // `bytes` is the reply's size. A transcript that grows too large is not cached.
         self.transcript.add(bytes, || Exchange { request: text, reply: reply.clone() });
         Some(reply)
     }

@@ -11,8 +11,9 @@
 //! - consensus: `vote` and `appended` are Raft's replies, and `1b` and `2a` are Paxos's promise and proposal.
 //!
 //! A frame that caused no act is drawn according to its prominence: never (`Silently`, `AsCause`), if it was lost
-//! (`IfLost`), until one copy has arrived (`Once`), or each time (`Always`). A frame's `arrived` is `None` if it was
-//! lost, and its `fate` is `down` if its receiver was down.
+//! (`IfLost`), until one copy has arrived (`Once`), or each time (`Always`). Arrivals of `Silently` and `IfLost` steps
+//! normally have no caption. A frame's `arrived` is `None` if it was lost, and its `fate` is `down` if its receiver was
+//! down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,8 @@ pub struct DrawnMessage {
     pub note: String,
 }
 
-/// A frame with its parsed key: the `phrase`, the broadcast `message`, the `term`, and a log entry's index (`last`).
+/// A frame with its parsed key: the `phrase`, the broadcast `message`, the `term`, and a log entry's index (`last`). A
+/// protocol step may only refer to its `message`, so `payload()` returns it only for a frame without a phrase.
 pub type DescribedFrame = (TracedFrame, FrameSubject);
 /// What a frame shares with its retransmissions: key, sender and receiver.
 type Identity = (String, usize, usize);
@@ -59,6 +61,7 @@ pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
         let at = acts.all.partition_point(|act| act.time <= frame.sent);
         let latest = acts.all[..at].iter().rev().find(|act| act.node == frame.from);
         if latest.is_none_or(|act| act.what != ActKind::TimesOut) {
+            // A timeout has no history line (`index`), so it takes the previous act's. `more` is extra caption text.
             let index = acts.all[..at].last().map_or(0, |act| act.index);
             let more = String::new();
             acts.all.insert(at, Act { index, time: frame.sent, node: frame.from, what: ActKind::TimesOut, more });
@@ -130,7 +133,8 @@ fn causes(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<usize, usize> {
     let lag = if is_exact(acts, frames) { 0 } else { LAG_NS };
     for (at, act) in acts.all.iter().enumerate().filter(|(_, act)| act.what.is_caused()) {
         let earlier = acts.all[..at].iter().rev().find(|earlier| earlier.node == act.node);
-        // Most nodes deliver their own broadcast at once, without a frame. On real processes that takes a moment.
+        // No frame caused the delivery of a node's own broadcast (`earlier`) if it follows at once: at the same time
+        // or, on real processes, in the next line of the history.
         if let Some(earlier) = earlier
             && earlier.what.is_delivered_by(&act.what)
             && (earlier.time == act.time || earlier.index + 1 == act.index)
@@ -218,7 +222,7 @@ impl Choice<'_> {
             let is_wanted = self.wanted.iter().any(|step| frame.key.starts_with(step));
             return is_new && (is_wanted || frame.arrived.unwrap_or(frame.sent) <= first);
         };
-        // A log entry from before any broadcast is the empty one with which a term begins.
+        // A log entry that is sent before any node has broadcast is the empty one with which a term begins.
         let is_empty =
             phrase.about == KeyMeaning::Entry && self.acts.all.iter().all(|act| !act.is_broadcast_by(frame.sent));
         match phrase.shown {
@@ -242,6 +246,7 @@ impl Choice<'_> {
     /// Whether a client's request still waits for this answer. A write's query for the latest timestamp is left out.
     fn is_awaited(&self, frame: &TracedFrame, step: &str) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
+        // `Asked` is a client's request, in words. It is open while it is the node's latest act.
         let is_open = matches!(self.latest(frame.to, time), Some(ActKind::Asked(_)));
         is_open && (step == "stored" || self.is_reading(frame.to, time))
     }

@@ -65,15 +65,16 @@ impl Resolver<'_> {
         is_pending: &mut [bool],
     ) -> VecDeque<(Arrival, Op)> {
         let mut ops = VecDeque::with_capacity(drafts.iter().map(Vec::len).sum::<usize>() + 2);
-        // If one series of numbers spans all restarts, it orders all broadcasts.
+        // If the log lines number the messages, and one series spans all restarts, that series orders all broadcasts.
         let has_one_order = self.logs.naming.has_numbers && self.senders[node].epochs[0].len() == segments.len();
         let mut keeps_order = true;
         for (nth, (segment, mut draft)) in segments.iter().zip(drafts).enumerate() {
             if let Some(unlogged) = self.unlogged.remove(&(node, nth)) {
                 draft = self.with_unlogged(draft, unlogged, segment.ended);
             }
-            // If some message was provably never sent, drop those whose broadcast is merely missing. The checker would
-            // take them for inventions too, and might show one of them as its proof.
+            // If some message was provably never sent (an *invention*), drop the deliveries of `anonymous` ones, whose
+            // broadcast may be in any missing lines. The checker would take them for inventions too, and might show one
+            // of them as its proof.
             if self.has_invention {
                 draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) if self.anonymous.contains(position)));
             }
@@ -88,22 +89,23 @@ impl Resolver<'_> {
 
             // This segment needs a mark, unless the order has carried over from the previous one.
             let mut sequence = (!keeps_order && !has_one_order).then(|| Op::other(NEW_SEQUENCE, json!({})));
-            // The order carries over into the next segment if only another process of the node ended (`intact`), or if
-            // messages of this segment are sent again later. `resent` has their distances from the last broadcast.
+            // `resent` has the broadcasts that are sent again later, as distances from the segment's last one.
             let resent = pending.iter().rev().enumerate().filter(|(_, (_, position))| self.resent.contains(position));
             let resent = Vec::from_iter(resent.map(|(distance, _)| distance));
+            // The order carries over into the next segment if messages are resent, or if the broadcasting process kept
+            // running (`intact`). But a mark that is due stays due through a segment without broadcasts.
             keeps_order = segment.intact.broadcasts && (keeps_order || !pending.is_empty()) || !resent.is_empty();
 
-            // A new sequence begins with the segment if temblor or a `start` line has shown the restart. Otherwise it
-            // begins with the first broadcast.
+            // A new sequence begins with the segment if the restart has a known place: a `start` line, or a later point
+            // in the history than the previous start. Otherwise it begins with the first broadcast.
             let has_start_line = matches!(draft.first(), Some((_, Op::Other(op))) if op.0 == START);
             if nth > 0 && (has_start_line || segment.began.ops > segments[nth - 1].began.ops) && !pending.is_empty() {
                 ops.extend(sequence.take().map(|op| (segment.began, op)));
             }
 
             for (at, op) in draft {
-                // A program may log the delivery of its own message before the broadcast. So the first mention of a
-                // message places its broadcast, after all earlier ones.
+                // A program may log that it delivered its own message, or `Applied` it from a replicated log, before
+                // the broadcast. So the first mention of a message places its broadcast, after all earlier ones.
                 while let Op::Broadcast(position) | Op::Deliver(position) | Op::Applied(Some(position), _) = op
                     && is_pending[position as usize]
                 {
@@ -116,6 +118,7 @@ impl Resolver<'_> {
                     ops.push_back((at, op));
                 }
             }
+            // Only a segment that ended in a kill or unflushed gets a cut, which passes `resent` on to the checker.
             ops.extend(segment.cut(&resent).map(|op| (segment.ended, op)));
         }
         ops
