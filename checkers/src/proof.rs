@@ -16,8 +16,8 @@ use crate::steps::{Action, Actor, Details, Subject, TypedStep, TypedSteps};
 use crate::verdict::{Bar, Step, Witness};
 use crate::wording;
 
-/// How many lines the second reading continues after the last op that completes a violation. Pipes race, so a broadcast
-/// may be recorded after its delivery.
+/// How many lines the second reading continues after the last op that completes a violation. Each node reports through
+/// its own pipe, so a broadcast may be recorded after its delivery.
 const SLACK: u64 = 100_000;
 
 /// A violation, put into words.
@@ -51,9 +51,9 @@ pub struct Point {
     pub op: OpRef,
     /// Why the op matters to the argument.
     pub fact: String,
-    /// The interval of the operation that it completes, for a proof by intervals.
+    /// The time from request to reply of the operation that this op completes, if reports should draw it as a bar.
     pub bar: Option<Bar>,
-    /// What the argument is about here.
+    /// The nodes, values, terms and the like that this step mentions, for reports.
     subjects: Vec<Subject>,
     /// The failed test, assertion or program, if this op reports it.
     details: Option<Box<Details>>,
@@ -71,7 +71,7 @@ pub struct Point {
 /// Describes an op to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpRef {
-    /// Already known; the step has it.
+    /// No search is needed: the checker gave the op to `Point::known`.
     Here,
     /// The op with this index.
     Line(u64),
@@ -166,6 +166,8 @@ impl Point {
         self.settled = found == Match::Final;
 
         let (process, mut what) = describe(op, names);
+        // For a user's checker program, note the op's node, and use neutral words for a client's request.
+        // `Event::Other` is an op without a variant of its own, whose value is plain JSON.
         match (op.process, &op.event) {
             _ if !self.is_of_program => {}
             (Process::Client(_), Event::Other(other)) => {
@@ -211,7 +213,7 @@ impl OpRef {
     }
 }
 
-/// Puts an op into words: who acted, and what they did.
+/// Puts an op into words: who acted, and what they did. `names` maps the numbers of nodes to their names.
 fn describe(op: &Op, names: &Names) -> (String, String) {
     let process = match op.process {
         Process::Client(client) => format!("client {client}"),
@@ -250,6 +252,7 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
                 (_, false) => format!("writes key {key} at {node}"),
             }
         }
+        // This event stands for a refused request to a register, so it normally matches the refusals above.
         Event::Unavailable { .. } => "uses a register".to_owned(),
     };
     (process, what)
@@ -280,7 +283,8 @@ pub struct PointSearch {
 }
 
 impl PointSearch {
-    /// The points that these proofs still lack. A delivery came at most `waited` lines before its broadcast.
+    /// Collects the points that these proofs still lack. `waited` is the most lines by which any delivery in the
+    /// history preceded its broadcast; the search goes that much further.
     pub fn of(proofs: &[Proof], waited: u64) -> PointSearch {
         let mut search = PointSearch {
             by_message: BTreeMap::new(),
@@ -353,6 +357,7 @@ impl Proof {
 
     /// The witness: the ops that were found, and the faults at the same nodes and links in that time.
     pub fn into_witness(mut self, faults: &[RecordedFault], members: &Members, names: &Names) -> (Witness, TypedSteps) {
+        // The witness names the first of `nodes`. For a checker program, that is the node of the last op that has one.
         self.nodes.extend(self.points.iter().rev().filter_map(|point| point.node));
         let mut bars: Vec<Bar> = self.points.iter().filter_map(|point| point.bar.clone()).collect();
         bars.sort_by_key(|bar| bar.lines.first().copied());

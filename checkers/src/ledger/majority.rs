@@ -82,8 +82,8 @@ struct Unserved {
 }
 
 impl Unserved {
-    /// The evidence of a request that waited for half the bound. It proves nothing about later times, because it may
-    /// have been lost early.
+    /// The evidence of a request that waited for half the bound. That is the longest time for which one request counts
+    /// against its node: it may have been lost early, so a stall needs later requests that went unanswered too.
     fn overdue(attempt: &Attempt, bound_ns: u64) -> Self {
         Self { at_ns: attempt.sent.time.saturating_add(bound_ns / 2), line: attempt.sent.index, has_ended: false }
     }
@@ -136,6 +136,7 @@ impl Majorities {
         let Some(period) = self.current.as_mut().filter(|period| period.counts(attempt)) else { return };
         let overdue = Unserved::overdue(attempt, bound_ns);
         if !is_answer {
+            // A late failure, such as a timeout, also counts for at most half the bound after the request.
             let failure = Unserved { at_ns: at.time.min(overdue.at_ns), line: at.index, has_ended: true };
             period.record_unserved(attempt, failure);
             return;
@@ -171,7 +172,8 @@ impl Majorities {
 }
 
 impl Period {
-    /// Whether a request tests this majority. A look at an open stream does not, since the client side answers it.
+    /// Whether a request tests this majority. One that only fetches what an open stream has received does not, because
+    /// the client program answers it without asking the node.
     fn counts(&self, attempt: &Attempt) -> bool {
         !attempt.is_stream && (self.serving.contains(&attempt.node) || self.half_alive.contains(&attempt.node))
     }
@@ -199,6 +201,7 @@ impl Period {
     }
 }
 
+// The ledger holds the facts of the history up to the current line: members, states of nodes, and faults in force.
 impl Ledger {
     /// The healthy majority among `count` nodes. None is judged during a membership change, or after the final heal.
     pub fn healthy_majority(&self, count: usize) -> Majority {
@@ -259,6 +262,7 @@ impl Ledger {
     }
 
     /// Whether all nodes of a group are ready, have no disk fault to recover from, and are free of other faults.
+    /// Pauses are skipped, because the caller has already removed paused nodes.
     fn is_healthy(&self, group: &[Node]) -> bool {
         group.iter().all(|node| !self.service.unready.contains_key(node) && !self.nodes.get(*node).is_excused())
             && !self.faults.in_force().any(|fault| fault.kind != FaultKind::Pause && self.hits_group(fault, group))

@@ -14,9 +14,8 @@
 //! - Nothing refused: no read returns an element whose every add was refused. This too is only judged if it is
 //!   promised.
 //!
-//! **Why is `broadcast` judged by reads when deliveries are there?** Such a node reports no deliveries, so we judge
-//! what its clients can see: the final read of each node once the system has settled. A message that one node lacks is
-//! lost to the clients of that node, even if other nodes have it.
+//! A *correct* node is a serving member that no fault has left out of action. Each one's final read is judged on its
+//! own: a message that one node lacks is lost to the clients of that node, even if other nodes have it.
 //!
 //! All are judged at the end, from the *ledger* (the facts of the history). An [`Element`] has the line numbers of its
 //! first request (`asked`), its first `ok` (`acknowledged`) and the first read that returned it (`shown`), each
@@ -63,6 +62,7 @@ struct Refused;
 /// The last read of a node, with its elements as a set.
 struct LastRead<'a> {
     read: &'a Read,
+    /// A bit set, indexed by an element's `id.at()`.
     elements: Bits,
 }
 
@@ -160,8 +160,8 @@ impl Property for Kept {
         for read in correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken)
         {
             let found = read.found.elements();
-            // Only the elements that an earlier read alone vouches for. Invented and acknowledged ones have their own
-            // rules.
+            // Take only the elements that an earlier read alone vouches for. Invented and acknowledged ones have their
+            // own rules. `NEVER` is greater than every line, so the last test admits unacknowledged elements.
             let only_read = elements.iter().filter(|(_, element)| {
                 element.asked != NEVER && element.shown < read.asked && element.acknowledged >= read.asked
             });
@@ -172,6 +172,7 @@ impl Property for Kept {
                 }
             }
         }
+        // Unlike one of safety, this finding is inconclusive if the history was cut short or the host was too busy.
         end.finding_of_liveness(tally, exercised)
     }
 }
@@ -181,8 +182,8 @@ impl Property for Complete {
         let correct = end.correct();
         let obligations = Obligations::new(&correct, end);
 
-        // First count what each node has learned from the others. Only that tests the property, except in a system of a
-        // single node, which can only forget.
+        // First count what each node has learned from the others. Only that tests the property, unless `end.group` (the
+        // serving members) is a single node, which can only forget.
         let mut exercised = 0;
         let mut learned: BTreeMap<Node, Learned> = BTreeMap::new();
         obligations.visit(end, |obligation| {
@@ -252,6 +253,7 @@ impl<'a> Obligations<'a> {
         for (id, element) in end.ledger.reads.elements.iter() {
             let first = end.binds(element.node).then_some((element.acknowledged, element.node));
             let earliest_binding = first.into_iter().chain(self.later_acknowledgements.get(&id).copied()).min();
+            // An overtaken read owes nothing, but still shows that its node had the element.
             let holder = self.reads.iter().find(|last| last.elements.contains(id.at()));
 
             for LastRead { read, elements } in self.reads.iter().filter(|last| !last.read.is_overtaken) {
@@ -291,6 +293,7 @@ impl Property for Invented {
             tally.add(None, Rank::First, answer.at.index, || invented_proof(*id, answer, elements, end));
         }
         let unknown = unread("reads-invent-nothing", &end.correct(), end);
+        // Each element in each reply exercises the property; `seen` is their total.
         Finding::of_safety(tally, elements.seen).or_unknown(unknown)
     }
 }

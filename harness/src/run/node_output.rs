@@ -62,8 +62,8 @@ pub struct Answer {
 pub enum Reply {
     /// Success without a value.
     Done,
-    /// A reply of this type, with its body. Whether the type fits the request is checked later. An error that says
-    /// which node served it has this form too.
+    /// A reply of this type, with its body. Whether the type fits the request is checked later. An error with a
+    /// `served_by` field has this form too, so that the history can record which node served it.
     Told(String, Value),
     /// An error, with Maelstrom's code and a text.
     Refused(i64, String),
@@ -122,7 +122,7 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
     Ok(Indication::Other(body.kind.to_string(), value))
 }
 
-/// Parses an indication without an index, apart from the group of its message.
+/// Parses an indication that is not about a log index. Ignores the `group` of a broadcast or delivery.
 fn without_group(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> {
     match body.kind.as_ref() {
         "broadcast" => Ok(Indication::Broadcast(checked_number("broadcast", "message", body.message)?)),
@@ -145,9 +145,11 @@ fn without_group(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> 
     }
 }
 
-/// The value of a report about an index of a replicated log, if this is one.
+/// Parses a delivery, an installed snapshot (`INSTALLED`) or a state hash (`STATE`) that gives an index of a replicated
+/// log, and returns its value for the history. Returns `None` for any other indication.
 fn with_index(raw: &RawValue, body: &Body<'_>) -> Result<Option<Value>, String> {
     let kind = body.kind.as_ref();
+    // `pos` takes precedence over `index`. Searching the text first avoids parsing most bodies.
     if body.pos.is_some()
         || !["deliver", applied::INSTALLED, applied::STATE].contains(&kind)
         || !raw.get().contains("\"index\"")
@@ -160,6 +162,7 @@ fn with_index(raw: &RawValue, body: &Body<'_>) -> Result<Option<Value>, String> 
         return Ok(None);
     }
     if !value["message"].is_null() {
+        // The second argument only words the error: "deliver without a whole number as its message".
         checked_number(kind, "a whole number as its message", body.message)?;
     }
     applied_value(kind, &value).map(Some)
@@ -287,7 +290,8 @@ fn indication_value(kind: &str, raw: &RawValue) -> Result<Value, String> {
     let Some(body) = value.as_object_mut() else { return Err("the body is not an object".to_owned()) };
     body.shift_remove("type");
 
-    // In the kinds of indication that temblor knows, every number must be in range.
+    // In the kinds of indication that temblor knows (`OBSERVE`), every unsigned integer must be in range. Other values
+    // count as 0, and so pass.
     if OBSERVE.contains(&kind) {
         for (key, entry) in body.iter() {
             checked_number(kind, key, Some(entry.as_u64().unwrap_or_default()))?;

@@ -33,6 +33,7 @@ fn check_fault(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Stri
     if let Some(aim) = &fault.on {
         check_aim(fault, aim, setting)?;
     }
+    // `beyond_model` allows faults that the system does not claim to tolerate.
     if !plan.beyond_model {
         check_killed_callers(&fault.fault, setting)?;
     }
@@ -41,6 +42,7 @@ fn check_fault(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Stri
 
 /// Checks that each node has a role, and each role a node.
 fn check_nodes(plan: &Plan, setting: &Setting) -> Result<(), String> {
+    // `algorithm` holds the name of the system, even of a real one.
     let system = &setting.algorithm;
     let roles = &setting.features.roles;
     if let Some(node) = plan.nodes.iter().find(|node| roles.iter().all(|role| !role.nodes.contains(node))) {
@@ -64,13 +66,15 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
         return Ok(());
     }
 
-    // The system must have what the aim names, and this kind of fault must accept such an aim.
+    // The system must have what the aim names. The fault's entry in the table of faults says whether it can be aimed at
+    // a process or a peer, and `misfit` words the error.
     setting.check_aim(aim)?;
     if !find(name).is_some_and(|entry| aim.suits(entry)) {
         return Err(aim.misfit(name));
     }
 
-    // The fault's own nodes and links must lie within the aim.
+    // The aim must cover the nodes that the fault kills (`victims`) or otherwise affects (`target`), and its links.
+    // `LEADER` means whichever node leads when the fault is due, so it can't be checked here.
     let role = setting.role(&aim.role)?;
     let peer = aim.peer.as_ref().map(|peer| setting.role(peer)).transpose()?;
     if let Some(node) =
@@ -105,6 +109,7 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
             Err(format!("{name} can't target a file; torn-write, truncate-tail and bitflip can"))
         }
         (Some(_), _) if !kind.damages() => Err(format!("{name} takes its file in its own parameters, not under `on`")),
+        // `Bites` lists the individual messages that it drops, duplicates or delays.
         (_, [_, ..]) if !kind.has(ON_LINKS) || matches!(kind, Kind::Bites { .. }) => {
             Err(format!("{name} can't be limited to ports; only network faults other than bites can"))
         }
@@ -115,6 +120,7 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
 /// Checks a disk error that is limited to a single call.
 fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
     at.check()?;
+    // `after` would let the call take effect first. The patterns require the default of each parameter but `node`.
     match kind {
         _ if at.after => Err("`after` is not allowed under `on`, because a failed call has no effect".to_owned()),
         Kind::DiskFull { free_bytes: 0, .. } => match at.call {
@@ -131,6 +137,7 @@ fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
 
 /// Checks that a fault which kills the callers of a remote call hits only nodes that may crash and restart.
 fn check_killed_callers(kind: &Kind, setting: &Setting) -> Result<(), String> {
+    // `call.caller` says what happens to the caller.
     if kind.remote_call().is_none_or(|call| call.caller != Response::Kill) {
         return Ok(());
     }
@@ -160,9 +167,11 @@ fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Strin
         (Kind::Action { name, .. }, Some(role)) if !role.actions.contains(name) => {
             Err(format!("{name} is not an action of the role {}", role.name))
         }
+        // A role has `min_members` only if its members can change.
         (kind, role) if kind.changes_members() && role.is_none_or(|role| role.min_members.is_none()) => {
             Err(format!("{} needs [membership] in the description, for the role of its node", name_of(kind)))
         }
+        // `plan.faulty` lists the nodes that stay down or cut off after all other faults are healed.
         (kind, _) if kind.changes_members() && !plan.faulty.is_empty() => {
             Err("membership changes need the other nodes, so no node may stay faulty".to_owned())
         }

@@ -4,6 +4,8 @@
 //! within the system's fault *model*: no more faulty nodes than it tolerates, and no effective fault of the kinds that
 //! the history's header lists as `beyond` it. `Ending` is all that is known at the end of the history; its `censuses`
 //! count the faulty nodes of each *role* (kind of node).
+//!
+//! A node is *faulty* if a fault has left it out of action or it is not a member, and *correct* otherwise.
 
 use crate::header::{Condition, Header};
 use crate::op::Node;
@@ -25,7 +27,8 @@ pub(super) fn standing(
         return Standing::NotInForce(why);
     }
 
-    // Leaving the model does not excuse a healthy majority that had stalled before then.
+    // One violation counts even outside the model: that of `majority-serves`, if a healthy majority stopped answering,
+    // and that stall was over before the run left the model. `was_violated_by` is false for other properties.
     if kind == PropertyKind::Liveness
         && let Some(header) = header
         && let Some(why) = outside_the_model(header, end)
@@ -36,7 +39,8 @@ pub(super) fn standing(
     Standing::Promised
 }
 
-/// Why the condition of a promise did not hold. Conditions on single messages are applied by the caller.
+/// Why the condition of a promise did not hold. `WhileSenderLives` and `AsStatistic` (a promise for only as many
+/// messages as probability predicts) concern single messages, and are applied by the caller.
 fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
     let crashed = |node: &&Node| end.ledger.nodes.get(**node).crashes > 0;
     match condition {
@@ -58,7 +62,7 @@ fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
     }
 }
 
-/// The leaders at the end, and how to call them. If no node ever claimed to lead, the first node is the leader.
+/// The nodes that claimed to lead the highest term, and what to call them. Without a claim, the first node leads.
 fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
     match &end.ledger.led {
         Some((term, leaders)) => (leaders.clone(), format!("the leader of term {term}")),
@@ -67,9 +71,10 @@ fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
 }
 
 /// A line up to which the run was certainly within the model: no fault beyond it had begun, and none had hit a faulty
-/// node.
+/// node. If that line is not known, the result is 0, so that no part of the run counts.
 fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
     let faults = &end.ledger.faults;
+    // For each kind of fault beyond the model that had an effect, take the line of its first fault.
     let beyond = header.beyond.iter().filter(|name| faults.effects.has(name));
     let beyond = beyond.map(|name| faults.first_lines.get(name).copied().unwrap_or(0));
 
@@ -90,6 +95,8 @@ pub(super) fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<Str
         return Some(format!("outside the model: {who} {verb}, but at most {allowed} {} may", role.nodes()));
     }
 
+    // A node may stop after a disk error or a damaged file (an `impairment`). If that costs the majority, no progress
+    // can be expected, even if the model's limit on faulty nodes is kept.
     let has_disk_fault = |node: &Node| end.ledger.nodes.get(*node).impairment.is_some();
     if let Some(role) = end.censuses.iter().find(|role| role.faulty.iter().any(has_disk_fault) && !role.has_majority())
     {

@@ -56,6 +56,7 @@ struct Audit<'a> {
 
 /// Checks `transfers-survive`.
 pub(super) fn final_balances(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
+    // Without any balances, there are no violations and no tested transfers.
     let Some(baseline) = baseline(record, opening) else { return Finding::of_safety(Tally::new(), 0) };
     let reads = final_reads(record, end);
     let audits: Vec<Audit<'_>> = reads.iter().map(|read| Audit::new(read, record, &baseline)).collect();
@@ -63,10 +64,11 @@ pub(super) fn final_balances(record: &Record, opening: &Opening, end: &Ending<'_
     let mut tally = Tally::new();
     for audit in &audits {
         if let Some(account) = audit.wrong_account() {
-            // The violation concerns no message's sender (`None`), and follows from no other one (`First`).
+            // File the violation under no sender, as a new one rather than a consequence, sorted by the read's line.
             tally.add(None, Rank::First, audit.read.at, || audit.proof(account, record, end));
         }
     }
+    // A finding of liveness puts its violations in doubt if the history was cut short or the host was too busy.
     let finding = end.finding_of_liveness(tally, audits.iter().map(Audit::tested_transfers).max().unwrap_or(0));
     let finding = finding.or_doubt(doubt(&audits, record, end));
 
@@ -88,7 +90,8 @@ fn baseline(record: &Record, opening: &Opening) -> Option<Baseline> {
     Some(Baseline { balances: read.balances.iter().copied().collect(), line: read.at })
 }
 
-/// The last read of each correct node after the heal; without a heal, the last read of all.
+/// The last read of each correct node after the heal; without a heal, the last read of all. A *correct* node is a
+/// serving member that no fault has left out of action.
 fn final_reads<'a>(record: &'a Record, end: &Ending<'_>) -> Vec<&'a Read> {
     let Some(healed) = end.ledger.service.healed else {
         return record.reads.iter().max_by_key(|read| read.asked).into_iter().collect();
@@ -104,8 +107,8 @@ fn unread(reads: &[&Read], record: &Record, end: &Ending<'_>) -> Option<String> 
     end.ledger.service.healed?;
     let members = &end.ledger.members;
 
-    // If one of the initial nodes (or its replacement) never answered a read, only a leader may be serving. One final
-    // read is then all that we can expect.
+    // If one of the initial nodes (`founders`) never answered a read, only a leader may be serving. One final read is
+    // then all that we can expect. `members.first` maps a replacement to the first node with its name.
     let all_nodes_serve = end.founders().all(|node| record.reads.iter().any(|read| members.first(read.node) == node));
     if !all_nodes_serve && !reads.is_empty() {
         return None;
@@ -121,6 +124,7 @@ fn doubt(audits: &[Audit<'_>], record: &Record, end: &Ending<'_>) -> Option<Stri
     if record.lacks_transfer {
         return record.unreadable.clone();
     }
+    // The time to settle begins again if nodes that the first heal left out come back.
     let Some(healed) = end.ledger.service.last_heal() else {
         return Some("without a heal the last read may be stale".to_owned());
     };
@@ -135,7 +139,8 @@ fn doubt(audits: &[Audit<'_>], record: &Record, end: &Ending<'_>) -> Option<Stri
 impl<'a> Audit<'a> {
     /// Works out what each account should hold in a read.
     fn new(read: &'a Read, record: &'a Record, baseline: &Baseline) -> Self {
-        // A transfer is certain if it began after the baseline, and was acknowledged before the read began.
+        // Candidates were requested before the read's reply, and not refused. One is certain if it began after the
+        // baseline, and was acknowledged before the read began.
         let candidates = record.transfers.iter().filter(|transfer| transfer.may_precede(read));
         let (certain, possible): (Vec<_>, Vec<_>) = candidates.partition(|transfer| {
             transfer.asked >= baseline.line && transfer.acknowledged().is_some_and(|line| line < read.asked)
@@ -216,6 +221,7 @@ impl<'a> Audit<'a> {
         let mut points = Vec::from_iter(self.transfer_point(account));
         points.push(Point::find(OpRef::Line(self.read.at), format!("account {name} is at {found}, not {balance}")));
 
+        // `ends` gives the least and the greatest sum, so two zeros mean that the balance is certain.
         let others = match leeway.ends() {
             (0, 0) => String::new(),
             _ => ", and no choice of the transfers without a reply explains the difference".to_owned(),

@@ -69,6 +69,7 @@ impl Prepared {
         self.with_regressions(&shared)
     }
 
+    /// Saves failures in `folder`, and marks it as trusted so that resuming needs no consent to write there.
     fn with_regressions(mut self, folder: &Path) -> Result<Self> {
         let folder = absolute(folder)?;
         remember_folder(&folder);
@@ -112,10 +113,12 @@ pub fn conduct(
     args: &CampaignArgs,
     detail: Detail,
 ) -> Result<Exit> {
+    // A panic in any task ends the process, and the first signal ends the runs at once.
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    // `entries` is the journal, with the results of all finished runs. `run_error` is what ended them early.
+    // `entries` is the journal, with the results of all finished runs. `run_error` is what ended them early. The
+    // closure is called before the first run, once this process has locked the journal.
     let (entries, run_error) = session::run(&context, || {
         announce(&context);
         mark_as_running(&context, args);
@@ -169,6 +172,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
 
     let seed = match (&args.seed, &args.seed_from) {
         (Some(seed), _) => *seed,
+        // The only value of `--seed-from` is `date`.
         (None, Some(_)) => schedule::seed_of_day(SystemTime::now()),
         (None, None) => definition.seed.unwrap_or_else(generator::fresh_seed),
     };
@@ -186,6 +190,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
     let invocation = Invocation {
         format: FORMAT,
         temblor: env!("CARGO_PKG_VERSION").to_owned(),
+        // The outline has what the summary needs of the definition, such as its name and cells.
         outline: Outline::of(&definition),
         base,
         seed,
@@ -196,6 +201,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
         keep: definition.keep,
         regressions: definition.regressions.clone(),
     };
+    // Fail before creating any files if the scratch folder, `$TEMBLOR_SCRATCH`, is not writable.
     CampaignFolder::check_scratch()?;
     let folder = CampaignFolder::create(&args.out, &text, &invocation)?;
 
@@ -215,6 +221,7 @@ fn apply_overrides(args: &CampaignArgs, definition: &mut Definition) -> Result<(
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
     // The canary is a self-test: the campaign must first find a planted bug.
     definition.canary &= !args.no_canary;
+    // `keep` selects the runs whose folders are kept.
     definition.keep = args.keep.unwrap_or(definition.keep);
     if let Some(regressions) = &args.regressions {
         definition.regressions = absolute(regressions)?;
@@ -233,6 +240,7 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     // Consent comes first, because checking a launch runs the programs to ask for their versions and modules.
     admit(user_programs(&definition), path, Consent::of(args.trust))?;
     for cell in &definition.cells {
+        // This only checks that the nodes can be launched; it starts none.
         cell.system.launch(cell.foreign.as_ref())?;
     }
     admit_folder(&definition.regressions, path, Consent::of(args.trust))?;
@@ -309,6 +317,7 @@ fn overlooks_local_regressions(context: &CampaignContext<'_>) -> bool {
 
     let Ok(all) = regressions::load(local) else { return false };
     let local = absolute(local).unwrap_or_default();
+    // A failure belongs to a cell with the same system and program. `base` is the folder for its relative paths.
     all.iter().any(|saved| definition.cells.iter().any(|cell| saved.is_of(cell, &saved.base(&local))))
 }
 
@@ -327,6 +336,7 @@ pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: D
     ];
     let written = files.iter().try_for_each(|(name, text)| folder.write(name, text));
 
+    // `answer` prints to stdout, and `note` to stderr.
     let brief = if detail == Detail::Brief { brief::text(summary, folder.path()) } else { None };
     let printed = if json { answer_json(data.trim_end()) } else { answer(brief.as_ref().unwrap_or(&text)) };
     let reported = report_to_ci(summary, folder, &text, &failures);
@@ -346,6 +356,7 @@ fn report_to_ci(summary: &Summary, folder: &CampaignFolder, text: &str, failures
             }
         }
         Some(Service::GitLab) => {
+            // `control` prints GitLab's markers with their control characters intact.
             control(services::SECTION_BEGINS);
             note(services::section(summary, text).trim_end());
             control(services::SECTION_ENDS);

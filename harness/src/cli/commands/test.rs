@@ -35,7 +35,8 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
         return run::run(&run, many);
     }
 
-    // Decide what runs. A single argument without `--` may be meant as the algorithm.
+    // Decide what runs. If exactly one of the program's arguments came without `--` (a bare word), it may be meant as
+    // the algorithm.
     if args.rest.has_bare_word && is_algorithm(&run) {
         run.system.algorithm = run.bin_args.remove(0);
         remark(&format!(
@@ -53,14 +54,15 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
         _ => {}
     }
 
-    // Decide what is checked: consistency models and availability become required properties. Without an algorithm,
-    // `or_of` takes that of the workload.
+    // Decide what is checked: consistency models (`with_levels`) and availability become required properties. Without
+    // an algorithm, `or_of` takes that of the workload.
     let system = System::find(&run.system.or_of(run.wishes.workload.as_deref())?, None)?;
     let workload = run.wishes.workload.clone().unwrap_or_else(|| system.workloads()[0].to_owned());
     let system = system.serving(&workload)?;
     fit_transactions(&workload, &system, &mut run.wishes.transactions)?;
     run = run::with_levels(&run, &system)?;
     if args.availability.is_some() {
+        // `require` replaces the algorithm's promises, so a list with only availability would check nothing else.
         let Some(required) = &mut run.judge.require else {
             return Err(usage("with an algorithm, --availability needs --require and the other properties".to_owned()));
         };
@@ -68,6 +70,7 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     }
 
     // Adapt the faults to the system, and print the notes on all options that are not taken literally.
+    // With `--for` (`many.time`), the faults are fitted to a search rather than a single run.
     for text in &args.rest.notes {
         remark(text);
     }
@@ -105,6 +108,7 @@ fn fit_transactions(workload: &str, system: &System, wanted: &mut TransactionArg
     for model in &wanted.consistency_models {
         check_model(workload, model)?;
     }
+    // `shaping` names the given options that shape transactions, such as `--key-count`.
     for option in wanted.shaping() {
         remark(&format!("{option} has no effect: {workload} has no transactions"));
     }
@@ -114,7 +118,8 @@ fn fit_transactions(workload: &str, system: &System, wanted: &mut TransactionArg
 
 /// Fails unless temblor checks this consistency model for a workload without transactions.
 fn check_model(workload: &str, model: &str) -> Result<()> {
-    // For single operations, strict serializability is linearizability.
+    // For single operations, strict serializability is linearizability. `property_of` maps any name of one of Elle's
+    // models to temblor's property.
     let is_linearizable = model.trim() == "linearizable" || property_of(model.trim()) == Some(MODEL);
     if workload == "lin-kv" && is_linearizable {
         return Ok(());
@@ -160,6 +165,7 @@ fn as_run(args: &TestArgs) -> RunArgs {
         ..run.wishes
     };
     RunArgs {
+        // Without a program, `args.bin` is an empty path, and `bin` has to stay `None`.
         bin: run.bin.map(|_| args.bin.clone()),
         bin_args: args.bin_args.clone(),
         wishes,
@@ -213,7 +219,7 @@ fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
     Ok(())
 }
 
-/// Maelstrom's workloads, and those of ours that need only replies.
+/// The workloads that replies alone can judge: Maelstrom's, and some of ours. Only these list `properties`.
 fn testable() -> impl Iterator<Item = &'static Workload> {
     WORKLOADS.iter().filter(|workload| !workload.properties.is_empty())
 }

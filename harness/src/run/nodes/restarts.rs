@@ -37,7 +37,7 @@ pub(crate) struct DaemonExit {
 /// One daemon of one node.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Supervised {
-    /// The latest line of this life that shows a crash, and is no violation by itself.
+    /// The latest log line of this life that shows a crash. It is held until the daemon exits, and recorded then.
     pub crash: Option<String>,
     /// The latest failed assertion or dereference of null in this life, with its time in ns. It is a crash if the
     /// daemon did not catch it.
@@ -84,6 +84,7 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         self.nodes[node].supervised.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
         let DaemonExit { daemon, status, error, steps_down, .. } = exit;
+        // Mark the node as crashed if the daemon logged a crash or died of a fatal signal.
         self.note_crash(node, Some(&daemon), &status);
 
         let name = self.name(node);
@@ -130,7 +131,8 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         let mut value = json!({ "process": daemon });
 
-        // After a disk fault, the restart of a node's only daemon is a step of recovery, like that of the node.
+        // A disk fault (`impaired_by`) excuses a node's failures until it has recovered. A restart is a step towards
+        // that only for a sole daemon: of several, another may have got the error. `only` tells the checker so.
         if self.nodes[node].impaired_by.is_some() && self.layout.role(node).has_one_daemon {
             value["only"] = true.into();
             self.nodes[node].recover(RecoveryStep::Started, self.task.header);
@@ -138,6 +140,7 @@ impl Conductor<'_> {
         self.recorder.node(self.name(node), "process-start", &value);
 
         self.note_possible_data_loss();
+        // No disk fault has failed a write of the new life yet.
         self.nodes[node].failed_write = None;
         let state = self.nodes[node].supervised.entry(daemon).or_default();
         // `crash` and `exception` are kept, because a log line of the new life may have been read already.
@@ -157,7 +160,8 @@ impl Conductor<'_> {
             return false;
         };
 
-        // A broken set-up, or an exit after the time to settle, already decides the run.
+        // The run is already decided if a user's test failed before any fault, which points to a broken set-up, or if a
+        // daemon exited after the time to settle.
         if self.own_tests.has_failed_before_faults()
             || watched.iter().any(|(.., state)| state.exited_ns > healed_ns + settle_ns)
         {
@@ -200,6 +204,7 @@ impl Conductor<'_> {
     }
 
     /// Records how busy the host was during the drain, if it may be why a daemon exited after the time to settle.
+    /// `lateness` is how long the harness and the nodes waited for a CPU.
     pub(in crate::run) fn record_lag_behind_exits(&mut self, lateness: Lateness) {
         if self.exited_daemons().any(|(.., state)| state.exited_ns > self.phases.drain_begun_ns()) {
             self.record_lateness(lateness, self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
@@ -216,7 +221,8 @@ impl Conductor<'_> {
         self.exited_daemons().map(|(.., state)| state.exits).sum()
     }
 
-    /// Adds a note for each daemon that has exited, and for each node whose check still fails.
+    /// Adds a note for each daemon that has exited, and for each node that is still starting (`is_awaited`) and fails
+    /// its readiness check.
     pub(in crate::run) fn note_restarts(&mut self) {
         let mut notes = Vec::from_iter(self.exited_daemons().map(|(node, daemon, state)| {
             let times = counted(state.exits, "time", "times");

@@ -38,9 +38,9 @@ pub(in crate::run) struct Drain {
     reads: ReadSchedule,
     /// The lowest number of unmet obligations so far.
     unmet: usize,
-    /// Until when open polls of logs may go on because `unmet` has fallen, in ns.
+    /// Until when open reads of logs may outlast the bound because `unmet` has fallen, in ns.
     polls_ns: u64,
-    /// The time of the next check.
+    /// The time of the next call of `poll_drain`, in ns.
     pub(super) poll_ns: u64,
 }
 
@@ -59,12 +59,13 @@ impl Drain {
 }
 
 impl Conductor<'_> {
-    /// Records the heal and begins the drain. If an acknowledged message must be delivered for certain, each running
-    /// node gets one more broadcast, which must be delivered everywhere.
+    /// Records the heal and begins the drain. If the system's `ok` means "delivered", each running node gets a *probe*:
+    /// one more broadcast, which must be delivered everywhere.
     pub(super) fn begin_drain(&mut self) {
         let kind = self.abandon_unfinished_heal();
 
         // Nodes that only publish owe no deliveries, and readiness checks from before the heal no longer count.
+        // `asked_ns` will be the time of the first check after it.
         self.excuse_publishers();
         self.reset_readiness_checks();
         self.phases.readiness.asked_ns = None;
@@ -92,6 +93,7 @@ impl Conductor<'_> {
     fn abandon_unfinished_heal(&mut self) -> Type {
         // These waits end first, so they don't count as remaining faults. A probation is the wait for a node to show
         // that it has recovered from a disk error.
+        // `unready_daemon` describes the first daemon that a fault restarted and that never got ready.
         self.phases.unready_daemon = self.with_nemesis(Nemesis::give_up_daemons);
         self.give_up_first_start();
         self.with_nemesis(Nemesis::give_up_upgrade_command);
@@ -152,6 +154,7 @@ impl Conductor<'_> {
 
         // If a read has lacked what its node had shown before, the drain takes the whole bound (unless it is already in
         // extra time): stopping as soon as the replies agree would let a flaky replica pass.
+        // Unlike `has_time`, `has_time_to_settle` counts from the start of the drain, without extensions.
         let is_over = if self.obligations.has_read_regressed && self.phases.recovery.overdue.is_none() {
             !self.has_time_to_settle()
         } else {
@@ -195,7 +198,8 @@ impl Conductor<'_> {
             return CALM_NS.min(bound_ns);
         }
 
-        // Clients cannot see when third-party counters, or the queues of a real system, are the same everywhere.
+        // Some workloads, such as queues, also hide when the nodes of a real system agree. So does a counter, until
+        // every node has returned exactly the sum of the acknowledged adds (`is_exact`, always true without a counter).
         let is_unseen = self.workload.settles_unseen && !self.tracks_log_polls();
         if self.task.is_real && (is_unseen || !self.obligations.is_exact()) {
             return bound_ns;
@@ -205,6 +209,7 @@ impl Conductor<'_> {
         // the acknowledged adds may still change, and gets all of that time.
         let default_ns = bound_ns / 10 + 50_000_000;
         match self.task.plan.settle_us {
+            // The plan asks for only a moment of calm, rather than a tenth of the bound.
             None if self.task.plan.surroundings.short_drain => CALM_NS.min(default_ns),
             None => default_ns,
             Some(_) if self.obligations.is_exact() => CALM_NS.min(bound_ns),
@@ -221,7 +226,8 @@ impl Conductor<'_> {
         // `written_ns` is the time of the latest progress: the restart above, a served write, or a smaller backlog.
         drain.begun_ns = drain.begun_ns.max(self.phases.recovery.written_ns);
 
-        // Long logs take time to read, and the write that follows needs its own. A slow replica gets no extra time.
+        // Long logs take time to read, so each step of progress gives the open reads another bound. That does not help
+        // a slow replica, whose reads return without the data. Once all is read, the bound restarts for the next write.
         if self.task.is_real && self.tracks_log_polls() && self.obligations.unmet() < drain.unmet {
             drain.polls_ns = self.now_ns + bound_ns;
             drain.unmet = self.obligations.unmet();
@@ -233,7 +239,8 @@ impl Conductor<'_> {
 
     /// The time that counts against the bound so far. `is_answered` means that no request is open.
     fn drain_elapsed_ns(&self, drain: &Drain, is_answered: bool) -> u64 {
-        // Nothing shows when a daemon that was started alone is ready, so it gets as much time as a node.
+        // Nothing shows when a daemon that was restarted without its node is ready. It gets a node's start-up time,
+        // until `daemons_ready_ns`, before the bound counts.
         let elapsed_ns = self.now_ns.saturating_sub(drain.begun_ns.max(self.phases.daemons_ready_ns));
         if is_answered {
             return elapsed_ns;

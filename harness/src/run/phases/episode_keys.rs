@@ -8,8 +8,8 @@
 //! still lose their values.
 //!
 //! The wait before a scene calls `begin_key_check`, and then polls `advance_key_check` until it passes or fails. The
-//! writes are an *early rewrite*: `rewrite.rs` sends them, and `is_rewriting` holds until all have succeeded. Only
-//! third-party servers (`is_real`) are checked. `task.bound_ms` is their time to recover.
+//! writes are an *early rewrite*: `rewrite.rs` sends them, and `poll_early_rewrite` reports when all have succeeded.
+//! Only third-party servers (`is_real`) are checked. `task.bound_ms` is their time to recover.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +21,12 @@ use crate::run::conductor::Conductor;
 use crate::run::requests::clients::Pending;
 use crate::store::event_logs::judges;
 
-/// The longest wait for the reads, and then for the writes, in ns. A new cluster costs less than waiting longer.
+/// The longest wait for the reads, and then for the writes, in ns. Episodes share a cluster to save time, and starting
+/// a new one costs less than waiting longer.
 const WAIT_NS: u64 = 10_000_000_000;
 /// The interval between two attempts to read, in ns.
 const RETRY_NS: u64 = 250_000_000;
-/// With fewer keys, all are written again.
+/// The fewest keys with which the check leaves some unwritten. With fewer, all are written again.
 const KEYS_TO_SPARE_ONE: usize = 3;
 
 /// The state of the check of an episode's keys.
@@ -68,6 +69,7 @@ impl EpisodeKeys {
 impl Conductor<'_> {
     /// Begins the check, if an episode with registers ends before the next scene. Returns whether it did.
     pub(super) fn begin_key_check(&mut self) -> bool {
+        // The number of scenes that have begun is also the index of the next one.
         let begun = self.phases.scenes.begun;
         let ends_episode = begun > 0 && self.task.plan.scenes[begun].check == Some(SceneCheck::Recovered);
         // Overwrite registers only if linearizability is checked. Otherwise the final reads need the old values.
@@ -76,8 +78,8 @@ impl Conductor<'_> {
             return false;
         }
 
-        // Check this episode's keys, and the plan's first key as a sample of earlier episodes. The others keep their
-        // old values, which a later fault may lose.
+        // Check this episode's keys, and the lowest of all the plan's keys (`extent.keys`) as a sample of earlier
+        // episodes. The others keep their old values, which a later fault may lose.
         let mut keys = self.keys_written_since(self.phases.scenes.keys.begun_after);
         keys.extend(self.phases.extent.keys.first());
         self.phases.scenes.keys.keys = keys;
@@ -87,6 +89,7 @@ impl Conductor<'_> {
 
     /// Sends the reads or writes that are due. The check fails if some key can't be read or written.
     pub(super) fn advance_key_check(&mut self) -> CheckState {
+        // The check reads until `advance_reads` has begun the rewrite.
         if !self.phases.is_rewriting() {
             return self.advance_reads();
         }
@@ -115,6 +118,7 @@ impl Conductor<'_> {
 
         if self.now_ns >= self.phases.scenes.keys.next_read_ns {
             self.phases.scenes.keys.next_read_ns = self.now_ns + RETRY_NS;
+            // Skip nodes that still have an open request from this scene, so that retries don't pile up.
             missing.retain(|(node, _)| !self.is_busy_since(*node, self.phases.scenes.first_request));
             for (node, key) in missing {
                 self.read(node, Asked::Read(key));
@@ -140,7 +144,8 @@ impl Conductor<'_> {
         CheckState::Passed
     }
 
-    /// The keys of the check, except for an old one and a deleted one.
+    /// The keys of the check, except for an old one and a deleted one. Those stay as they are, to expose a later fault
+    /// that loses an old write or a delete.
     fn keys_to_rewrite(&self) -> BTreeSet<u64> {
         let mut keys = self.phases.scenes.keys.keys.clone();
         if keys.len() < KEYS_TO_SPARE_ONE {

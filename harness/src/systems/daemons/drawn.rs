@@ -4,8 +4,9 @@
 //! several values (`off` and `on`, unless it lists others), and rules for which other variants go with it.
 //!
 //! A run's [`Selection`] has at most one ordinary variant, its `base`, and the `choices` of values. A choice that the
-//! user made is *pinned*. Choices also name the kinds of unchecked requests that *background tests* send. A *role* is a
-//! kind of node, and `is_sized` always means that the user has chosen the number of nodes.
+//! user made is *pinned*. Choices also select the `kinds` of requests for each *background test*, a command that sends
+//! load whose replies nobody checks. A *role* is a kind of node, and `is_sized` always means that the user has chosen
+//! the number of nodes.
 //!
 //! For example, `[variant.batch-limit]` with `drawn = true` and `values = [100, 1]` fills the placeholder
 //! `{batch-limit}` with 100, or with 1 under `--variant batch-limit=1`. Parsing calls `gather_drawn`. A *search*, which
@@ -139,6 +140,7 @@ fn check_keys(table: &Table) -> Result<(), String> {
             _ => Some(key),
         };
         if let Some(key) = unchangeable {
+            // The message omits the first key, `about`.
             let allowed = CHANGEABLE[1..].join(", ");
             return Err(format!(
                 "a drawn variant can't change `{key}`, only {allowed} and the adapter's command and environment"
@@ -149,9 +151,10 @@ fn check_keys(table: &Table) -> Result<(), String> {
 }
 
 impl Description {
-    /// Reads and checks the keys that make variants drawn. `text` is the source of the description.
+    /// Fills `self.drawn` from `self.variant`, the TOML tables of all variants, and checks the result. `text` is the
+    /// source of the description.
     pub(super) fn gather_drawn(&mut self, text: &str) -> Result<(), Mistake> {
-        // The error points at the variant's header. The empty argument stands for the merged text; there is none yet.
+        // Without a span, the error points at the variant's header, and needs no text to look the span up in (`""`).
         let located = |name: &str, message: String| within_variant(&Mistake { message, span: None }, "", name, text);
         for (name, table) in &self.variant {
             let variant = DrawnVariant::read(name, table).map_err(|message| located(name, message))?;
@@ -253,6 +256,7 @@ impl Description {
 
     /// The variants that a search may draw: not pinned, not retired, and not setting a size that is already chosen.
     fn drawable_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
+        // `self.selection` is what has already been applied to this description, so its choices are the pinned ones.
         let Selection { base, choices, .. } = &self.selection;
         let is_sized = is_sized || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
         let active = self.drawn.iter().filter(|(_, variant)| !variant.is_retired);
@@ -320,7 +324,7 @@ impl Description {
         choices
     }
 
-    /// These choices, in which each background test that is not pinned draws its kinds.
+    /// Adds the choice `SOME` for each background test that has none. The seed then draws the test's kinds of requests.
     pub(crate) fn with_background(&self, mut choices: Choices) -> Choices {
         for test in self.background_tests() {
             choices.entry(test.name.get_ref().clone()).or_insert_with(|| SOME.to_owned());

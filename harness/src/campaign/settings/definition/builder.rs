@@ -49,6 +49,7 @@ pub(super) struct Builder<'a> {
     pub is_explored: bool,
     /// The folder for relative paths in the campaign file.
     pub folder: &'a Path,
+    /// Why the file is read: to run a new campaign, to resume one, or only to name its cells (`Outline`).
     pub purpose: Purpose,
     /// Changes or drops a cell before it is checked.
     pub adapt: Adapt,
@@ -62,6 +63,7 @@ impl Builder<'_> {
         let scenario = self.scenario;
         let systems = self.systems()?;
         let executors = scenario.executors.iter().map(executor).collect::<Result<Vec<_>, _>>()?;
+        // The file may name one program with `node`, and several with `programs`.
         let programs = Vec::from_iter(scenario.node.iter().chain(&scenario.programs));
         self.check(&systems, &executors, &programs)?;
 
@@ -101,6 +103,7 @@ impl Builder<'_> {
         }
 
         check_programs(programs, executors)?;
+        // An upgrade fault needs a new version (`upgrade-to`) of every program.
         faults.check_new_versions(programs, &scenario.faults)?;
         if let Some(node) = programs.first()
             && executors.contains(&Executor::Sim)
@@ -153,6 +156,7 @@ impl Builder<'_> {
         let mut systems = Vec::new();
         for named in &self.scenario.algorithms {
             for (algorithm, over) in expand_name(named.get_ref()) {
+                // A description's path is relative to the campaign file. Make it relative to the current folder.
                 let algorithm = system_seen_from(Path::new("."), self.folder, &algorithm)
                     .map_err(|error| Mistake::at(named, error.to_string()))?;
                 let args = SystemArgs { algorithm, over, fanout: self.scenario.fanout, http: self.scenario.http };
@@ -187,6 +191,7 @@ impl Builder<'_> {
         faults: &Spanned<String>,
     ) -> Result<(), Mistake> {
         let scenario = self.scenario;
+        // Resolve the program's path against the campaign file's folder.
         let foreign = program.map(|node| node.get_ref().placed(self.folder));
         let launch = match (self.launch(system, foreign.as_ref()), program) {
             (Ok(launch), _) => launch,
@@ -216,6 +221,7 @@ impl Builder<'_> {
             workloads: system.workloads().into_iter().filter(|name| self.wants_workload(name)).collect(),
             wishes: self.plan_options(system, program),
             topology,
+            // A concurrency such as `4n` depends on the number of nodes.
             clients_max: concurrency.map(|clients| clients.of(most_nodes)),
             init_timeout_us: scenario.init_timeout.unwrap_or(INIT_TIMEOUT_US).max(system.ready_us()),
             planted: None,
@@ -229,7 +235,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// The command that starts a system's nodes. Only for a new campaign may this run programs to probe them.
+    /// The command that starts a system's nodes. Only for a new campaign may this run programs to probe them: a resumed
+    /// folder may be a stranger's, and for an outline the user's programs may be absent.
     fn launch(&self, system: &System, foreign: Option<&NodeCommand>) -> anyhow::Result<Launch> {
         match self.purpose {
             Purpose::Run => system.launch(foreign),
@@ -244,6 +251,7 @@ impl Builder<'_> {
         if !real.is_own() {
             return true;
         }
+        // `missing` also starts Python to look for modules, which only a new campaign may do.
         let missing = if self.purpose == Purpose::Run { real.missing() } else { real.missing_files() };
         !missing.is_empty()
     }
@@ -267,8 +275,10 @@ impl Builder<'_> {
         Wishes {
             length_us: scenario.time_limit.unwrap_or(default_length_us),
             rate: scenario.rate.or(system.rate()).unwrap_or(default_rate),
+            // The answers in each chain of the `chat` workload, and the broadcasts in each burst.
             chain_depth: scenario.chain_depth.unwrap_or(4),
             burst_size: scenario.burst_size.unwrap_or(20),
+            // Whether to allow faults that the system does not claim to tolerate.
             beyond_model: scenario.beyond_model,
             interval_us: scenario.nemesis_interval,
             latency_us: scenario.latency.unwrap_or(0),
@@ -319,8 +329,8 @@ fn matches_wildcard(name: &str, algorithm: &Algorithm) -> bool {
     }
 }
 
-/// The systems that an entry of `algorithms` names, each with its lower layer or its variant. Examples of entries are
-/// `all`, `fifo`, `fifo over eager`, `fifo over all` and `etcd serializable`.
+/// The systems that an entry of `algorithms` names, each with the algorithm that it is stacked on or, for a real
+/// system, its variant. Examples are `all`, `fifo`, `fifo over eager`, `fifo over all` and `etcd serializable`.
 fn expand_name(name: &str) -> Vec<(String, Option<String>)> {
     let matching = ALGORITHMS.iter().filter(|algorithm| matches_wildcard(name, algorithm));
     let matching =

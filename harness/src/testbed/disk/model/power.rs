@@ -63,7 +63,8 @@ impl Volume {
         }
         only_durable.extend(self.inodes.iter().filter(|(_, inode)| inode.links == 0).map(|(ino, _)| *ino));
 
-        // Forget the writebacks and synchronous writes that were under way, and the names that were not committed.
+        // Forget the writebacks (`rewritten` counts their bytes), the synchronous writes that still awaited their sync,
+        // and the names that were not committed.
         self.rewritten = 0;
         self.synchronous.clear();
         self.restore_names();
@@ -72,6 +73,7 @@ impl Volume {
             // With `None`, `survivor` keeps only the durable contents.
             let survival = if only_durable.contains(ino) { None } else { Some(survival.of(*ino)) };
             let tear = tear.filter(|tear| tear.ino == *ino && survival.is_some());
+            // `torn` looks for an outcome with a partial write. If it finds none, the file is treated like the others.
             let torn = tear.and_then(|tear| inode.file.torn(tear.number, self.profile, &self.meter));
             inode.file = torn.unwrap_or_else(|| inode.file.survivor(survival, self.profile, &self.meter));
             // The journal is empty, so no cut is pending.
@@ -85,6 +87,7 @@ impl Volume {
     /// Commits the part of the journal that survives: a prefix on ext4, and any of its entries under POSIX's rules.
     fn commit_surviving_entries(&mut self, survival: Survival) {
         if self.profile.is_ext4() {
+            // `prefix` draws how many entries survive. Entries have rising numbers, and `commit_through` is inclusive.
             let first_lost = self.journal.get(survival.prefix(self.journal.len()));
             self.commit_through(first_lost.map_or(u64::MAX, |entry| entry.number - 1));
         } else {
@@ -95,6 +98,7 @@ impl Volume {
     /// Takes a snapshot of the files and empty directories, as programs see them.
     fn leaves(&self) -> Leaves {
         let leaves = self.walk().into_iter().filter_map(|(path, ino)| {
+            // Only a directory has `entries`. A file's `live` contents include its unsynced writes.
             let inode = self.get(ino).ok().filter(|inode| inode.entries.is_empty())?;
             Some((path, (ino, inode.file.live.clone())))
         });
@@ -104,6 +108,7 @@ impl Volume {
 
 /// Describes the paths that differ between two snapshots, the largest difference first. A long list is shortened.
 fn evidence(before: &Leaves, after: &Leaves) -> Vec<Value> {
+    // Find the inodes that have got an earlier name back, as after a lost rename.
     let restored = after.iter().filter(|(path, (inode, _))| before.get(*path).is_none_or(|(old, _)| old != inode));
     let restored = BTreeMap::from_iter(restored.map(|(path, (inode, _))| (inode, path)));
 
@@ -117,6 +122,7 @@ fn evidence(before: &Leaves, after: &Leaves) -> Vec<Value> {
     }
 
     changes.sort_by_key(|(differ, _)| std::cmp::Reverse(*differ));
+    // Keep the first entries, and replace the others by their count.
     at_most_named(changes.into_iter().map(|(_, shown)| shown).collect())
 }
 
