@@ -75,6 +75,8 @@ impl Findings {
         // Replay the membership changes, so that a name means the same member as in the first reading.
         let renamed = self.members_so_far.renamed();
         let names = renamed.as_deref().unwrap_or(names);
+        // `translated` assigns the op to the member that now has its node's name, and `without_index` turns a delivery
+        // at a log index into a plain one. `take` fills the op into the proofs that refer to it.
         self.search.take(&self.members_so_far.translated(op).into_owned().without_index(), &mut self.proofs, names);
         if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
             self.members_so_far.record_op(op.kind, other, names);
@@ -103,6 +105,7 @@ impl Findings {
             reasons: self.reasons,
             outages: self.outages,
             effects: self.effects,
+            // Only the history's reader knows whether members or versions change, so `check.rs` overwrites this.
             has_changing_nodes: true,
             down: self.down,
             checker_error: self.checker_error,
@@ -117,12 +120,14 @@ fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
         return conclusion;
     }
 
+    // `executions` are the runs of the user's test commands. If the system never started, their results mean nothing.
     let has_run_tests = !ledger.executions.spans.is_empty();
     if let Some(why) = &ledger.service.unstarted
         && (has_run_tests || matches!(conclusion, Conclusion::Nothing(_)))
     {
         return Conclusion::Nothing(Reason::NeverStarted { why: why.clone() });
     }
+    // Both the comparison of the replicas' data (`copies`) and the test commands can reveal a wrong setup.
     match ledger.copies.mistake().or_else(|| ledger.executions.mistake.clone()) {
         Some(why) => Conclusion::Nothing(Reason::WrongSetUp { why }),
         None => conclusion,
@@ -174,6 +179,7 @@ impl Judge {
         let end = Ending {
             ledger: &self.ledger,
             orders: &self.orders,
+            // An empty cache for the analysis of transactions, which the checkers of the isolation levels share.
             isolation: &Default::default(),
             names,
             processes,
@@ -200,12 +206,13 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let custom_checker = judge.own.take();
     let own_shape = custom_checker.as_ref().and_then(Own::shape);
 
-    // Some parts of the history are also judged by themselves: each group of messages (a topic or session), and the
-    // *first ending*, which is the run up to the return of the nodes that were left faulty.
+    // Two parts of the history are also judged by themselves. One is each group of messages (a topic or session). The
+    // other is the *first ending*: the run until nodes that were left faulty return, which could repair a lost write.
     let mut group_findings = judge.judge_groups(processes, names);
     let first_findings = judge.judge_first_ending(processes, names);
     let violated_before_return = first_findings.violated();
 
+    // Judge the user's custom property first, then the built-in ones, and derive the run's outcome from all of them.
     let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
         let mut all = Vec::new();
         if let Some(custom) = custom_checker {
@@ -233,11 +240,13 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     // Find the violations that nodes which stayed down explain. This changes which nodes are faulty, so it comes after
     // all that depends on them.
     let mut down = down_nodes(&mut judge, &properties, processes, names);
+    // The violations of the first ending stand, whatever happened later.
     down.properties.retain(|property| !violated_before_return.contains(property));
 
     let order_form = judge.order_form();
     let Judge { header, ledger, counts, held, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
+    // The system's name in the verdict, such as `etcd (ext4 disks)`.
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
@@ -270,7 +279,7 @@ pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Ev
     weigh_finding(checker, finding_of(checker, state, evidence.end), evidence)
 }
 
-/// What a checker has found, together with what the indexes of deliveries show.
+/// A checker's finding, combined with the comparison of what the nodes applied at each log index, if there is one.
 pub(super) fn finding_of(checker: &Checker, state: Box<dyn Property>, end: &Ending<'_>) -> Finding {
     let finding = state.finish(end);
     match &end.ledger.comparison {
@@ -279,7 +288,8 @@ pub(super) fn finding_of(checker: &Checker, state: Box<dyn Property>, end: &Endi
     }
 }
 
-/// Turns a finding into the verdict on its property. One that only another workload promises is not in force.
+/// Turns a finding into the verdict on its property. If only a workload that did not run promises the property, it is
+/// shown as promised but *not in force*, so it does not count for the outcome.
 pub(super) fn weigh_finding(checker: &Checker, finding: Finding, evidence: &Evidence<'_>) -> Judged {
     let finding = evidence.weigh(checker, finding);
     let mut judged = judged(checker.name, checker.kind, finding, evidence.header, evidence.end);
@@ -307,6 +317,7 @@ fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<Reason> {
 
 /// A hint to add the closing `drained` line, for a history that temblor did not record itself.
 fn missing_line(judge: &Judge) -> Option<String> {
+    // temblor writes a checksum into the headers of its own histories.
     let is_own = judge.header.as_ref().is_some_and(|header| header.checksum.is_some());
     let line = format!(
         r#"{{"index":{},"time":{},"process":"nemesis","type":"ok","f":"drained"}}"#,

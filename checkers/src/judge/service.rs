@@ -50,7 +50,7 @@ impl Judge {
         }
     }
 
-    /// Records a client's op. `reply` classifies it, if it is a completion.
+    /// Records a client's op. `reply` classifies a completion, if `ledger.service` tracks that kind of request.
     pub(super) fn follow(&mut self, op: &Op, client: u32, reply: Option<Reply>, names: &Names) {
         let error = self.error.take();
         if op.kind == Kind::Invoke {
@@ -63,8 +63,10 @@ impl Judge {
     fn follow_invocation(&mut self, op: &Op, client: u32, names: &Names) {
         let ledger = &mut self.ledger;
         let is_user_defined = ledger.service.has_own_requests;
+        // Ops that are no requests are skipped. The name of a user-defined request says nothing about what it accesses.
         let Some(attempt) = Attempt::of(self.last, &op.event, names, is_user_defined) else { return };
 
+        // A request may begin an outage, which notes whether some node was starting or down at that moment.
         let is_any_node_away =
             || !ledger.service.unready.is_empty() || ledger.nodes.iter().any(|(_, state)| state.down.is_some());
         ledger.outages.sent(&attempt, is_any_node_away);
@@ -88,20 +90,23 @@ impl Judge {
         }
 
         let error = if self.quotes_errors { error } else { None };
+        // The ledger keeps a state only for the first `MAX_NODES` nodes.
         if attempt.node.at() < MAX_NODES {
             let state = ledger.nodes.get_mut(attempt.node);
             if !is_answer && let Some(error) = &error {
                 state.record_error(error);
             }
 
-            // A success may complete the node's recovery from a disk fault, and a write its comeback from a crash.
+            // A success may complete the node's recovery from a disk fault.
             state.recover(if is_ok { RecoveryStep::RequestSucceeded } else { RecoveryStep::RequestFailed });
+            // A node that crashed by itself and was restarted counts as back once it acknowledges a write.
             if is_ok && state.comeback == Comeback::Restarted && reply.is_some_and(|reply| reply.is_write) {
                 state.comeback = Comeback::Served(at.time);
             }
         }
 
         let completion = Completion { attempt, at, kind: op.kind, is_answer, is_success, error };
+        // `take` records the completion. `healed` says when the heal happened, if it has.
         ledger.parts.take(&completion, ledger.service.healed);
         ledger.outages.take(&completion, ledger.service.healed);
         // The bound exists only if the system promises how soon a healthy majority replies.
@@ -115,9 +120,11 @@ impl Judge {
         let ledger = &mut self.ledger;
         let Some(attempt) = ledger.attempts.get_mut(&client) else { return };
         let access = |is_read| if is_read { Access::Read } else { Access::Write };
+        // The keys of micro-ops are interned, and `scalars` gives back their texts.
         let key = |key| Part::Key(ledger.transactions.scalars.text(key));
         attempt.parts = ops.ops.iter().map(|(name, action)| (key(*name), access(action.is_read()))).collect();
         attempt.node = node;
+        // Only requests to the majority's nodes count there, so report this one again now that its node is known.
         ledger.majorities.sent(attempt);
     }
 

@@ -60,13 +60,15 @@ impl System {
         mut real: Arc<Real>,
         workload: &str,
     ) -> Result<Self> {
-        // The adapter has to be told which requests of a user-defined workload only read.
+        // If the description defines workloads of its own, the adapter has to be told which requests only read.
         if !real.description.workload.is_empty() {
             Arc::make_mut(&mut real).description.tell_reads(workload);
         }
         let served = supported_workload(name, &real, workload)?;
         let promises = promises_under(&real, workload);
 
+        // The description says what a crash means, how many nodes may crash, and how long recovery takes (in us). Every
+        // real system is assumed to tolerate lost and late messages.
         let Model { crashes, faulty, settle, .. } = real.description.model;
         let model = model::Model {
             links: model::Links::FairLoss,
@@ -89,7 +91,8 @@ impl System {
         })
     }
 
-    /// Returns the system for this workload, which decides the promises of a real system.
+    /// Returns the system for this workload, which decides the promises of a real system. An empty name changes
+    /// nothing.
     ///
     /// # Errors
     /// The system's adapter does not support the workload.
@@ -158,7 +161,8 @@ impl System {
         nodes.max(main.min_nodes.unwrap_or(1)).min(main.max_nodes.unwrap_or(u16::MAX))
     }
 
-    /// The roles for a history's first line, in the order of their nodes; none if the description has none.
+    /// The roles for a history's first line, in the order of their nodes; none if the description has none. `setting`
+    /// is the planner's view of the cluster, with the nodes of each role.
     pub(crate) fn roles(&self, setting: &Setting) -> Vec<NodeRole> {
         let Some(real) = self.real().filter(|real| real.description.has_roles()) else { return Vec::new() };
 
@@ -179,6 +183,7 @@ impl System {
 
     /// Checks that the system can have these nodes.
     pub(crate) fn check_nodes(&self, names: &[String]) -> Result<()> {
+        // A chosen variant (a named configuration in the description) may fix the number of nodes.
         self.check_pinned_size(names)?;
         let Some(Real { description, .. }) = self.real().filter(|real| real.description.has_roles()) else {
             return self.check_size(names.len());
@@ -255,7 +260,9 @@ fn supported_workload(name: &str, real: &Real, workload: &str) -> Result<&'stati
 /// The properties to check under a workload: those that the description states, and those that it implies.
 fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
     let description = &real.description;
+    // No node may crash by itself, and the system must serve again after the faults.
     let mut implied = vec!["survives", "recovers"];
+    // A system that promises complete final reads or polls must not lose acknowledged data either.
     if description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete")) {
         implied.push("acknowledged-survives");
     }
@@ -284,6 +291,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
             return Err(usage(format!("{name} is a real system: {why}, so --bin only chooses the program")));
         }
         Some(command) => {
+            // Each value of `--bin` is an image or a program file. Apply the images first, then the files.
             let real = with_images("--bin", real, &command.files())?;
             &Arc::new(with_files(name, &real, &chosen_files("--bin", &real, command.files())?)?)
         }
@@ -309,6 +317,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
 fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
     real.check_images()?;
 
+    // `missing` also starts Python to look for modules, while `missing_files` runs nothing.
     let missing = if probes == Probes::Run { real.missing() } else { real.missing_files() };
     if !missing.is_empty() {
         let install = &real.description.install;
@@ -360,7 +369,8 @@ pub(super) fn chosen_files(
             return Err(usage(format!("{option} specifies two files for {name}; a run can use only one")));
         }
 
-        // The file must be executable, or a search in PATH would pass over it and find the installed program.
+        // `located` fails unless the file is executable. Otherwise a search in PATH would pass over it and find the
+        // installed program.
         if real.description.programs.contains(&name) {
             located(&file)?;
         }

@@ -107,7 +107,8 @@ struct Board {
     finished: u64,
     violations: u64,
     failed_in_a_row: u32,
-    /// Whether the system started in the runs below `counted`. They are counted in order, as in the summary.
+    /// How often the system started or failed to, in the runs numbered below `counted`. Runs are added in the order of
+    /// their numbers, as in the campaign's summary.
     starts: Starts,
     counted: u64,
     /// The outcomes that wait for an earlier run to end before they are added to `starts`.
@@ -184,7 +185,8 @@ fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &R
         later.rotate_left((context.shard.number as usize - 1) % later.len().max(1));
     }
 
-    // Mark the cells that already have a run. Only `cells.len()` runs of each range of finished ones are visited.
+    // Mark the cells that already have a run. `done` stores ranges of runs, and the cells take turns, so the first
+    // `cells.len()` runs of each range are enough.
     for k in done.within(0..u64::MAX, cells.len()) {
         tallies[rotation.cell(k)].has_verdict = true;
     }
@@ -316,6 +318,7 @@ impl<'a> WorkerPool<'a> {
     /// Gives the next run a slot and returns its number, if it may begin now.
     fn begin_run(&self) -> Option<u64> {
         let mut board = self.board();
+        // The limit is the pace, or two thirds of it while a run is being repeated.
         let is_full = board.slots.busy() >= board.slots.limit(self.pace.now());
         // Free slots go first to a run that needs the host for itself, or to the follow-up of a failure.
         if self.is_over() || is_full || board.slots.is_reserved() || board.awaits_follow_up() {
@@ -329,6 +332,7 @@ impl<'a> WorkerPool<'a> {
             return None;
         }
 
+        // Whether this is the first run of the cell's system, under any workload.
         let is_first = board.is_first(at);
         board.slots.take(k, is_first);
         board.next = k + 1;
@@ -342,6 +346,8 @@ impl<'a> WorkerPool<'a> {
             Budget::Runs(runs) => runs,
             Budget::Time(_) => u64::MAX,
         };
+        // With a time budget, a cell in a group of workloads waits for its turn. The group's first gets every other
+        // one.
         let candidates = (board.next..most)
             .filter(|k| self.context.shard.has(*k) && !board.done.contains(*k))
             .filter(|k| self.time.is_none() || searching::has_turn(&board.tallies, self.rotation.cell(*k)));
@@ -363,6 +369,7 @@ impl<'a> WorkerPool<'a> {
 
         if let Some(searcher) = self.searcher_for(cell) {
             let is_first_of_system = board.is_first(at);
+            // In a search, that one run is per system, and the session's first run begins however late it is.
             if is_first_of_system && (board.next == 0 || self.begun.elapsed() < time * 2) {
                 return true;
             }
@@ -386,7 +393,8 @@ impl<'a> WorkerPool<'a> {
         if cell.system.search.is_some() { self.searcher } else { None }
     }
 
-    /// Makes a run, records the result, and examines its failure.
+    /// Makes a run, records the result, and examines its failure. `stop` can interrupt the run, which finds it in its
+    /// slot.
     fn make(&self, k: u64, stop: &Interrupts) -> Result<()> {
         self.board().slots.of(k).interrupts = stop.clone();
         let at = self.rotation.cell(k);
@@ -420,9 +428,11 @@ impl<'a> WorkerPool<'a> {
     fn run_from_seed(&self, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
         let mut line = None;
         for attempt in 0..SEEDS {
+            // The round selects the workload, so a new attempt also moves on to the cell's next workload.
             let round = schedule::round(k, self.context.definition.cells.len()) + attempt;
             let seed = schedule::seed(self.context.seed, k, attempt);
-            // `attempts` repeats the plan until a run counts, and returns `None` if the user interrupts it.
+            // `attempts` repeats the plan until a run counts, and returns `None` if the user interrupts it. Its last
+            // argument is an optional capture of the run, which plain seeds don't need.
             line = self.attempts(k, cell, &cell.plan(round, seed)?, None)?.map(|attempt| attempt.line);
             if !line.as_ref().is_some_and(is_replaceable) || !self.has_time(k, &self.board()) {
                 break;
@@ -445,7 +455,8 @@ pub fn done(lines: &[Line]) -> BTreeSet<u64> {
     runs.collect()
 }
 
-/// Whether another plan may take the place of a run, because it has shown nothing.
+/// Whether another plan may take the place of a run that has tested nothing. A run stays if a process exited in it
+/// because of a fault, since the reports list such exits.
 fn is_replaceable(line: &RunLine) -> bool {
     line.mark == RunMark::Idle && line.excused_exits().next().is_none()
 }

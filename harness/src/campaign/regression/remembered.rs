@@ -80,7 +80,8 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     readable.map(|plan| scope_of_plan(regression, plan, cell)).chain([own]).min()
 }
 
-/// Whether an `[[expected]]` entry without a condition on the logs matches a saved failure and its plan's variant.
+/// Whether one of the user's `[[expected]]` entries matches a saved failure, and the configuration (`selection`) of its
+/// plan. Entries that require a text in the logs are skipped, because there are no logs to check here.
 fn is_expected(regression: &Regression, cell: &Cell) -> bool {
     let cause = regression.cause();
     let selection = selection_of(&regression.plan);
@@ -96,15 +97,15 @@ fn normalized(mut options: Options) -> Options {
     options
 }
 
-/// Whether an exploration has made a plan. Only explorations make plans with a closed loop.
+/// Whether an exploration has made a plan. Only its plans are a closed loop: each operation follows the last at once.
 fn is_from_exploration(plan: &Plan) -> bool {
     plan.surroundings.closed_loop
 }
 
 /// The scope of one of a failure's saved plans in a cell.
 pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -> Scope {
-    // Among searches, all plans show the same failure, so the first plan decides for the others. An exploration saves
-    // different causes together, such as a kill and a power failure, so there each plan is judged by itself.
+    // If only searches are involved, a failure's plans all show the same bug, so its main plan is judged in place of
+    // `plan`. An exploration saves different causes together, such as a kill and a power failure, so `plan` is judged.
     let involves_exploration = cell.system.explore.is_some() || is_from_exploration(plan);
     let plan = if involves_exploration || regression.is_explored() { plan } else { &regression.plan };
     if has_other_setup(plan, cell) {
@@ -113,6 +114,8 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
 
     // The cell must cover either the `--nemesis` under which the failure was seen, or each fault of the plan.
     let requested = Requested::new(cell, plan);
+    // `faults()` is `regression.under` or, if that is empty, one list made from the main plan's faults. With an
+    // exploration, the lists may belong to different causes, so the cell must cover them all.
     let seen_under = regression.faults();
     let was_seen_under_them = if involves_exploration {
         seen_under.iter().all(|under| requested.includes_all_of(under))
@@ -126,7 +129,8 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
     if is_asked && is_allowed { Scope::Within } else { Scope::OtherFaults }
 }
 
-/// Limits the faults of a retry's new random plans to those of the cell, if an exploration is involved.
+/// A retry also draws new random plans from `regression.under`. If an exploration is involved, this keeps only the
+/// lists that the cell covers, or else uses the cell's own faults.
 pub(crate) fn restrict_new_plans(regression: &mut Regression, cell: &Cell) {
     let requested = Requested::new(cell, &regression.plan);
     if !requested.involves_exploration {
@@ -167,6 +171,7 @@ struct Requested {
 impl Requested {
     fn new(cell: &Cell, plan: &Plan) -> Self {
         let mut names = cell.faults.clone();
+        // `store()` is set for an exploration. Its `fault_names` expand `all` and classes into single faults.
         if let Some(explored_store) = cell.store() {
             names = explored_store.fault_names();
         } else if is_from_exploration(plan) && names.iter().any(|name| name == "all") {
@@ -178,7 +183,8 @@ impl Requested {
         Self { names, involves_exploration: cell.system.explore.is_some() || is_from_exploration(plan) }
     }
 
-    /// Whether each entry of this `--nemesis` was requested.
+    /// Whether each entry of this `--nemesis` was requested. With an exploration, a saved `all` never counts as
+    /// requested, because it may have stood for other faults.
     fn includes_all_of(&self, nemesis: &str) -> bool {
         nemesis.split(',').all(|entry| self.includes(entry) && !(self.involves_exploration && entry == "all"))
     }
@@ -190,6 +196,7 @@ impl Requested {
             return true;
         }
 
+        // Neither `all` nor a class includes the opt-in faults, which must be named.
         let mut usual = FAULTS.iter().filter(|fault| !fault.is_opt_in() && (fault.name == name || fault.class == name));
         usual.any(|fault| self.has("all") || self.has(fault.class))
     }
@@ -204,6 +211,7 @@ impl Requested {
         let follows_error = is_from_exploration(plan)
             && plan.faults.iter().any(|other| matches!(other.fault, Kind::DiskFull { .. } | Kind::FsyncError { .. }));
 
+        // `nemesis_entry` appends this fault's target to a name, as in `kill:leader`.
         let asks = |name: &str| self.includes(&nemesis_entry(fault, name));
         let is_implied = match fault.fault {
             // A search aims its kills at calls on the disk, and an exploration its power failures too.
@@ -220,6 +228,7 @@ impl Requested {
 
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
 pub(crate) fn export(context: &CampaignContext<'_>, earlier: &[RegressionLine], found: &[String]) -> Result<()> {
+    // `earlier` has a line for each saved failure. `NotRun` marks those of other shards, or outside this campaign.
     let tried = earlier.iter().filter(|line| line.today != Today::NotRun).map(|line| &line.name);
     let names = Vec::from_iter(found.iter().chain(tried).map(String::as_str));
     copy(&context.definition.regressions, &context.folder.below("regressions"), |name| names.contains(&name))

@@ -66,7 +66,7 @@ pub struct Definition {
     pub keep: Keep,
     /// All combinations, in the order of the file.
     pub cells: Vec<Cell>,
-    /// Combinations outside a model, which are skipped.
+    /// Why combinations are skipped, for example because the system does not claim to tolerate their faults.
     pub left_out: Vec<String>,
     /// A hash of the file, which is the same for all shards.
     pub hash: String,
@@ -97,8 +97,10 @@ impl Definition {
         (0..self.cells.len()).filter(|other| is_same_but_for_workload(cell, &self.cells[*other])).collect()
     }
 
-    /// The cell of the recorded run `k`. In a shard of a search, the number determines the system but not the workload.
+    /// The cell of the recorded run number `k`. A shard of a search rotates through all workloads of a system, so `k`
+    /// only determines the system, and `workload` selects among its cells.
     pub(crate) fn cell_of_run(&self, k: u64, workload: &str) -> &Cell {
+        // The cells take turns: this is `k` modulo their number.
         let at = super::schedule::cell(k, self.cells.len());
         let mut candidates = [at].into_iter().chain(self.workloads_beside(at)).map(|at| &self.cells[at]);
         candidates.find(|cell| cell.workloads.contains(&workload)).unwrap_or(&self.cells[at])
@@ -113,7 +115,7 @@ impl Definition {
         purpose: Purpose,
         adapt: Adapt,
     ) -> Result<Self, Mistake> {
-        // The keys for searches and explorations are not part of `CampaignFile`, and are parsed separately.
+        // `LaterKeys` are the file's keys for searches and explorations, which `CampaignFile` leaves out.
         let later = LaterKeys::parse(text)?;
         let mut cells = Vec::new();
         let mut left_out = Vec::new();
@@ -129,6 +131,7 @@ impl Definition {
                 cells: &mut cells,
                 left_out: &mut left_out,
             };
+            // This appends each combination of the scenario to `cells` or to `left_out`.
             builder.expand()?;
             if cells.len() == before {
                 let why = left_out.last().map_or(String::new(), |last| format!(": {last}"));
@@ -185,6 +188,7 @@ impl Definition {
     }
 }
 
+/// Whether two cells have the same scenario, system, program, faults (`under`) and cluster size.
 fn is_same_but_for_workload(one: &Cell, other: &Cell) -> bool {
     one.scenario == other.scenario
         && one.system.name() == other.system.name()
@@ -193,7 +197,7 @@ fn is_same_but_for_workload(one: &Cell, other: &Cell) -> bool {
         && one.nodes == other.nodes
 }
 
-/// The cell of a run, by its number. In a shard of a search, the run may have had another workload of that system.
+/// The cell whose turn run `k` is. Unlike `cell_of_run`, this ignores that a search may have used another workload.
 pub fn cell_of(definition: &Definition, k: u64) -> &Cell {
     &definition.cells[super::schedule::cell(k, definition.cells.len())]
 }

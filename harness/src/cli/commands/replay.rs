@@ -55,12 +55,14 @@ pub fn replay(args: &ReplayArgs) -> Result<Exit> {
 
 /// Opens the past run, and chooses the kind of replay.
 fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
-    // The run may be an archive. `false`: it need not stay unpacked to receive a result.
+    // The run may be an archive. `false`: no result is due in its folder, so it need not stay unpacked for that.
     let mut past = PastRun::open_to_repeat(&args.run, &args.out, false, Consent::of(args.trust))?;
     // The checker's options default to those of the past run.
     let mut args = ReplayArgs { judge: as_then(&args.judge, &past.folder)?, ..args.clone() };
-    // Resolve the paths on the command line before changing to the folder in which the run began.
+    // `typed` gives the programs on the command line, if any. It makes their paths absolute, so it must come before the
+    // change to the folder in which the run began.
     let other_version = past.typed(args.bin.clone(), args.upgrade_to.clone())?;
+    // A run that upgrades its nodes to a second program needs real processes.
     upgrade::check_executor(past.foreign.as_ref(), args.executor.unwrap_or(past.executor))?;
     past.enter_working_directory(&mut args.out)?;
 
@@ -70,6 +72,7 @@ fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
     }
 
     let system = past.system()?;
+    // `launch` is the command that will start a node. `lockstep` runs it, while `sim` simulates bundled nodes instead.
     let launch = past.launch(&system, Consent::of(args.trust))?;
     let executor = args.executor.unwrap_or(past.executor);
     if past.foreign.is_some() && executor == Executor::Sim {
@@ -107,8 +110,8 @@ fn on_other_version(
         past.replace_programs(version, consent)?;
     }
 
-    // `launch` fails without the user's consent to the stored commands. Consent to the original variant also covers the
-    // one that the user has named; otherwise that one needs its own.
+    // A run's folder may be a stranger's, so `launch` fails unless the user has consented to its commands. If the
+    // original variant has that consent, the one that the user has named needs none. Otherwise it is checked below.
     let is_trusted = past.launch(&past.system()?, consent).is_ok();
     if let Some(variant) = &args.variant {
         // For a real system, the plan's `over` selects the variant.
@@ -121,6 +124,7 @@ fn on_other_version(
 
     let executor = args.executor.unwrap_or(past.executor);
     system.runs_on(executor)?;
+    // Another variant or version is always an external program.
     if executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
     }
@@ -139,6 +143,7 @@ fn in_virtual_time(
     let mut recorded = Vec::new();
     let history = History::open(&past.folder)?;
     let settings = past.settings(subject)?.on(executor);
+    // `trials` runs plans in virtual time, without keeping run folders.
     let trials = settings.trials(folder.path())?;
     history.bytes()?.read_to_end(&mut recorded).with_context(|| history.failed())?;
     let verdict = history.judge(&options(&args.judge)?)?;
@@ -210,7 +215,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let record = RunRecord::open(&past.folder, &options(&args.judge)?)?;
     let system = past.system()?;
     let mut returns = Returns::new(past, &record, &system);
-    // Refuse an executor on which no run could violate this property.
+    // Refuse real processes if the violated property can only be checked in virtual time.
     let property = returns.failure.as_ref().map(|failure| slice::from_ref(&failure.property));
     system.check_required(again(args, past).executor, property)?;
 
@@ -293,7 +298,7 @@ fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
 fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>, output: &mut Output) -> Result<Exit> {
     let (exit, failure) = count_returns(args, past, output)?;
 
-    // Nodes in machines (network sandboxes) exchange packets, not frames, and virtual time has no upgrades.
+    // Nodes in machines (network sandboxes) exchange packets, not frames, and virtual time can't upgrade nodes.
     let can_convert = past.executor == Executor::Processes && !past.in_machines && !past.has_upgrade();
     if failure.is_none() || !can_convert {
         return Ok(exit);

@@ -38,7 +38,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(12);
 /// What the logs of a run have shown.
 #[derive(Default)]
 pub(super) struct Collected {
-    /// Absent if there are only claims to lead, which the conductor records at once.
+    /// The events to merge after the run. `None` if there are only claims to lead, which enter the history at once.
     events: Option<EventLogs>,
     /// How often each pattern has matched, by the daemon's position in the description.
     matches: BTreeMap<usize, Matches>,
@@ -91,6 +91,7 @@ impl Collected {
             events.skip(key, why);
         }
         self.quotes.flush()?;
+        // `merge_into` rewrites the history, and returns one quote number for each of its ops.
         let quotes =
             events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.recorded, &self.quotes)?;
         self.quotes.save(&nodes, (0..).zip(quotes.iter().copied()))?;
@@ -118,7 +119,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn record_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
         let Match { mut fact, line, text, is_flushed } = found;
         self.matches_of(daemon).count(node, fact.pattern);
-        // `read_log` adds all lines to the statistics, except those about messages.
+        // The statistics also look at the lines' texts. The caller passes those on, except for lines about messages.
         if fact.key.is_of_messages() {
             self.matches_of(daemon).take_line(Some(node), &text);
         }
@@ -132,8 +133,10 @@ impl ProcessExecutor<'_> {
         let is_full = self.collected.events.as_ref().is_some_and(EventLogs::is_full);
         // Quotes are numbered, and 0 means none. Failing to store one does not fail the run.
         let quote = if is_full { 0 } else { self.collected.quotes.add(file, line, &text).unwrap_or(0) };
+        // If the event takes its election term from an earlier line, link the quote to that line's.
         self.collected.quotes.link_term(quote, node, &fact);
-        // A flaw is a field that can't be parsed. A claim without a readable term (`number`) still shows who leads.
+        // A flaw is a field that can't be parsed. A flawed line can trigger a fault only if it has no term (`number`):
+        // a claim whose term is unreadable still shows who leads.
         if !self.collected.is_stopping && (fact.flaw.is_none() || fact.number.is_none()) {
             self.report_trigger(node, &fact, quote);
         }
@@ -152,6 +155,7 @@ impl ProcessExecutor<'_> {
                 return;
             }
             self.cut_logs(node, daemon);
+            // The cut has removed this entry, but the restarted program has already logged its start.
             self.collected.started.insert((node, stream));
         }
         // Each role (kind of node) holds its own elections, so the conductor adds the node's role to the election's
@@ -263,6 +267,7 @@ impl ProcessExecutor<'_> {
         self.read_logs(node, Extent::Lines);
         for (writer, log) in &mut self.node_handles[node].logs {
             if *writer == Some(daemon) {
+                // Move to the end of the file, which may be on the node's simulated disk.
                 log.skip(self.disks.of(node));
             }
         }
@@ -291,6 +296,7 @@ impl ProcessExecutor<'_> {
             ending = ending.max(Some(daemon_ending));
         }
 
+        // Warn the checker that a daemon may have kept lines in a buffer.
         if self.collected.is_stopping
             && !are_flushed
             && let Some(events) = &mut self.collected.events
@@ -298,7 +304,7 @@ impl ProcessExecutor<'_> {
             events.note_buffering();
         }
 
-        // Only after a clean exit does a last line without a newline count.
+        // Both extents read to the end, but only `Finished` trusts a last line without a newline.
         let ending = ending.unwrap_or(Ending::Killed);
         self.read_logs(node, if ending == Ending::Complete { Extent::Finished } else { Extent::All });
 
@@ -373,7 +379,8 @@ impl ProcessExecutor<'_> {
             let advice = if has_events { ", and check that the program flushes its lines" } else { "" };
             let matches = self.matches_of(at);
             for (key, hint) in matches.unmatched() {
-                // A description may have a pattern for each version of its program.
+                // If only claims to lead are collected, one matching pattern for the key is enough: a description may
+                // have one for each version of its program.
                 if has_events || !matches.has(key) {
                     notes.push(format!("{hint}; compare it with nodes/*.{files}{advice}"));
                 }

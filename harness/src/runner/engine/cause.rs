@@ -83,7 +83,8 @@ impl Signature {
             _ => false,
         });
 
-        // Append a quote: the names of saved regressions are hashes of errors that were masked with one.
+        // Saved regressions are named by a hash of the masked message, which ended in a quotation mark when they were
+        // saved. Append one, so that the names stay the same.
         let message = details.message.as_ref().map_or(String::new(), |message| format!("{message}\""));
         Self {
             is_before_faults: details.is_before_faults,
@@ -193,7 +194,8 @@ impl Cause {
     /// Whether the signatures agree, as far as both are known.
     fn has_signature_of(&self, now: &Self) -> bool {
         let (Some(then), Some(now)) = (&self.signature, &now.signature) else { return true };
-        // A test's error has been compared already, without the end that its witness may have cut.
+        // If there is an `error`, `compare` has checked it already. The full messages are then not compared, because
+        // witnesses cut them at different places.
         if self.error.is_some() { then.is_before_faults == now.is_before_faults } else { then == now }
     }
 
@@ -205,7 +207,8 @@ impl Cause {
         (likeness > Likeness::Different).then_some((best, likeness))
     }
 
-    /// Whether both are listed as one failure, whatever their witnesses say.
+    /// Whether reports list both as one failure. Unlike `compare`, this ignores signatures, and a missing error only
+    /// matches a missing one.
     pub(crate) fn is(&self, other: &Self) -> bool {
         let unsigned = Self { signature: None, ..self.clone() };
         let errors = [self, other].map(|cause| cause.error.as_deref().map(|error| split_place(error).0));
@@ -278,13 +281,13 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
         }
         seen.extend(crash.map(|crash| (&witness.node, crash)));
     }
-    // Drop a leading loss of service in favour of the crashes behind it, unless it is itself a crash with an exit.
-    // Without the crashed node, the service may be gone before the crash counts as a violation.
+    // A crash can end the service before it counts as a violation itself. So if the first cause is a loss of service
+    // and crashes follow, keep only those, unless the first cause is itself a crash in which a process exited.
     let has_ended = seen.first().is_some_and(|(_, crash)| crash.status.is_some());
     if all.len() > 1 && OF_SERVICE.contains(&&*all[0].property) && !(all[0].crash().is_some() && has_ended) {
         all.remove(0);
     }
-    // An outage must not hide wrong or lost data.
+    // If all causes so far are outages (crashes, or a lack of service), add the first case of wrong or lost data.
     if all.iter().all(|cause| is_outage(&cause.property)) {
         let anomaly = violations.iter().find(|violation| is_anomaly(**violation, run));
         all.extend(anomaly.map(|violation| Cause::of(*violation, run)));
@@ -306,6 +309,7 @@ fn is_separate_crash<'a>(property: &str, crash: &Crash, mut earlier: impl Iterat
 /// Whether a violation is about wrong or lost data, which a node that is merely down would not cause.
 fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
     let property = judged.property.as_str();
+    // A node that is down can fail a test, or leave a replica stuck or missing. It can't make replicas diverge.
     let may_need_all_nodes = property == TESTS_PASS || property == copies::PROPERTY && witness.shape != "diverged";
     let is_explained_by_down_nodes = run.judged.down.properties.contains(&judged.property);
     !is_outage(property)
@@ -317,6 +321,7 @@ fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
 
 /// The failures of a whole run, without those that the user expects.
 pub(crate) fn causes_in(run: &RunRecord, system: &System) -> Vec<Cause> {
+    // `sort` divides the violations into the expected ones and the `others`.
     causes(&sort(&system.expected_failures(), &run.judged, run.path()).others, run)
 }
 

@@ -107,6 +107,7 @@ pub(super) fn sort(project: &mut Project, test: Option<&str>, remarks: &mut Rema
 /// Returns the kind of one service. `test` is the service that `--test` names.
 fn classify(project: &Project, service: &Service, test: Option<&str>, remarks: &mut Remarks) -> Result<Kind, String> {
     let name = &service.name;
+    // The `antithesis` module has already marked that service.
     if service.kind == Kind::Workload {
         return Ok(Kind::Workload);
     }
@@ -147,6 +148,7 @@ fn remove_inactive(project: &mut Project, test: Option<&str>, remarks: &mut Rema
     }
 
     project.services.retain(|service| {
+        // `off_profiles` lists the service's Compose profiles if none of them is enabled.
         let why = match &service.off_profiles {
             _ if test == Some(&service.name) => return true,
             _ if service.replicas == 0 => "it has 0 replicas".to_owned(),
@@ -163,12 +165,15 @@ fn remove_inactive(project: &mut Project, test: Option<&str>, remarks: &mut Rema
 /// Guesses the kind of an unlabelled service from its command and its name.
 fn guess_kind(project: &Project, service: &Service, remarks: &mut Remarks) -> Kind {
     let others = || project.services.iter().filter(|other| other.name != service.name);
+    // A service must stay up if another one uses its network. `programs` names what its command runs, in order, without
+    // shell fillers such as `echo` and `sleep`.
     let lends_network = others().any(|other| other.shares_network_of.as_ref() == Some(&service.name));
     if lends_network || programs(service).iter().any(|program| is_server(program)) {
         return kind_of_daemon(service);
     }
 
-    // An idle service is left out, unless it has a health check, or may write to a mount with `echo ... >`.
+    // An idle service runs only such fillers and waits. It is left out, unless it has a health check, or may write to a
+    // mount with `echo ... >`.
     let is_client = has_word(&service.name, "client cli box toolbox shell") || has_word(service.product(), "box");
     let is_idle = match service.words().next() {
         Some(_) => only_idles(service),
@@ -180,7 +185,7 @@ fn guess_kind(project: &Project, service: &Service, remarks: &mut Remarks) -> Ki
         return Kind::Nothing;
     }
 
-    // A service that never exits can't be a job, whatever its name.
+    // A service whose command loops or waits for ever can't be a job, whatever its name.
     let has_job_name = words_of(&service.name)
         .iter()
         .any(|word| is_in(word, JOBS) || word.ends_with("setup") || word.ends_with("init"));
@@ -203,6 +208,8 @@ fn guess_kind(project: &Project, service: &Service, remarks: &mut Remarks) -> Ki
         is_idle || is_in(&last, CLIENTS) || (service.entrypoint.is_none() && is_in(service.product(), TOOLS));
     // A script with such a name often prepares a daemon and then becomes it, so that alone is weak evidence.
     let has_job_script = has_word(&last, JOBS);
+    // A job's name suffices, unless the service seems a daemon and its command does not suggest a job either. Without
+    // such a name, the command must suggest a job, and nothing may seem to connect to the service.
     let is_job = if has_job_name {
         ends_with_client || has_job_script || !seems_daemon
     } else {
@@ -256,6 +263,7 @@ fn remove_observers(project: &mut Project, remarks: &mut Remarks) {
                 "left out, because it looks like a dashboard or a monitor. To make it a node, add the \
                  label {LABEL}=daemon"
             );
+            // `replace` drops the earlier remarks on this service, which no longer apply.
             remarks.replace(Level::Guessed, &name, text);
             project.services.retain(|service| service.name != name);
         }
@@ -265,6 +273,7 @@ fn remove_observers(project: &mut Project, remarks: &mut Remarks) {
 /// Whether a service looks like a dashboard or a monitor. Only exporters count if there are several instances.
 fn is_observer(project: &Project, service: &Service) -> bool {
     let peers = project.services.iter().filter(|other| stem(&other.name) == stem(&service.name));
+    // Count the instances. Only "one or more than one" matters, so each count is capped at 2.
     let is_alone = peers.map(|peer| peer.replicas.min(2)).sum::<usize>() == 1;
     let has_name = has_word(service.product(), OBSERVERS) || has_word(&service.name, OBSERVERS);
     let is_monitor = is_alone || has_word(service.product(), "exporter");
@@ -278,7 +287,8 @@ fn is_needed(observer: &Service, observers: &[&Service], system: &[&Service]) ->
     system.iter().any(|other| other.uses(observer)) || (uses_only_system && has_own_work(observer))
 }
 
-/// Whether a service runs a client or a mounted script. Those may set the system up, whatever the service is called.
+/// Whether a service is a job, keeps itself alive with a loop or a wait, or runs a client or a mounted script. Such a
+/// service is more than a plain dashboard, and may set the system up.
 fn has_own_work(service: &Service) -> bool {
     let is_client = |program: &String| {
         is_in(program, CLIENTS) && !is_in(program, "chown chmod mkdir cp touch") || has_word(program, JOBS)

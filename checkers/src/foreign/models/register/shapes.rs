@@ -21,13 +21,14 @@ pub struct Shapes {
     /// Requests that only make sense without: `:write 3`, `:cas [3 4]`, `:cas [[1 2] [3 4]]`.
     unkeyed: u64,
     writes: u64,
-    /// Writes like `[nil 3]`, which leave a place for a version.
+    /// Writes like `[nil 3]`. The reply fills in the version that the store gave the value, as in `[12 3]`.
     versioned_writes: u64,
     /// Writes like `[7 [nil 3]]`, which do so under a key.
     keyed_versioned_writes: u64,
     /// The first part of a written pair, and whether another pair has another one.
     first_key: Option<Value>,
     has_several_keys: bool,
+    /// Whether a write's value was a list or a set, the two collections that `items` accepts.
     writes_collections: bool,
     reads_collections: bool,
     /// Whether a read returned something other than nil or a collection.
@@ -36,7 +37,7 @@ pub struct Shapes {
     pub has_appends: bool,
 }
 
-/// The two values of a compare-and-set.
+/// The old and the new value of a compare-and-set.
 pub fn change(value: &Value) -> Option<(&Value, &Value)> {
     if value.is_array() {
         return pair(value);
@@ -72,6 +73,7 @@ impl Shapes {
     /// Counts the shape of one request. Its `argument()` is `asked`, or `answered` if only the reply has a value.
     pub fn record(&mut self, request: &Request, access: Access) {
         let value = request.argument();
+        // `pair` splits `[7 3]` or `{:key 7, :value 3}`. A first part of nil is no key, but a place for a version.
         let keyed = pair(value).filter(|(key, _)| !key.is_null());
         if !request.key.is_null() {
             self.key_fields += 1;
@@ -81,8 +83,10 @@ impl Shapes {
         match (access, keyed) {
             (Access::Read, _) => self.record_read(request),
             (Access::Delete, _) => {}
+            // `[7 [3 4]]` has a key, while `[[1 2] [3 4]]` replaces one pair by another.
             (Access::Cas, Some((key, rest))) if change(rest).is_some() && change(key).is_none() => self.keyed += 1,
             (Access::Cas, _) | (_, None) => self.unkeyed += 1,
+            // A written pair is ambiguous, so it counts for neither side.
             (_, Some((key, _))) => self.has_several_keys |= self.first_key.get_or_insert_with(|| key.clone()) != key,
         }
 
@@ -127,6 +131,7 @@ impl Shapes {
     pub fn layout(&self) -> Result<Layout, String> {
         let has_reads = self.reads_collections || self.reads_others;
         match (self.keyed, self.unkeyed) {
+            // With `:key` beside the value, the value itself has no key, which is all that `Single` says.
             _ if self.has_key_fields() => Ok(Layout::Single),
             (0, 1..) if self.reads_collections && !self.reads_others && !self.writes_collections && self.writes > 0 => {
                 Err("its writes have single values, but its reads return collections, as in Jepsen's tests `comments` and \
@@ -138,6 +143,7 @@ impl Shapes {
                      (--model single-register); choose one"
                     .to_owned())
             }
+            // All pairs have the same first part, or no read returned a value, so the user need not choose.
             (0, 0) if self.first_key.is_some() => Ok(Layout::Pairs),
             (keyed, unkeyed) => Ok(if keyed > unkeyed { Layout::Pairs } else { Layout::Single }),
         }

@@ -53,13 +53,14 @@ impl Open<'_> {
 
     /// Looks for a smaller plan, and returns the result with a note for the reports.
     fn try_shrink(&mut self, stage: Stage, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
+        // Don't begin with less than half the time that the failed run took.
         if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
             return Ok(self.postponed());
         }
         let depth = self.depth(stage);
         progress(&format!("run {}: shrinking its plan", self.run.k));
 
-        // Set up the search with what earlier stages have found out.
+        // `RealSearch` runs the candidate plans, and calls `keep` to save its progress. `past` is the failed run.
         let cell = self.cell();
         let past = self.past()?;
         let scratch = self.context.scratch()?;
@@ -69,6 +70,7 @@ impl Open<'_> {
             |plan: &Plan, failed_with: &FailingFaults| checkpoint.save(plan, &Progress::unconfirmed(failed_with));
         let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
         let mut search = search.beside_others(width);
+        // Pass on what earlier stages have found out: a plan that needs all its faults, and the faults that sufficed.
         search.proven_plan = if self.state.needed_faults.is_empty() { None } else { self.shown_plan() };
         search.failed_with = self.state.failed_with.clone().into();
         let first = match self.first_plan(&mut search, &checkpoint, &past, &runner.settings.system) {
@@ -76,15 +78,17 @@ impl Open<'_> {
             ControlFlow::Break(result) => return Ok(result),
         };
 
-        // `evidence` is the folder of a failed run of the smallest plan, with the counts of that plan's reruns.
-        // `is_proven` means that the plan was shown to need its faults.
+        // `evidence` is the folder of a failed run of the smallest plan, with the counts of that plan's reruns. `needs`
+        // has the configuration variants and background requests that the plan still uses. `is_proven` means that it
+        // fails reliably, and passes without any one of its faults.
         let Smallest { plan, lacked_time, evidence, needs, is_proven, .. } = on_processes(&mut search, first, depth);
+        // Isolation counts as done unless it was interrupted, or time ran out before any run had ended.
         self.state.is_isolated |= (search.tried > 0 || !lacked_time) && !self.context.is_interrupted();
         self.state.failed_with = search.failed_with.take();
         let is_done =
             depth != Depth::Suspects && !lacked_time && search.error.is_none() && !self.context.is_interrupted();
 
-        // Without reruns, a run of the plan that the reports already show adds nothing.
+        // If the reports already show this plan, only reruns with a verdict (`again.judged`) add anything.
         let is_shown = self.shown_plan().as_ref() == Some(&plan);
         let Some((evidence, again)) = evidence.filter(|(_, again)| !is_shown || again.judged > 0) else {
             return match search.error.take() {
@@ -142,7 +146,7 @@ impl Open<'_> {
             return ControlFlow::Break(self.postponed());
         }
 
-        // An outlier that has the faults of the known bug must first fail without them.
+        // `known_causes` are the fault classes that explain the known bug. An outlier must first fail without them.
         if !self.known_causes.is_empty() {
             return match search.failing_without(&self.known_causes) {
                 Some(plan) => ControlFlow::Continue(plan),
@@ -155,12 +159,14 @@ impl Open<'_> {
             return ControlFlow::Continue(past.plan.clone());
         }
 
-        // No replay of the original plan has failed.
+        // No replay of the original plan has failed. Try its neighbours: each keeps only the *scene* (section of the
+        // plan) of one suspected fault.
         let tries_of_saved = search.tried;
         if let Some(plan) = search.failing_neighbour(past) {
             checkpoint.save(&plan, &Progress::unconfirmed(&self.state.failed_with));
             return ControlFlow::Continue(plan);
         }
+        // The reports append this note to the one that says that the replays did not fail.
         let note = match search.tried - tries_of_saved {
             0 => "so it was not shrunk".to_owned(),
             runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
@@ -188,6 +194,7 @@ impl Open<'_> {
     fn adopt(&mut self, plan: Plan, tries: Tries) -> Result<()> {
         if self.is_outlier {
             // Save it as a further plan of the regression, so that a fix of the other bug does not close this one.
+            // `below` gives a path in the campaign's folder. `situation` is the label under which the plan is saved.
             let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
             let situation = format!("run {} of seed {}", self.run.k, self.context.seed);
             situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
@@ -197,6 +204,7 @@ impl Open<'_> {
         // Replace a reproducible plan only by one that mostly fails, or the failure would look fixed.
         let has_returned = self.regression.percent() > 0;
         if 2 * tries.failed > tries.of || !has_returned {
+            // `adopted` gives the plan the regression's system and launch settings.
             self.regression.plan = self.regression.adopted(plan);
             // A neighbour that failed once must not look as if it always did, so the original's passes count too.
             let passed = match self.regression.found {
@@ -210,6 +218,7 @@ impl Open<'_> {
 
     /// The shrunk plan that the reports show, from an earlier stage or session. A larger plan must not replace it.
     fn shown_plan(&self) -> Option<Plan> {
+        // `below` is the shrunk run's path within the campaign's folder, and `line.folder` that of the shown run.
         let below = shrunk_folder(self.context, &self.line, &self.cause);
         let own = self.line.folder.as_ref().filter(|folder| **folder == below)?;
         Some(PastRun::open(&self.context.folder.below(own)).ok()?.plan)
@@ -244,6 +253,7 @@ impl Open<'_> {
 
 /// Describes a plan: `3 operations and 1 fault, which failed in 5 of 5 runs`.
 fn size_and_rate(plan: &Plan, tries: Tries) -> String {
+    // A rule is a broadcast that a delivery triggers, so it counts as an operation.
     let operations = counted(plan.operations.len() + plan.rules.len(), "operation", "operations");
     let faults = counted(plan.faults.len(), "fault", "faults");
     format!("{operations} and {faults}, which failed in {} of {}", tries.failed, counted(tries.of, "run", "runs"))

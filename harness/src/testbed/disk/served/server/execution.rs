@@ -68,6 +68,7 @@ impl State {
             points.take(io, &self.volume, || self.copy());
             self.points = Some(points);
         }
+        // The footprint is the set of pages that the node has read since it started.
         if let Some(footprint) = &mut self.footprint
             && let Io { call: None, subject: Subject::Inode(ino), bytes, .. } = io
         {
@@ -77,11 +78,13 @@ impl State {
 
     /// Decides whether a call fails: because it repeats a failed one, or through the first fault that hits it.
     fn injected_failure(&mut self, io: &Io) -> Option<Failure> {
+        // The kernel or the program may retry the failed part of a call. That must fail too, or the error goes unseen.
         if let Some(error) = self.retries.error_for(io) {
             return Some(Failure::Whole(error));
         }
 
-        // Faults hit only while the node is up, and not the calls that complete while it is being killed.
+        // Faults hit only while the node is up, and not the calls that complete while it is being killed. `protected`
+        // has the files that temblor itself wrote, which some faults spare.
         let mut hit = None;
         if self.mode == Mode::Serving {
             hit = self.faults.iter_mut().find_map(|(id, fault)| {
@@ -89,6 +92,7 @@ impl State {
             });
         }
         if !self.faults.is_empty() {
+            // Remember the result, to recognize a retry of this call.
             self.retries.observe(io, hit.as_ref().map(|(_, failure)| failure));
         }
 
@@ -117,6 +121,7 @@ impl State {
     fn record_failure(&mut self, io: Option<&Io>) {
         match io {
             Some(io) => self.incomplete.record_failure(io, &self.volume),
+            // The file is unknown, so the disk can never be reported intact again.
             None => self.incomplete.assume_loss(),
         }
     }
@@ -136,6 +141,7 @@ impl State {
         if let Some(points) = &mut self.points {
             points.fail();
         }
+        // `calls` counts the fault's hits, including this one.
         if self.faults.get(&fault).is_some_and(|fault| fault.calls == 1) {
             self.notify(Notice::Failed(fault));
         }
@@ -143,7 +149,7 @@ impl State {
 
     /// Freezes the disk if it takes too much memory. Failing calls instead would be a fault that is not in the plan.
     fn check_memory(&mut self) {
-        // Try dropping some crash points first.
+        // Crash points may only fill half of the limit. `thin` drops some, and returns `false` once none is left.
         while self.memory() > self.settings.limit / 2 && self.points.as_mut().is_some_and(CrashPoints::thin) {}
 
         let memory = self.memory();
