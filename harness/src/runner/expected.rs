@@ -71,8 +71,8 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
     // The history is only read if the details of a crash are needed.
     let events = LazyCell::new(|| events::read(&History::open(run).ok()?).ok());
     let crash = |violation: Violation<'_>| crash_behind(violation, run, || events.as_ref());
-    // Without a plan in the folder, all entries apply. A run that resumes from a crashed disk has none, but its caller
-    // has already left out the entries of other variants.
+    // Without a plan in the folder, all entries apply. A run that tests recovery from a saved disk state has none, but
+    // its caller has already left out the entries of other variants.
     let selection = if expected.iter().any(|entry| entry.variant.is_some()) { selection_in(run) } else { None };
 
     let mut outage = ExpectedOutage::new(judged);
@@ -108,7 +108,8 @@ fn undecided_reason(judged: &TypedVerdict) -> Option<&str> {
 
 /// Whether this is the verdict on the user's tests or assertions, and its `reason` may name unfinished checks.
 fn may_be_undecided(property: &PropertyVerdict) -> bool {
-    // An assertion that fails also keeps its test from passing.
+    // A violated property's `reason` says what would stay open without the violations. Assertions that count for the
+    // outcome (`Promised`) may also be unknown. Unknown tests are ignored, since a failed assertion may be the cause.
     match &*property.property {
         TESTS_PASS => is_broken(property),
         ASSERTIONS_HOLD => property.standing == Standing::Promised && property.judgement != Judgement::Valid,
@@ -116,7 +117,8 @@ fn may_be_undecided(property: &PropertyVerdict) -> bool {
     }
 }
 
-/// Whether a violation has the property, shape and sentence of an entry. The sentence may include the crash's error.
+/// Whether a violation has the property, shape and sentence of an entry. The entry's `witness` is a part of the
+/// sentence, with `*` as a wildcard, and may include the crash's error.
 fn matches_entry(
     entry: &ExpectedFailure,
     violation: Violation<'_>,
@@ -155,6 +157,7 @@ impl<'v> ExpectedOutage<'v> {
     fn add(&mut self, (property, witness): Violation<'v>) {
         self.down_ns = self.down_ns.min(begin_ns(witness));
         self.back_ns = self.back_ns.max(end_of_outage_ns((property, witness), self.judged));
+        // `is_crash` covers all shapes in which one node fails, including a restart that hangs (`never-ready`).
         if is_crash(&property.property, &witness.shape) {
             self.crashed.extend(witness.node.as_deref());
         }
@@ -171,7 +174,8 @@ impl<'v> ExpectedOutage<'v> {
             !is_lost_service || is_other_crash(witness, &self.crashed, are_back)
         });
 
-        // The checker lists the properties that would hold if a fault had killed the nodes that are down.
+        // `down.properties` would hold if a fault had killed the nodes that are down. They are excused if all those
+        // nodes have an expected failure.
         if self.unexplained.is_empty() {
             violations.retain(|(property, _)| !self.judged.down.properties.contains(&property.property));
         }

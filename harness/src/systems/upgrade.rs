@@ -62,13 +62,14 @@ impl System {
     /// A real system with the new files. What they leave alone stays as in the old version.
     fn upgraded(&self, described: &Real, command: &NodeCommand) -> Result<Real> {
         let described = &with_new_images(described, command)?;
+        // `chosen_files` skips images, and pairs each file with the program that it replaces. The option is for errors.
         let old = real::chosen_files("--bin", described, command.files())?;
         let new = real::chosen_files("--upgrade-to", described, new_files(described, command))?;
         // This only checks that the system would run each new file.
         real::with_files(self.name, described, &new)?;
 
-        // The new files are listed twice: the first file decides from which folder sibling programs come, and the last
-        // one with a name wins.
+        // A file also replaces other programs with their namesakes in its folder. There the first file wins, but for
+        // its own name the last one does. So the new files are listed both first and last.
         described.with_programs(&[&new[..], &old, &new].concat())
     }
 
@@ -79,14 +80,16 @@ impl System {
     pub(crate) fn with_upgrade(&self, chosen: &[String], command: Option<&NodeCommand>) -> Result<Vec<String>> {
         let Some(command) = command.filter(|command| command.upgrade_to.is_some()) else { return Ok(chosen.to_vec()) };
         self.check_restarts()?;
-        // Actions are the description's operator commands, and are named like faults. Listing them needs no nodes.
+        // Actions are the description's operator commands, and are named like faults. `setting` lists them even for an
+        // empty list of nodes.
         if let Some(action) =
             self.setting(Vec::new()).features.actions.iter().find(|action| names_upgrade(&action.name))
         {
             return Err(usage(format!("the action {} shadows the fault that upgrades need; rename it", action.name)));
         }
 
-        // Take out the version faults that the user named. They are added back below, once for each role.
+        // Take the version faults out of the user's choice, or else out of the system's defaults (`nemesis`). They are
+        // added back below, once for each role.
         let mut faults = if chosen.is_empty() { self.nemesis() } else { chosen.to_vec() };
         let named: Vec<String> = faults.extract_if(.., |name| names_upgrade(name)).collect();
         faults.retain(|name| name.trim() != "none");
@@ -114,6 +117,7 @@ impl System {
     /// The roles that start one of the new programs; none if the system has no roles.
     fn upgraded_roles(&self, command: &NodeCommand) -> Vec<&str> {
         let Some(described) = self.real() else { return Vec::new() };
+        // An option's value is either a program file or a container image. The files are handled first.
         let files = new_files(described, command).into_iter().filter(|(_, value)| !described.takes_as_image(value));
         let mut roles: BTreeSet<&str> =
             files.filter_map(|(name, _)| name).flat_map(|name| described.roles_using(&name)).collect();
@@ -138,7 +142,7 @@ impl System {
         Err(usage(format!("an upgrade restarts every node, which the model of {} rules out; {remedy}", self.name())))
     }
 
-    /// If the system's nodes never restart: a lower layer (`--over`) with which the same algorithm allows restarts.
+    /// If the system's nodes never restart: another algorithm on top of which this one allows restarts (`--over`).
     pub(crate) fn restarting_layer(&self) -> Option<&'static str> {
         if restarts(self.model.crashes) {
             return None;
@@ -147,7 +151,8 @@ impl System {
         same.find(|algorithm| restarts(algorithm.model.crashes))?.over
     }
 
-    /// Allows restarts in the model of echo nodes if `command` has an upgrade. They have nothing to recover.
+    /// If `command` upgrades nodes that only echo requests, lets all of them crash and restart without their data. They
+    /// have nothing to recover.
     pub(crate) fn upgradable(mut self, command: Option<&NodeCommand>) -> Self {
         if self.real().is_none()
             && self.asks() == Ask::Echo
@@ -166,8 +171,8 @@ impl Launch {
         std::iter::once(self).chain(self.upgrade.as_deref())
     }
 
-    /// The launch for a plan. It keeps the new version only if the plan or a script may upgrade, and runs it in the
-    /// same way as the old one.
+    /// The launch for a plan. It keeps the new version only if the plan or the description's test script may upgrade,
+    /// and runs it in the same way as the old one.
     pub(crate) fn for_plan(&self, plan: &Plan) -> Self {
         let is_scripted = self.real.as_ref().is_some_and(|real| real.description.script.is_some());
         let upgrade = match self.upgrade.as_deref() {
@@ -301,12 +306,13 @@ fn file_name(file: &Path) -> Option<String> {
 
 /// A real system with the images of the new version, and with those of the old one that these leave alone.
 fn with_new_images(described: &Real, command: &NodeCommand) -> Result<Real> {
-    // The programs of a description without images come from one image, or from the host.
+    // If the description names no images, an image from `--bin` is not carried over: the new version's programs come
+    // from its own image, or from the host.
     let old = if described.description.has_images() { command.files() } else { Vec::new() };
     real::with_images("--upgrade-to", &real::with_images("--bin", described, &old)?, &new_files(described, command))
 }
 
-/// The first lines in which two outputs of a `version` command differ.
+/// The first lines in which two outputs of a `version` command differ. Their lines have been joined with `; `.
 fn first_difference(old: &str, new: &str) -> Option<[String; 2]> {
     let short = |line| abridged(line, TEXT_MAX);
     old.split("; ").map(short).zip(new.split("; ").map(short)).find(|(old, new)| old != new).map(Into::into)

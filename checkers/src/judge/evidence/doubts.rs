@@ -19,6 +19,7 @@ use crate::ledger::nodes::MAX_NODES;
 use crate::table::{Checker, Feed, PropertyKind};
 use crate::text::seconds;
 
+// `end.ledger` has the facts collected from the history, and `end.promises` the properties that the system claims.
 impl Evidence<'_> {
     /// Why even a violation of this property would prove nothing.
     pub(super) fn doubt(&self, checker: &Checker) -> Option<String> {
@@ -49,6 +50,8 @@ impl Evidence<'_> {
         if checker.kind == PropertyKind::Liveness && ledger.service.unstarted.is_some() {
             return Some("the system never started".to_owned());
         }
+        // The user declared a pattern for leaders, but the history has no such event. `unreported` words that. An
+        // `unsettled` history is left to `incomplete_history`.
         if feed == Feed::Leaders && ledger.logs.declares("leader") && !self.has(feed) && self.limits.unsettled.is_none()
         {
             return Some(self.unreported("leader"));
@@ -63,6 +66,7 @@ impl Evidence<'_> {
     fn misread_lines(&self, checker: &Checker) -> Option<String> {
         let ledger = self.end.ledger;
         let feed = checker.feed;
+        // The logs may use one number for two messages, of different senders or incarnations.
         if feed.is_of_messages()
             && let Some(why) = ledger.logs.unclear_numbers()
         {
@@ -74,6 +78,7 @@ impl Evidence<'_> {
         let rests_on_absence = checker.kind == PropertyKind::Liveness
             || feed.is_of_messages()
                 && !["total-order", "uniform-total-order", "one-order", "state-machine-safety"].contains(&checker.name);
+        // `comparison` exists if nodes reported the log entries that they applied.
         let is_by_index = ledger.comparison.is_some() && ["gap-free-order", "stable-log"].contains(&checker.name);
         if rests_on_absence && !is_by_index { ledger.logs.skipped(feed.report()?) } else { None }
     }
@@ -120,7 +125,8 @@ impl Evidence<'_> {
             return Some(why);
         }
 
-        // Misnumbered nodes spoil all reports of nodes. The unread end of a log can only fake a lack of progress.
+        // If the logs count nodes from 0 (`misnumbered`), each report names the wrong node. The unread end of a log can
+        // only fake a lack of progress.
         match feed.report() {
             Some(_) if is_liveness => logs.misnumbered().or_else(|| logs.unread()),
             Some(_) => logs.misnumbered(),
@@ -164,7 +170,8 @@ impl Evidence<'_> {
             return Some(why.to_owned());
         }
 
-        // Deliveries whose number fits several incarnations of the sender were left out, and may hide a violation.
+        // Deliveries whose number fits several incarnations of the sender were left out. They may hide a violation if
+        // logs lack lines (`gaps`), or if they suggest one of this property (`undecided`).
         if summary.ambiguous > 0 && !logs.gaps.is_empty() {
             return logs.left_out();
         }
@@ -180,6 +187,7 @@ impl Evidence<'_> {
             ));
         }
 
+        // `in_gaps` counts the delivered messages whose broadcast can only be in missing lines. Zero gives `None`.
         let needs_broadcasts = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
         if needs_broadcasts { gaps::unproven(summary.in_gaps, "broadcasts") } else { None }
     }

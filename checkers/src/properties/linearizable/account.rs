@@ -8,8 +8,8 @@
 //! it leaves. A *change* is any operation but a read. The *core* is a small subset of the operations that still has no
 //! valid order; a compare-and-set may be weakened to a read or a write there.
 //!
-//! `Action::Differs(v)` is a refused compare-and-set, which shows that the value was not `v`. An operation without a
-//! reply ends at `NEVER`.
+//! `Action::Differs(v)` is a refused compare-and-set, which shows that the value was not `v`, and is no change. An
+//! operation without a reply ends at `NEVER`, and so does the client's request behind it.
 
 use super::problem::Problem;
 use crate::ledger::registers::{Access, RegisterRequest};
@@ -48,7 +48,8 @@ struct Account<'a> {
     alternatives: Option<String>,
 }
 
-/// The proof that a register is not linearizable, or the reason why we can't show one.
+/// The proof that a register is not linearizable, or the reason why we can't show one. `end` is the checker's state at
+/// the end of the history, and only supplies node names here.
 pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String> {
     // Cross-check the core by brute force, which returns `None` if there are too many orders to try.
     let (object, core) = core(&problem.object, &problem.operations);
@@ -80,6 +81,7 @@ pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String>
             &format!("; the proof takes {} operations, and here are the last {OPERATIONS_SHOWN}", account.core.len());
     }
 
+    // A point is a step of the proof: a line of the history, who acted, what they did, and why that matters.
     let mut points: Vec<Point> = account.shown().map(|operation| account.point(operation, end)).collect();
     if let Some(refused) = account.refused() {
         let by = format!("client {}", refused.client);
@@ -219,7 +221,8 @@ impl Account<'_> {
             return None;
         }
 
-        // The core may number further texts, which no request wrote and which are not in `values`.
+        // `values` maps this key's value numbers to those of the whole history, which requests use. The core may number
+        // further texts, which no request wrote and which are not in `values`.
         let value = *self.problem.values.get(seen as usize)?;
         self.problem.register.requests.iter().find(|request| request.access == Access::Refused(value))
     }
@@ -396,6 +399,7 @@ impl Problem<'_> {
 
     /// The value with this number, shortened for a sentence.
     fn value(&self, number: u32) -> String {
+        // `values` gives the value's number in the whole history, under which `registers` stores it.
         let text = self.registers.value(self.values[number as usize]).to_string();
         if self.object == Object::Register { shortened(&text) } else { abridged(&text) }
     }
@@ -430,7 +434,7 @@ impl Problem<'_> {
         }
     }
 
-    /// Adds the type of an operation to its step.
+    /// Tags a step for reports: as a read, or with the value that it writes if that is a number.
     pub fn typed(&self, operation: &TimedOperation, point: Point) -> Point {
         match self.original(operation).action {
             Action::Read(_) => point.doing(steps::Action::Reads),

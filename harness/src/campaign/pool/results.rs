@@ -33,13 +33,15 @@ const FILE_INTERVAL: Duration = Duration::from_secs(60);
 impl WorkerPool<'_> {
     /// Records and reports the result of a run.
     pub(super) fn record_result(&self, mut line: RunLine) -> Result<()> {
+        // `at` is the position of the cell whose turn this run was.
         let at = self.rotation.cell(line.k);
         if let Some(version) = self.context.definition.cells[at].tested_version() {
             line.reached.get_or_insert_default().versions.insert(version);
         }
 
-        // A kept run is the example of its excused process exits and expected failures. A line of a crash state
-        // exploration stands for many runs, and names their folders itself.
+        // Record a kept run's folder as the example of its expected failures, and of the process exits that a fault
+        // excused. `kept_exits` spares later runs from being kept for the same exits. A line of an exploration stands
+        // for many runs, and names their folders itself.
         let mut board = self.board();
         if let Some(folder) = &line.folder
             && let Some(reached) = &mut line.reached
@@ -72,6 +74,7 @@ impl WorkerPool<'_> {
     /// Prints the progress at intervals. A terminal also gets each run that is kept or was on real processes.
     fn report_progress(&self, board: &mut Board, line: &RunLine) {
         let is_terminal = is_followed();
+        // Runs that are `Held` or `Idle`, or only repeat an earlier failure, are usually not kept.
         let is_notable = is_kept(line.mark) && !line.is_repeat() || line.executor == Executor::Processes.name();
         let interval = if is_terminal { TERMINAL_INTERVAL } else { FILE_INTERVAL };
         let is_due = is_terminal && is_notable || board.last_progress.elapsed() >= interval;
@@ -81,6 +84,7 @@ impl WorkerPool<'_> {
         board.last_progress = Instant::now();
 
         let done = board.earlier_runs + board.finished;
+        // A campaign may be split into shards, and each counts only its own share of the runs.
         let of_total = match self.context.definition.budget {
             Budget::Runs(runs) => format!(" of {}", self.context.shard.share(runs)),
             Budget::Time(_) => String::new(),
@@ -133,6 +137,7 @@ impl Board {
 
     /// Counts whether the system started in a run, as soon as all runs with lower numbers have ended.
     pub(super) fn count_start(&mut self, line: &RunLine) {
+        // `starts` covers the runs below `counted`. Later outcomes wait in `uncounted` for the runs still in `slots`.
         self.uncounted.insert(line.k, line.outcome());
         let mut running = self.slots.runs.keys().copied();
         let first_unfinished =
@@ -140,7 +145,8 @@ impl Board {
 
         while let Some(entry) = self.uncounted.first_entry().filter(|entry| *entry.key() < first_unfinished) {
             let (k, outcome) = entry.remove_entry();
-            // If runs of an earlier session lie in between, they count as one successful start.
+            // `done` has the runs of earlier sessions. If at least one lies in between, count a successful start, which
+            // ends a streak of failed ones.
             if self.done.within(self.counted.min(k)..k, 1).next().is_some() {
                 self.starts.add(&RunOutcome::Held);
             }

@@ -22,7 +22,8 @@ fn was_untried(name: &str, summary: &Value) -> bool {
     regressions.iter().any(|line| line["name"] == name && line["today"] == "untried")
 }
 
-/// A line for each regression that is not among the campaign's `failures`. Those that did not run are only counted.
+/// A line for each regression that is not among the campaign's `failures`. Those that belong to another shard or
+/// campaign (`NotRun`) are only counted, unlike those for which time ran out (`Untried`).
 pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut not_run: BTreeMap<&str, usize> = BTreeMap::new();
@@ -44,6 +45,7 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
 
 /// Counts the regressions that are not among the `failures`, for the closing line: `1 fixed`, `4 not run`.
 pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
+    // `Unclear` and `Untried` are left out: the summary already gives them as reasons for an inconclusive result.
     let words = [
         (Today::Fixed, "fixed"),
         (Today::NotSeen, "not seen again"),
@@ -71,7 +73,7 @@ pub fn others<'a>(
     })
 }
 
-/// Whether a failure is the regression with this name, or may be that one `back` with another plan.
+/// Whether a failure is the regression with this name, or resembles it although the saved plan passed (`back`).
 fn is_return_of(failure: &FailureSummary, name: &str) -> bool {
     !failure.is_new && (failure.regression.as_deref() == Some(name) || failure.back.as_deref() == Some(name))
 }
@@ -87,6 +89,8 @@ pub fn words(regression: &RegressionLine) -> (&'static str, &str) {
     let why = regression.why.as_str();
     match regression.today {
         Today::Fails => ("still there", why),
+        // `FailsOtherwise` means that the saved plan shows another failure, or now fails even without its faults. Only
+        // a crash or a failed test has an `error`.
         Today::FailsOtherwise if regression.identity.error().is_some() => {
             ("unclear", "its plan now fails with another error, which may hide it")
         }

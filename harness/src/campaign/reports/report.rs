@@ -45,7 +45,7 @@ const ITEMS: usize = 2;
 
 /// The matrix and the result of the campaign. `folder` is the folder of the runs, for the commands.
 pub fn text(summary: &Summary, folder: &Path) -> String {
-    // Explorations have tables of their own instead of the matrix.
+    // `of_all` is `Some` if all cells are explorations, which have tables of their own instead of the matrix.
     let mut text = if explored::of_all(summary).is_some() { String::new() } else { matrix(summary) };
     if !summary.left_out.is_empty() {
         let count = counted(summary.left_out.len(), "combination", "combinations");
@@ -72,7 +72,8 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
 
-    // Advice, notes on the files and journal lines that were not kept, and the verdict.
+    // Advice, notes on the files and journal lines that were not kept, and the verdict. `summary.here` has the facts
+    // that differ from machine to machine.
     text.push_str(&next_steps(summary, folder));
     text.extend(disk_quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     text.extend(coverage::only_counted(summary, folder).iter().map(|line| format!("\n{}\n", wrap(line, 0))));
@@ -102,6 +103,7 @@ fn failure_text(summary: &Summary, at: usize, folder: &Path) -> String {
 /// The path of the files that a crash has left, if an exploration has found the failure.
 pub(crate) fn data_directory(failure: &FailureSummary, folder: &Path) -> Option<String> {
     let run = folder.join(failure.folder.as_ref()?);
+    // An exploration leaves its report, `crash.txt`, in the run's folder.
     let is_explored = run.join(ACCOUNT).exists();
     if !is_explored {
         return None;
@@ -162,6 +164,7 @@ pub(crate) fn regressions_option(folder: &Path) -> String {
 /// The commands that help with an inconclusive result.
 pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     let mut text = String::new();
+    // A campaign can be resumed, so `ended` has an entry for each time that it stopped.
     let is_interrupted = summary.here.ended.last().is_some_and(|ended| ended.interrupted.is_some());
     if !summary.failures.is_empty() || is_interrupted {
         return text;
@@ -169,6 +172,8 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
 
     let open =
         Vec::from_iter(summary.regressions.iter().filter(|line| matches!(line.today, Today::Unclear | Today::Untried)));
+    // `runs` counts the runs by result. Those without a verdict or a started system matter only with a failing exit
+    // code.
     let has_undecided = summary.exit != 0
         && [RunMark::Undecided.name(), UNSTARTED].iter().any(|result| summary.runs.contains_key(*result));
     if !has_undecided && open.is_empty() {
@@ -208,6 +213,7 @@ fn verdict(summary: &Summary) -> String {
         "clean" => "OK",
         "violation" => "VIOLATION",
         "nothing" if summary.finished == 0 => "NOTHING RAN",
+        // Some cells passed (are green), while others tested nothing.
         "nothing" if summary.matrix.iter().any(CellSummary::is_green) => "NOTHING TO JUDGE in part of the campaign",
         "nothing" => "NOTHING TO JUDGE",
         "failed" => "FAILED",
@@ -309,6 +315,7 @@ pub fn details(failure: &FailureSummary) -> String {
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
     let scenarios =
         if failure.scenarios.is_empty() { String::new() } else { format!(" of {}", failure.scenarios.join(", ")) };
+    // `reproduced` names the virtual-time executor that shrank the failure; `unshrunk` says why none did.
     let size = match (&failure.reproduced, failure.size) {
         (Some(executor), Some((operations, faults))) => format!(
             ", shrunk in {executor} to {} and {}",
@@ -327,6 +334,7 @@ fn history_clause(failure: &FailureSummary) -> String {
     if failure.was_hidden {
         "; the last campaign also violated this property, but another failure hid it".to_owned()
     } else if failure.back.is_some() {
+        // The failure resembles a regression whose plan passed. `was` has that one's property and shape.
         let changed = if failure.is_changed { " and the program has changed since" } else { "" };
         format!("; the plan of the regression, {}, passed this time{changed}, so this may be another bug", failure.was)
     } else if failure.is_changed {
@@ -348,6 +356,7 @@ pub fn kept_as(failure: &FailureSummary) -> Option<String> {
 
 /// The commands that show and repeat a failure. `folder` is that of the campaign, as seen from where it began.
 pub fn commands(failure: &FailureSummary, folder: &Path) -> Vec<String> {
+    // Without a summary, the triage's state is parsed from the failure's note. `true` includes `temblor replay`.
     suggested_commands(failure, folder, &migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()), true)
 }
 
@@ -435,7 +444,7 @@ fn padded(text: &str, width: usize) -> String {
     text.to_owned() + &" ".repeat(width.saturating_sub(columns(text)))
 }
 
-/// The names of the rows. Below an algorithm, the same one over another layer only names that layer.
+/// The names of the rows. `A over B` is algorithm A built on B, and is shortened to `over B` below another row of A.
 fn row_names(rows: &[&str]) -> Vec<String> {
     let mut names = Vec::new();
     let mut algorithm_above = None;

@@ -59,8 +59,9 @@ struct Group<'a> {
     regressions: Vec<&'a RegressionLine>,
 }
 
-/// The distinct failures: new ones first, then those that are back, and last those that only their old plan shows.
-/// Each part ends with its crashes and outages, and is otherwise in the order of the runs.
+/// The distinct failures: new ones first, then those that are *back* (they resemble a regression whose plan passed),
+/// and last those that only their old plan shows. Each part ends with its crashes and outages, and is otherwise in the
+/// order of the runs.
 pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine]) -> Vec<FailureSummary> {
     let runs = Vec::from_iter(runs.iter().map(|line| Runs { line, count: 1 }));
     distinct_failures(&runs, &migration::entries(lines), regressions).failures
@@ -83,7 +84,8 @@ pub(crate) struct Example<'a> {
     pub cause: Cause,
     pub line: &'a TriageLine,
     pub state: &'a TriageState,
-    /// For an outlier: the classes of the faults that it has to fail without, to be another bug.
+    /// Set only by `outliers`: the classes of faults that explain the known bug. If the run fails without them, it has
+    /// another bug.
     pub known_causes: Vec<String>,
 }
 
@@ -104,9 +106,11 @@ pub(crate) fn distinct_failures(
     let mut distinct = DistinctFailures::default();
     for (at, (position, shown_with)) in by_step(&steps).into_iter().enumerate() {
         let (failure, group) = all[position].clone();
+        // For a known failure, `items` also marks the situations (states of the cluster) in which it is new.
         let items = group.items(at, !failure.is_new).into_iter();
         distinct.items.extend(items.map(|items| FailedItems { shown_with, ..items }));
         distinct.wordings.extend(group.wordings(at, &failure.sentence));
+        // `unshrunk` is a note on why the failure was not shrunk, and what is known instead.
         if !failure.unshrunk.is_empty()
             && let Some(Case { run, state: Some(state), .. }) = group.cases.first()
         {
@@ -168,12 +172,14 @@ pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
 
 /// Each failure of each run.
 fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
-    // A later line about the same failure of a run replaces the earlier one.
+    // A run's failures differ by the error at the end of their `shape`, the text that says how the property broke. A
+    // later line about the same failure replaces the earlier one.
     let mut triages = BTreeMap::new();
     for (triage, state) in entries.triages() {
         let (_, error) = split_error(&triage.shape);
         triages.insert((triage.k, error.map(str::to_owned)), (triage, state));
     }
+    // The disk quota removes either a run's whole folder (`is_whole`), or only its nodes' data.
     let dropped: BTreeSet<u64> =
         dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
 
@@ -213,8 +219,8 @@ fn ordered_occurrences<'a>(cases: Vec<Case<'a>>, regressions: &'a [RegressionLin
     let mut occurrences =
         Vec::from_iter(failing.map(|line| (regression_identity(line, &cases), Occurrence::Regression(line))));
 
-    // A regression joins the first group that fits, which should not be a cause that was explored for the first time
-    // today. So those causes go last.
+    // A regression joins the first group that fits. It has no saved plan for a cause that an exploration named for the
+    // first time today, so those causes go last.
     let mut new_causes = BTreeSet::new();
     if !occurrences.is_empty() {
         new_causes.extend(cases.iter().filter_map(Case::new_explored_cause).map(str::to_owned));
@@ -275,7 +281,7 @@ fn add_repeat<'a>(groups: &mut Vec<Group<'a>>, repeat: Case<'a>) {
     }
 }
 
-/// Whether `other` is the `known` failure. They are compared by cause if that is known for either.
+/// Whether `other` is the `known` failure. If either has a cause, `is_cause_of` compares their systems and causes.
 fn is_same(known: &Identity, other: &Identity, by_cause: bool) -> bool {
     if by_cause || known.error().is_some() { known.is_cause_of(other) } else { known.explains(other) }
 }
@@ -339,7 +345,7 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// Whether a fault of each of these classes had an effect.
+    /// Whether a fault of each of these classes had an effect. `bites` counts the effects by class.
     fn has_all(&self, classes: &[String]) -> bool {
         classes.iter().all(|class| self.run.bites.contains_key(class))
     }
@@ -353,13 +359,14 @@ impl<'a> Case<'a> {
         self.state.is_some_and(|state| state.is_isolated)
     }
 
-    /// The cause that an exploration has named; `None` for a crash, since crashes differ only by their errors.
+    /// The name that an exploration gave this failure (`run.cause()`), unlike its property, shape and error
+    /// (`self.cause`). `None` for a crash, since crashes differ only by their errors.
     fn explored_cause(&self) -> Option<&str> {
         let cause = self.run.cause()?;
         if self.cause.crash().is_some() { None } else { Some(cause) }
     }
 
-    /// The explored cause, if the regression had no plan for it before this run.
+    /// The explored cause, if the regression had no saved plan for it before this run (`is_first_in_situation`).
     fn new_explored_cause(&self) -> Option<&str> {
         if self.state?.is_first_in_situation { self.explored_cause() } else { None }
     }
@@ -378,6 +385,7 @@ impl<'a> Case<'a> {
             shows: shows.unwrap_or(&failure.symptoms).clone(),
             // Without a triage, assume that the failure needs every kind of fault.
             needs: triage.map_or([Trouble::Messages, Trouble::Crashes].into(), |triage| triage.needs.clone()),
+            // `reproduced` names the virtual-time executor in which the failure recurred and was shrunk.
             is_small: triage.is_some_and(|triage| triage.reproduced.is_some()),
         }
     }

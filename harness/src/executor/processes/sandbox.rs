@@ -48,7 +48,7 @@ pub struct Sandbox<'a> {
 
 impl<'a> Sandbox<'a> {
     /// Connects the machine of a node, and writes its spec; `None` if nodes are not machines. `view` has the current
-    /// members of the cluster.
+    /// members of the cluster, and is unrelated to the disks in `views`.
     pub(super) fn prepare(
         network: &Network,
         disks: &'a Disks,
@@ -57,6 +57,7 @@ impl<'a> Sandbox<'a> {
         view: &MemberView,
         node: usize,
     ) -> io::Result<Option<Self>> {
+        // Only machines have a packet router. Other nodes talk through proxies on loopback.
         let Network::Packets(network) = network else { return Ok(None) };
         let Setup { plan, folder, .. } = *setup;
         let name = &plan.nodes[node];
@@ -76,6 +77,7 @@ impl<'a> Sandbox<'a> {
                 disk.erase();
             }
             Directory::new(&data).clear()?;
+            // Also erase what the node's containers wrote on top of their images.
             WritableLayers::of(&logs, name).erase()?;
         }
 
@@ -86,7 +88,7 @@ impl<'a> Sandbox<'a> {
         std::fs::create_dir_all(&data)?;
         let mut machine_spec =
             real.machine_spec_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
-        // With `from_first_start`, faults begin without waiting for the nodes to be ready.
+        // With `from_first_start`, faults may hit nodes that are still being set up, so each start gets the marker.
         if !machine_spec.preparations.is_empty() && (is_new || plan.surroundings.from_first_start) {
             std::fs::write(marker, "")?;
         }
@@ -110,7 +112,8 @@ impl<'a> Sandbox<'a> {
         Ok(Some(Self { unset, hosts, disk, views, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
     }
 
-    /// Writes the spec file and gets the machine's network namespace. The sandbox has no disk or clock yet.
+    /// Writes the spec file and gets a network namespace without traces of the machine's earlier starts. The sandbox
+    /// has no disk or clock yet.
     fn begin(
         network: &machines::MachineNetwork,
         seed: u64,
@@ -146,8 +149,8 @@ impl<'a> Sandbox<'a> {
         Self { disk: None, ..self }
     }
 
-    /// Replaces the adapter with a program that only waits. The arguments stay, since a machine sees the folders that
-    /// they name.
+    /// Replaces the adapter with a program that only waits, to test the daemons' recovery without a client. The
+    /// arguments stay, since a machine sees the folders that they name.
     pub fn leave_out_adapter(&self) -> io::Result<()> {
         let mut machine_spec = MachineSpec::read(&self.machine_spec).map_err(io::Error::other)?;
         machine_spec
@@ -165,6 +168,7 @@ impl<'a> Sandbox<'a> {
         for name in self.unset {
             command.env_remove(name);
         }
+        // Give the process its own disk, read access to the other disks, its clock, and its network namespace.
         if let Some(disk) = self.disk {
             disk.connect(command.as_std_mut())?;
         }

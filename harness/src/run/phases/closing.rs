@@ -8,8 +8,8 @@
 //!
 //! Those steps are optional and live in other files, so control returns here in this order: `close` after the final
 //! reads, `enter_rewrite` before the writes, `conclude_run` after them, `end_checks` after the tests and the
-//! comparison, and then `drained`. `task.bound_ms` is the time to settle; `plan.settle_us` is set only if the plan
-//! overrides the system's default for it. A *real system* (`is_real`) consists of third-party servers.
+//! comparison, and then `drained`. `task.bound_ms` is the time to settle; `plan.settle_us` overrides its default, for
+//! the user's own node programs or by `--settle`. A *real system* (`is_real`) consists of third-party servers.
 
 use serde_json::{Map, Value, json};
 use temblor_workloads::plan::Plan;
@@ -37,19 +37,24 @@ pub(in crate::run) struct Conclusion {
 }
 
 impl Conductor<'_> {
-    /// Ends the final reads and begins the next step. `met` means that no obligation is left.
+    /// Ends the final reads and begins the next step. `met` means that no obligation is left, and `read_lateness` is
+    /// the lateness during those reads.
     pub(in crate::run) fn close(&mut self, met: bool, read_lateness: Lateness) {
         let mut conclusion = self.conclude_reads(met, read_lateness);
         if !self.phases.readiness.unready.is_empty() {
             conclusion.value["unready"] = json!(self.phases.readiness.unready);
         }
+        // Publishers only send messages, so the checker must expect no deliveries from them.
         let publishers = Vec::from_iter(self.publishers().into_iter().map(|node| self.name(node)));
         if !publishers.is_empty() {
             conclusion.value["senders_only"] = json!(publishers);
         }
 
-        // Nodes that the plan left out of the heal may return, depending on how the others have done.
+        // A plan may keep *faulty* nodes down or cut off after the heal, so that the others are checked without them.
+        // Whether they return depends on how the others have done.
         self.decide_return(&conclusion);
+        // `begin_rewrite` returns false if this run has no final writes. Those could repair a wrong replica, so a
+        // comparison may come first.
         if conclusion.kind == Type::Ok && self.begin_rewrite() {
             self.compare_and_rewrite(conclusion);
         } else {
@@ -59,10 +64,11 @@ impl Conductor<'_> {
 
     /// Times out the open requests, and decides whether the system is to blame for what is missing.
     fn conclude_reads(&mut self, met: bool, read_lateness: Lateness) -> Conclusion {
-        // Lateness during the heal matters only if a restarted node is still not ready.
+        // Use the lateness of the drain, unless that of the heal excuses a restarted node that is still not ready.
         let restart_lateness = if self.awaits_restart() { self.phases.restart_lateness } else { None };
         let lateness = restart_lateness.unwrap_or(self.report.lateness);
         let overloaded = (0..self.nodes.len()).find(|node| self.has_backlog(*node) && self.owes_replies(*node));
+        // Lateness excuses a missed time limit if the harness lost a tenth of that time, or a node a third.
         let is_late = restart_lateness.is_some()
             || overloaded.is_some()
             || lateness.excuses(self.task.bound_ms * 1_000_000)
@@ -96,6 +102,7 @@ impl Conductor<'_> {
             let mut value = json!({ "unmet": unmet, "late_us": late_us });
             match overloaded {
                 Some(node) => value["overloaded"] = json!(self.name(node)),
+                // Record the busy host as the reason why the run is inconclusive, unless it has a reason already.
                 None => _ = self.recorder.blame.get_or_insert(Blame::Host),
             }
             (Type::Info, value)
@@ -140,6 +147,7 @@ impl Conductor<'_> {
         if self.layout.tests.is_empty() {
             self.compare_at_end(conclusion)
         } else {
+            // `None`: the final tests have not begun yet.
             self.poll_final_tests(conclusion, None)
         }
     }
@@ -161,9 +169,12 @@ impl Conductor<'_> {
     /// Ends the run, with notes about everything that is still open.
     pub(in crate::run) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
+        // End the user's tests that are still running on any node (`None`), with this excuse.
         self.end_executions(None, "the run ended");
 
-        // Add notes for the user on what the run did and did not test.
+        // Add notes for the user on what the run did not test: skipped faults, waits that ended before a recovery,
+        // nodes that were not upgraded or healed, background tests without a success, and operator commands that
+        // always failed.
         self.with_nemesis(Nemesis::note_skipped_faults);
         self.note_forced_scenes();
         self.with_nemesis(Nemesis::note_versions);
@@ -199,19 +210,21 @@ impl Conductor<'_> {
             value["unanswered"] = request.into();
         }
 
-        // These are kinds of events that nodes announced they would report, and never did.
+        // These are kinds of events that nodes announced they would report, and never did. Listing them keeps the
+        // checker from treating them as optional. This is meant for the user's own programs, which have `settle_us`.
         let unkept = self.offers.unkept(self.task.header);
         if !unkept.is_empty() && !self.task.is_real && self.task.plan.settle_us.is_some() {
             value["offered"] = json!(unkept);
         }
 
         self.own_tests.add_to_drained(value);
+        // The run's longest wait for a CPU excuses nothing, but explains why the plan's timing was missed.
         if let Some(delay_us) = self.phases.samples.delay_us() {
             value["delayed_us"] = delay_us.into();
         }
     }
 
-    /// Records the running nodes that have left requests unanswered beyond the bound.
+    /// Reports the running nodes that have left requests unanswered beyond the bound, in the history and to the user.
     fn report_silence(&mut self) {
         for node in 0..self.nodes.len() {
             let open = self.missed_requests(node);
@@ -225,7 +238,7 @@ impl Conductor<'_> {
 
     /// How many requests a node should have answered, and has not.
     fn missed_requests(&self, node: usize) -> usize {
-        // A node that has not answered its first `init` was judged by that.
+        // A node whose first reply to `init` is still awaited has been judged for that already.
         let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
         if !is_known || self.is_restarting(node) || !self.cluster().is_reachable_member(node) {
             return 0;
@@ -236,9 +249,11 @@ impl Conductor<'_> {
         unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count() + self.nodes[node].ignored.len()
     }
 
-    /// Whether an unanswered request counts against its node. A node that answers later requests may lose one in a
-    /// Maelstrom test, or under faults if the plan has a time to settle or a real system got the request before the
-    /// heal.
+    /// Whether an unanswered request counts against its node. A node that answers later requests is not silent, and may
+    /// have lost this one:
+    /// - in a Maelstrom test;
+    /// - under faults, if the plan has `settle_us`, as it does for the user's own programs;
+    /// - under faults, if a real system got the request before the heal.
     pub(in crate::run) fn is_missed(&self, pending: &Pending) -> bool {
         let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
         // `recovery.since` is the number of the last request before the heal.

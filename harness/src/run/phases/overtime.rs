@@ -25,7 +25,7 @@ use crate::run::nodes::state::Stage;
 const WRITE_NS: u64 = 10_000_000;
 /// The maximum number of repetitions for one requested fault name.
 const REPETITIONS_MAX: u32 = 4;
-/// The first repetition lasts for the overtime limit divided by this.
+/// The first repetition lasts for the overtime limit divided by this, so that four of them fill it: 1 + 2 + 4 + 8.
 const FIRST_DURATION_DIVISOR: u64 = 15;
 /// The maximum number of faults that cover a long test.
 const COVERING_MAX: usize = 200;
@@ -62,8 +62,8 @@ impl<'a> Conductor<'a> {
         fault_ids::find(id, self.task.plan, &self.phases, &self.scripts)
     }
 
-    /// Extends the main phase while the first execution of a load test has run for less time than it took before the
-    /// faults. The run would wait for that test anyway. Returns whether the phase was extended.
+    /// Extends the main phase while a load test is in its first execution, for at most as long as the same test took
+    /// when it passed before the faults. The run would wait for it anyway. Returns whether the phase was extended.
     pub(super) fn cover_long_test(&mut self) -> bool {
         let plan = self.task.plan;
         if !self.may_cover_long_test() {
@@ -99,7 +99,8 @@ impl<'a> Conductor<'a> {
         let applies = has_load_tests && self.has_only_tests() && !self.task.plan.scenes.is_empty();
         let is_repeating_ineffective_faults = self.phases.overtime.until_ns.is_some();
 
-        // It yields to a membership change that is under way, and to scripts that request their own faults.
+        // It stops if the plan was interrupted or cut short (abandoned). It also yields to a membership change that is
+        // under way, and to the user's scripts that request their own faults.
         applies
             && !is_repeating_ineffective_faults
             && !self.phases.is_plan_abandoned()
@@ -119,6 +120,7 @@ impl<'a> Conductor<'a> {
             Some(_) if is_ready => {
                 self.reset_readiness_checks();
                 self.phases.overtime.covering += 1;
+                // This pause applies only if the fault is over by the next call. Otherwise the last arm replaces it.
                 self.phases.overtime.cover_ns = Some(self.now_ns + CALM_MAX_NS);
                 self.repeat(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(DURATION_MIN_US));
             }
@@ -134,7 +136,8 @@ impl<'a> Conductor<'a> {
 
     /// Injects the fault at this position of the plan once more.
     fn repeat(&mut self, at: usize, for_us: u64) {
-        // The first id after the plan's is reserved for the partition that cuts off the nodes that stay faulty.
+        // Take the nth id that the plan does not use. The 0th is reserved for the partition that cuts off the nodes
+        // that stay faulty after the heal.
         let id = fault_ids::unused(self.task.plan, 1 + self.phases.overtime.repeated.len());
         self.phases.overtime.repeated.insert(id, at);
         let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
@@ -183,7 +186,7 @@ impl<'a> Conductor<'a> {
         }
 
         // Send a write (probe) to each ready node that has no open request, so that the fault has something to hit.
-        // Each round of probes writes new values.
+        // Requests are numbered, so "since 0" means any. Each round of probes writes new values.
         for node in 0..self.nodes.len() {
             if !self.is_busy_since(node, 0) && self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
@@ -198,7 +201,7 @@ impl<'a> Conductor<'a> {
     fn missing_effect(&self) -> Option<(&'a String, usize)> {
         let plan = self.task.plan;
 
-        // An active fault may still have an effect.
+        // `effective` is an optional set of the ids of faults that had an effect. An active fault may still have one.
         let ids = self.recorder.effective.iter().flatten().copied().chain(self.nemesis.running_ids());
         let effective_or_active = Vec::from_iter(ids.filter_map(|id| self.planned(id)));
 

@@ -45,7 +45,7 @@ pub(in crate::run) struct Scenes {
     pub faults: Progress,
     /// The check that the keys of an episode can still be read and written.
     pub keys: EpisodeKeys,
-    /// The number of the last request before the current scene.
+    /// The number of the last request before the current scene, whose own requests have higher numbers.
     pub first_request: u64,
     /// The number of scenes that were forced: they began although the system did not work.
     forced: usize,
@@ -113,7 +113,8 @@ impl Conductor<'_> {
             return None;
         }
 
-        // Nodes that are starting for the first time get their start-up time on top of the wait.
+        // A plan may begin before the cluster is up. During this *first start*, nodes get their start-up time on top of
+        // the wait.
         let start_ns = if self.phases.is_in_first_start()
             && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready))
         {
@@ -181,7 +182,8 @@ impl Conductor<'_> {
             return self.poll_conditions(wait, until);
         }
 
-        // The wait does not run out while a script pauses the faults, or the user's tests have yet to use the system.
+        // The wait does not run out while a user's script pauses the faults (`is_quiet`), or the user's tests have yet
+        // to use the system.
         let awaits_test_traffic = !plan.faults.is_empty() && self.awaits_test_traffic(wait.begun_ns);
         if self.is_quiet() || awaits_test_traffic {
             wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.phases.scenes.begun].wait_us * 1_000);
@@ -197,6 +199,7 @@ impl Conductor<'_> {
         }
         let works = is_ready && !awaits_test_traffic && self.has_worked_since(wait.since);
         let is_expired = self.now_ns >= wait.until_ns;
+        // Passed readiness checks count until they are reset, and must not outlive this wait or a disturbance.
         if works || !is_ready || is_expired {
             self.reset_readiness_checks();
         }
@@ -205,6 +208,7 @@ impl Conductor<'_> {
             self.phases.scenes.was_forced = false;
             return self.end_wait(wait);
         }
+        // No fault is running (`is_idle`), so none will restart a node.
         let is_cluster_down =
             is_calm && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if is_cluster_down || is_expired {
@@ -219,7 +223,8 @@ impl Conductor<'_> {
         self.phases.current = Phase::Waiting(wait);
     }
 
-    /// Whether no scripted pause, reboot, action, membership change or trigger holds up the next scene.
+    /// Whether nothing holds up the next scene: a script's pause, a reboot, an operator's command (action), a
+    /// membership change, or an entry of the plan that waits for an event (trigger).
     fn is_calm_for_scene(&self) -> bool {
         let plan = self.task.plan;
 
@@ -260,6 +265,8 @@ impl Conductor<'_> {
             // A wait counts against the system only if it allowed the full time to recover, and was not the first. A
             // handwritten plan may wait for less, or be about a system that never serves.
             let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
+            // Nodes that got ready during the wait had only a part of it, which is excused unless the previous wait ran
+            // out too. `is_undisturbed` means that no fault is running, except crashes whose nodes have restarted.
             let had_enough_time =
                 (is_fair && (wait.was_ready || self.phases.scenes.was_forced)) || self.phases.is_in_first_start();
             if is_cluster_down || (had_enough_time && self.nemesis.is_undisturbed()) {
@@ -328,6 +335,8 @@ impl Conductor<'_> {
 
     /// Begins the next scene, or first the checks that it asks for.
     fn end_wait(&mut self, wait: Wait) {
+        // A check is due if the system's replicas are compared, after its first start. Unless it asks for a full
+        // recovery, it is skipped under faults and soon after another comparison.
         match self.task.plan.scenes[self.phases.scenes.begun].check {
             Some(check) if self.is_check_due(check) => {
                 self.begin_scene_check();
@@ -394,7 +403,8 @@ impl Conductor<'_> {
             self.phases.scenes.keys.note_served(pending);
         }
 
-        // For coverage, remember whether each node has served all its requests in this scene.
+        // For coverage, remember whether each node has served all its requests in this scene. `meant` undoes the swap
+        // with the leader, so that the node counts under its name in the plan.
         if pending.msg_id > self.phases.scenes.first_request {
             let key = (self.phases.scenes.begun, self.cluster().meant(self.name(pending.node)));
             *self.sightings.served.entry(key).or_insert(true) &= is_served;

@@ -7,7 +7,7 @@
 //!
 //! `Naming` says what is known of each frame: a name from its sender (`Keys`), the start of its body (`Bodies`), or
 //! only packets (`Flows`). A link's `disturbed` maps each outcome, such as `dropped by partition #1`, to its amount and
-//! first frame. `first_hits` returns the outcome and first frame for each of the likeliest faults.
+//! first frame. `first_hits` returns the outcome and first frame for the faults that did most to keep the nodes apart.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,8 @@ use crate::report::diagram::{Table, TableRow, body};
 const LISTED: usize = 8;
 
 impl Traffic {
-    /// What came between the nodes, in sentences without full stops.
+    /// What came between the nodes, in sentences without full stops. At most `NAMED` frames or faults are named.
+    /// `evidence` supplies the run's node names and faults.
     pub fn causes(&self, evidence: &Evidence) -> Vec<String> {
         if self.has_culprit() {
             let carriers = self.carriers().into_iter();
@@ -37,8 +38,8 @@ impl Traffic {
             .into_iter()
             .map(|(outcome, first)| self.fault_sentence(outcome, first, evidence))
             .collect();
-        // Say so if the run's link faults hit nothing. Flows can't show that, because a connection that has been cut
-        // for a while sends hardly any packets.
+        // `UNTOUCHED` says that the run's link faults hit nothing. Flows can't show that, because a connection that has
+        // been cut for a while sends hardly any packets.
         let is_untouched =
             self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
         if is_untouched && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
@@ -50,7 +51,7 @@ impl Traffic {
         sentences.iter().map(|sentence| capitalised(sentence)).collect()
     }
 
-    /// What happened to a frame that contains `value`; `None` if nothing did.
+    /// What happened to a frame that contains `value`; `None` if it arrived in time and untouched (an empty outcome).
     fn carrier_sentence(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
         let outcome = self.outcome(frame, evidence);
         if outcome.is_empty() {
@@ -63,6 +64,7 @@ impl Traffic {
         let what = format!("a message ({name}) containing {value} on its way from {from} to {to}");
         let sentence = match outcome.split_once(" by ") {
             Some((did, fault)) => format!("{fault} {did} {what}"),
+            // The frame was only late. `latest` is the number of the proof's latest step.
             None if outcome == IN_FLIGHT => {
                 format!("at step {}, {}", self.latest, what.replace(" on its way", " was still on its way"))
             }
@@ -115,12 +117,14 @@ impl Traffic {
     }
 
     /// The links that matter most, with a row for each outcome. `None` if single frames show the cause, or if the
-    /// frames have keys and no likely fault hit one.
+    /// frames have keys and `first_hits` blames no fault.
     pub fn table(&self, nodes: &[String]) -> Option<Table> {
         if self.has_culprit() || self.naming == Naming::Keys && self.first_hits().is_empty() {
             return None;
         }
 
+        // `link_rank` puts the links among backend nodes first, or without backends those to and then from the target.
+        // `sort_cold_by_key` is an ordinary stable sort.
         let mut links: Vec<_> = self.links.iter().collect();
         links.sort_cold_by_key(|(ends, link)| (self.link_rank(**ends), link.disturbed.is_empty()));
         let is_of_flows = self.naming == Naming::Flows;

@@ -50,8 +50,9 @@ impl Reading<'_> {
                 cursor.has_previous_event = has_event;
                 return Ok(has_event);
             }
-            // The log's beginning is gone.
+            // The log's beginning is gone. `infer_cuts` later adds a cut for each of its nodes.
             Some(Notice::Rotated) => _ = self.rotated_logs.insert(cursor.log),
+            // journalctl found no lines to print.
             Some(Notice::NoEntries) => {}
             // "last message repeated 3 times" only means the previous line if that has the same program and host.
             Some(Notice::Repeated { program: Some(program), .. }) if !cursor.previous.contains(program) => {}
@@ -60,6 +61,8 @@ impl Reading<'_> {
                     self.read_copies(&cursor.previous.clone(), text, times, LineEnd::Complete, cursor)?;
                 }
             }
+            // The previous line is another host's, so the copies can't be restored. In shared files, that matters only
+            // if the notice names one of the nodes.
             Some(Notice::Repeated { .. }) => {
                 if !self.has_shared_files || self.nodes.iter().any(|node| has_word(text, &node.name)) {
                     self.note_hole(
@@ -68,6 +71,7 @@ impl Reading<'_> {
                     );
                 }
             }
+            // The collector dropped lines at this place, or at an unknown earlier one.
             Some(dropped @ (Notice::DroppedHere | Notice::DroppedEarlier)) => {
                 let nodes = self.add_gaps(Owners::NamedIn(text), cursor);
                 let run = self.current_run(cursor);
@@ -106,6 +110,7 @@ impl Reading<'_> {
             if !nodes.is_empty() || self.has_shared_files {
                 self.applied_cuts.insert(position);
                 let why = format!("lines are missing after {} (--cut)", cursor.place());
+                // Unlike `note_hole`, this adds no note for the user, who declared the hole.
                 self.current_run(cursor).events.summary.hole.get_or_insert(why);
             }
         }
@@ -135,6 +140,7 @@ impl Reading<'_> {
     /// Reads a line `times` times, in place of the notice that stands for these copies.
     fn read_copies(&mut self, line: &str, notice: &str, times: u64, end: LineEnd, cursor: &mut Cursor) -> Result<bool> {
         let mut has_event = false;
+        // While this is set, `read_line` quotes the notice, and does not discard the copies as duplicates.
         cursor.notice = Some(notice.to_owned());
         for _ in 0..times.min(COPIES_MAX) {
             has_event |= self.read_line(line, end, cursor)?;
@@ -170,7 +176,8 @@ impl Reading<'_> {
             cursor.has_previous_event = false;
         }
 
-        // The readers forget the latest terms, which may have changed in the missing lines.
+        // The line parsers forget the latest election terms, which may have changed in the missing lines. The shared
+        // one parses lines whose node is not known yet.
         self.shared_reader.reset();
         for node in &nodes {
             self.nodes[*node].reader.reset();
