@@ -336,7 +336,7 @@ fn a_series_is_inconclusive_only_if_many_of_its_runs_tested_little() {
     assert!(line.ends_with("because `partition` never had an effect"), "{line}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_node_keeps_its_exit_code_without_containment_if_sigchld_was_ignored() {
     let folder = tempfile::tempdir().unwrap();
     let output = std::process::Command::new("env")
