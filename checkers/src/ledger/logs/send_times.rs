@@ -23,6 +23,9 @@ pub const MARGIN_NS: u64 = 500_000_000;
 const PENDING_BURSTS: usize = 3;
 /// The same for a log whose broadcasts arrive one by one. It has no block buffer, but a timer may flush it.
 const PENDING_LINES: usize = 2;
+/// So many broadcasts within this time, in ns, have come out of a block buffer together.
+const BLOCK_LINES: usize = 3;
+const BLOCK_NS: u64 = 5_000_000;
 
 /// How sure a conclusion has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -237,7 +240,13 @@ fn skip_pending(sent: &[Sent], arrival: fn(&Sent) -> u64, since_ns: u64, pending
     for bursts in 1..=PENDING_BURSTS {
         let Some(broadcast) = sent.get(next) else { break };
         next = arriving_from(arrival(broadcast).saturating_add(BURST_NS));
-        if bursts == pending_lines && next == first + pending_lines {
+
+        // A line that seems to arrive alone may be the beginning of a block: a run holds back the lines after a delivery
+        // while it waits for that message's broadcast in another log.
+        let precedes_block = sent
+            .get(next..next + BLOCK_LINES)
+            .is_some_and(|block| arrival(&block[BLOCK_LINES - 1]).saturating_sub(arrival(&block[0])) < BLOCK_NS);
+        if bursts == pending_lines && next == first + pending_lines && !precedes_block {
             break;
         }
     }
@@ -273,6 +282,13 @@ mod tests {
     #[test]
     fn a_slow_or_paused_sender_may_have_two_lines_pending() {
         assert_eq!(possibly_earlier([900, 5_000, 6_000, 7_000].map(|time| (time, time))), 3);
+    }
+
+    #[test]
+    fn single_lines_just_before_a_block_may_belong_to_it() {
+        let with_gap = |gap_ms: u64| [900, 2_000, 2_150, 2_300, 2_300 + gap_ms, 2_300 + 2 * gap_ms, 4_000];
+        assert_eq!(possibly_earlier(with_gap(0).map(|time| (time, time))), 6);
+        assert_eq!(possibly_earlier(with_gap(3).map(|time| (time, time))), 3);
     }
 
     #[test]
