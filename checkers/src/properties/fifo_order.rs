@@ -134,13 +134,13 @@ impl Property for FifoOrder {
             self.exercised += 1;
         }
 
-        let follows_kill = delivery.follows_kill;
-        let may_follow_hole = delivery.is_partial;
+        // `follows_kill`: a kill may have cut earlier lines off this node's log. `is_partial`: the node need not show all
+        // earlier messages, because its log has holes or it joined without a past.
         if self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node) {
             self.check_weak(ledger, delivery, place);
-        } else if follows_kill && stretch_of(ledger, delivery) > 0 {
+        } else if delivery.follows_kill && stretch_of(ledger, delivery) > 0 {
             self.check_after_kill_and_hole(ledger, delivery, place);
-        } else if may_follow_hole {
+        } else if delivery.is_partial {
             self.check_within_stretch(ledger, delivery, place);
         } else {
             self.check_strict(ledger, delivery, place);
@@ -275,9 +275,8 @@ impl FifoOrder {
         let mut rank = stream.skip_open(ranks.start, epoch);
         while rank < ranks.end {
             let id = stream.at(rank);
-            let follows_kill = delivery.follows_kill;
             let counts_as_delivered =
-                ledger.nodes.has(delivery.node, id) || (follows_kill && self.is_excused(ledger, delivery, id));
+                ledger.nodes.has(delivery.node, id) || (delivery.follows_kill && self.is_excused(ledger, delivery, id));
             if !counts_as_delivered {
                 break;
             }

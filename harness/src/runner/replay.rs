@@ -396,7 +396,7 @@ impl PastRun {
         Some(plan)
     }
 
-    /// A plan that repeats this run on real processes in virtual time, by fixing the outcome of every message.
+    /// Turns this run of real processes into a plan for virtual time, by fixing the outcome of every message.
     pub fn concretised(&self, system: &System) -> Result<Plan> {
         let history = History::open(&self.folder)?;
         let trace = history.trace().map(Path::to_owned);

@@ -88,7 +88,7 @@ impl Draft<'_> {
             Some(Source::LeadersInTurn) => self.add_in_turn() || self.add_regimes(),
             Some(Source::RotatingQuorums) if self.elects() || self.recovers() => self.add_regimes(),
             Some(Source::CompetingCandidates) => self.add_rivals(),
-            // `add_stories` adds the stories of broadcasts, which are over before a real system notices them.
+            // `add_stories` adds the stories of broadcasts, which real systems only get if they elect leaders.
             Some(Source::RotatingQuorums | Source::Broadcasts) if self.elects() || !self.setting.is_real() => {
                 self.add_stories()
             }

@@ -50,13 +50,22 @@ const ID_GAP: usize = 1_000;
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 enum Request {
     Inject(Box<Injection>),
-    Lift { id: u32 },
+    Lift {
+        id: u32,
+    },
     Heal {},
     /// Lifts all faults, and begins no planned one for this time.
-    Quiet { for_us: u64 },
+    Quiet {
+        for_us: u64,
+    },
     Status {},
     /// Runs a command on a node. `in` names the daemon in whose container it runs.
-    Exec { node: String, command: Vec<String>, limit_us: Option<u64>, r#in: Option<String> },
+    Exec {
+        node: String,
+        command: Vec<String>,
+        limit_us: Option<u64>,
+        r#in: Option<String>,
+    },
     Stop {},
     /// Adds a client's invocation to the history. `Ok`, `Fail` and `Info` complete it.
     Invoke(Invocation),
