@@ -62,11 +62,11 @@ pub enum Occasion {
     Start,
     /// While a fault was in force. Such a round proves nothing.
     Faults,
-    /// Before a scene, a section of the plan with its own faults. Such a round only decides whether the plan goes on.
-    Scene,
     /// After the heal, when all load had ended.
     #[default]
     End,
+    /// Before a scene, a section of the plan with its own faults. Such a round only decides whether the plan goes on.
+    Scene,
 }
 
 /// The value of the op that ends a round.
