@@ -260,7 +260,7 @@ fn the_flags_of_a_series_are_honoured_or_refused() {
             ("--log-stderr", 1, "--log-stderr has no effect"),
             ("--fail-fast", 2, "--fail-fast"),
             ("--runs 2 --no-feedback", 1, "--no-feedback has no effect"),
-            ("--verbose", 1, "--verbose has no effect"),
+            ("--verbose", 1, "not promised"),
             ("--trust", 1, "--trust has no effect"),
             ("--for 1h --verify", 2, "--verify"),
             ("--for 1h --runs 2", 2, "--runs"),

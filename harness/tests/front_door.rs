@@ -45,6 +45,37 @@ fn a_clean_run_shows_what_was_promised_and_check_shows_the_rest() {
 }
 
 #[apply(trial!)]
+fn what_was_not_promised_takes_one_line_unless_verbose() {
+    let temblor = Temblor::new();
+    let run = "run fifo -x sim --plan answer-first";
+
+    let brief = temblor.run(run).expect(0).out;
+    assert_eq!(brief.matches("did not hold").count(), 1, "{brief}");
+    assert!(brief.contains("not promised, did not hold: causal-order") && !brief.contains("--require"), "{brief}");
+
+    let verbose = temblor.run(&format!("{run} --verbose")).expect(0);
+    assert!(verbose.out.matches("did not hold").count() > 1 && verbose.out_has("--require causal-order"));
+}
+
+#[apply(trial!)]
+fn a_run_shows_its_first_violation_and_names_the_others() {
+    let temblor = Temblor::new();
+    let run = "run raft --bug quorum-of-half --nodes 4 --nemesis partition -x sim --seed 6";
+    let witnesses = ["one-leader-per-term: ", "log-matching: ", "agreement: "];
+
+    for command in [run, "replay"] {
+        let brief = temblor.run(command).expect(1);
+        assert_eq!(witnesses.map(|start| brief.out.contains(start)), [true, false, false], "{}", brief.out);
+        assert!(brief.out_has("VIOLATION of one-leader-per-term, log-matching,"), "{}", brief.out);
+        assert!(brief.out.lines().count() <= 20, "{}", brief.out);
+    }
+    for command in [&format!("{run} --verbose"), "check"] {
+        let full = temblor.run(command).expect(1).out;
+        assert!(witnesses.iter().all(|start| full.contains(start)), "{full}");
+    }
+}
+
+#[apply(trial!)]
 fn a_campaign_names_its_systems_in_either_way() {
     let temblor = Temblor::new();
     let campaign = |keys: &str| {

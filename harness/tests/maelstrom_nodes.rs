@@ -110,7 +110,7 @@ fn has_all() {
 
 fn lags() {
     let ended = test_of("kafka", "lags", "--settle 1s", 0);
-    assert!(ended.out_has("log-complete         not promised, did not hold"), "{}", ended.out);
+    assert!(ended.out_has("not promised, did not hold: log-complete"), "{}", ended.out);
 }
 
 fn broken_logs() {

@@ -7,7 +7,7 @@ use temblor_workloads::draw::nearest;
 use unicode_width::UnicodeWidthChar as _;
 
 /// The width of wrapped text, in columns.
-const WIDTH: usize = 80;
+pub(crate) const WIDTH: usize = 80;
 
 /// A text without control characters, except for newlines.
 pub fn harmless(text: &str) -> String {

@@ -6,6 +6,9 @@
 //! property is *exercised* each time that it could have failed; an OK says so if one never was. `counts.bites` has the
 //! faults that took effect.
 
+mod properties;
+mod witnesses;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -13,26 +16,19 @@ use temblor_checkers::copies;
 use temblor_checkers::isolation;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
-use temblor_checkers::verdict::{
-    Counts, Judgement, OTHER_WORKLOAD, Outcome, PropertyVerdict, Standing, Verdict, Witness,
-};
+use temblor_checkers::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing, Verdict};
 use temblor_workloads::faults::{FAULTS, FaultEntry};
 
 use crate::host::text::{counted, listed, wrap};
-use crate::report::diagram::cycle::Cycle;
-use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::excused_losses;
 use crate::report::unexercised::{IMPLIED, Promises};
-use crate::store::ranking::{broken, names};
-use crate::systems::daemons::ASSERTIONS_HOLD;
+use crate::store::ranking::names;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// The orders by which broadcast is classified.
 const ORDERS: [&str; 4] = ["fifo-order", "causal-order", "total-order", "gap-free-order"];
 /// With fewer requests, the time to recover is mostly the wait for the next one.
 const REQUESTS_MIN: u64 = 20;
-/// The most witnesses to show for one property.
-const WITNESSES_MAX: usize = 3;
 
 /// The whole verdict: a summary of the run, each property, the violations, and a closing line.
 pub fn verdict(verdict: &Verdict) -> String {
@@ -41,69 +37,43 @@ pub fn verdict(verdict: &Verdict) -> String {
 
 /// Like [`verdict`], with the times during which a *real system* (third-party servers) did not serve.
 pub(crate) fn verdict_with(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
-    with_properties(verdict, outages, None, |_| true)
+    in_full(verdict, outages, None)
 }
 
-/// The verdict at the end of a run. A clean one leaves out what nobody promised, unless it did not hold.
-/// `promising` is the line that would promise those properties in the system's description file.
-pub(crate) fn of_run(verdict: &Verdict, outages: Option<&[Outage]>, promising: Option<&str>) -> String {
-    with_properties(verdict, outages, promising, |property| {
-        verdict.outcome != Outcome::Clean
-            || property.standing != Standing::NotPromised
-            || property.judgement == Judgement::Invalid
-    })
+/// Like [`verdict_with`]. `promising` is the line that would promise, in the system's description file, the properties
+/// that did not hold.
+pub(crate) fn in_full(verdict: &Verdict, outages: Option<&[Outage]>, promising: Option<&str>) -> String {
+    let body = properties::all(verdict) + &how_to_require(verdict, promising) + &witnesses::of_each_property(verdict);
+    framed(verdict, outages, &body)
 }
 
-fn with_properties(
-    verdict: &Verdict,
-    outages: Option<&[Outage]>,
-    promising: Option<&str>,
-    is_shown: impl Fn(&PropertyVerdict) -> bool,
-) -> String {
+/// The verdict at the end of a run: one line for what nobody promised, and only the first violation's witness.
+pub(crate) fn in_brief(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
+    let body = properties::promised(verdict) + &witnesses::first(verdict);
+    framed(verdict, outages, &body)
+}
+
+/// Puts the run's figures above `body`, and the closing line below it.
+fn framed(verdict: &Verdict, outages: Option<&[Outage]>, body: &str) -> String {
     let mut text = String::new();
     for figure in figures_with(verdict, outages) {
         push_line(&mut text, &figure);
     }
-    text.push('\n');
-
-    let shown = verdict.properties.iter().filter(|property| is_worth_a_line(property, &verdict.counts));
-    text.push_str(&property_lines(shown.filter(|property| is_shown(property)), &verdict.outcome));
-
-    // If unpromised properties did not hold, say how to make that a violation.
-    let unpromised = unpromised(verdict);
-    if !unpromised.is_empty() {
-        let hint = match promising {
-            Some(setting) => {
-                format!("\nTo treat these as violations, set this under [promises]:\n  {}", wrap(setting, 4))
-            }
-            None => {
-                format!("\nTo require these properties instead of the promised ones, use:{}", required(&unpromised))
-            }
-        };
-        push_line(&mut text, &hint);
-    }
-
-    let mut printed = Vec::new();
-    for property in broken(verdict) {
-        text.push_str(&violations(property, &mut printed));
-    }
-    let _ = writeln!(text, "\n{}", closing(verdict));
+    let _ = writeln!(text, "\n{body}\n{}", closing(verdict));
     text
 }
 
-/// A line for each property. Those that belong to other workloads share one line at the end.
-fn property_lines<'v>(properties: impl Iterator<Item = &'v PropertyVerdict>, outcome: &Outcome) -> String {
-    let (idle, shown): (Vec<_>, Vec<_>) = properties
-        .partition(|property| matches!(&property.standing, Standing::NotInForce(why) if why == OTHER_WORKLOAD));
-    let width = shown.iter().map(|property| property.property.len()).max().unwrap_or(0).max(20);
-    let mut text = String::from_iter(shown.iter().map(|property| property_line(property, outcome, width)));
-
-    if !idle.is_empty() {
-        let names = Vec::from_iter(idle.iter().map(|judged| &*judged.property)).join(", ");
-        let why = if names == ASSERTIONS_HOLD { "no assertion was reached" } else { "their workloads did not run" };
-        push_line(&mut text, &format!("  -   {}", wrap(&format!("not checked, because {why}: {names}"), 6)));
+/// How to turn the properties that did not hold, and that nobody promised, into violations. Empty if there are none.
+fn how_to_require(verdict: &Verdict, promising: Option<&str>) -> String {
+    let unpromised = unpromised(verdict);
+    if unpromised.is_empty() {
+        return String::new();
     }
-    text
+    if let Some(setting) = promising {
+        return format!("\nTo treat these as violations, set this under [promises]:\n  {}\n", wrap(setting, 4));
+    }
+    let flags: String = unpromised.chunks(3).map(|names| format!("  --require {}\n", names.join(","))).collect();
+    format!("\nTo require these properties instead of the promised ones, use:\n{flags}")
 }
 
 /// The properties that did not hold, and that nobody promised.
@@ -113,11 +83,6 @@ pub(crate) fn unpromised(verdict: &Verdict) -> Vec<&str> {
         .iter()
         .filter(|judged| judged.standing == Standing::NotPromised && judged.judgement == Judgement::Invalid);
     broken.filter(|judged| is_worth_a_line(judged, &verdict.counts)).map(|judged| &*judged.property).collect()
-}
-
-/// The flags that require these properties, a few to a line.
-fn required(names: &[&str]) -> String {
-    names.chunks(3).map(|names| format!("\n  --require {}", names.join(","))).collect()
 }
 
 /// The run in figures: requests, faults, recovery, and what became of the clients' data.
@@ -228,11 +193,11 @@ pub(crate) fn fail_if_untested(verdict: &mut Verdict) {
 fn unexercised(verdict: &Verdict) -> String {
     match Promises::of(verdict).unexercised()[..] {
         [] => String::new(),
-        [name @ copies::PROPERTY] => format!(", but {name} is untested: no compared copy had changed"),
-        [name] => format!(", but {name} is untested: nothing in this history could have violated it"),
+        [name @ copies::PROPERTY] => format!(", but {name} was not exercised: no compared copy had changed"),
+        [name] => format!(", but {name} was not exercised: nothing in this history could have violated it"),
         [ref names @ .., last] => {
             format!(
-                ", but {} and {last} are untested: nothing in this history could have violated them",
+                ", but {} and {last} were not exercised: nothing in this history could have violated them",
                 names.join(", ")
             )
         }
@@ -315,7 +280,11 @@ fn recoveries(counts: &Counts) -> Option<String> {
     let seen: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
     let longest = seen.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
     let medians: Vec<String> = seen.iter().map(|(fault, times)| format!("{fault} {}", ms(times.median_us))).collect();
-    Some(wrap(&format!("back in service after: {} (medians; at most {})", medians.join(", "), ms(longest)), 0))
+    let mut text = format!("back in service after: {}", medians.join(", "));
+    if seen.iter().any(|(_, recoveries)| recoveries.seen > 1) {
+        let _ = write!(text, " (medians; at most {})", ms(longest));
+    }
+    Some(wrap(&text, 0))
 }
 
 /// How long the clients' elements or messages took to become visible everywhere.
@@ -375,90 +344,7 @@ pub(super) fn ms(us: u64) -> String {
     if us < 10_000 { format!("{}.{} ms", us / 1_000, us / 100 % 10) } else { format!("{} ms", us / 1_000) }
 }
 
-/// The line of one property, with its name padded to `width`.
-fn property_line(property: &PropertyVerdict, outcome: &Outcome, width: usize) -> String {
-    let (mark, rest) = match (&property.judgement, &property.standing) {
-        (Judgement::Valid, Standing::NotPromised) => ("  -  ", "not promised, held".to_owned()),
-        (Judgement::Valid, _) => {
-            let checks = counted(property.exercised, "check", "checks");
-            // Nothing is "ok" in a run that has no verdict.
-            let (mark, held) = match (outcome, property.exercised) {
-                (Outcome::Clean | Outcome::Violation, 0) if property.property == "recovers" => {
-                    ("  ok ", "held, but no request was recorded after the heal".to_owned())
-                }
-                (Outcome::Clean | Outcome::Violation, 0) => {
-                    ("  ok ", "held, but there was nothing to check".to_owned())
-                }
-                (Outcome::Clean | Outcome::Violation, _) => ("  ok ", format!("held ({checks})")),
-                (_, 0) => ("  -  ", "nothing to check".to_owned()),
-                _ => ("  -  ", format!("no violation ({checks})")),
-            };
-            (mark, property.reason.as_ref().map_or(held.clone(), |reason| format!("{held}: {reason}")))
-        }
-        (Judgement::Unknown, Standing::NotInForce(why)) => ("  -  ", format!("not checked: {why}")),
-        (Judgement::Unknown, _) => ("  ?  ", property.reason.clone().unwrap_or_default()),
-        (Judgement::Invalid, Standing::Promised) => ("FAIL ", times(property.violations)),
-        (Judgement::Invalid, Standing::NotInForce(why)) => ("  -  ", format!("did not hold, not promised: {why}")),
-        (Judgement::Invalid, Standing::NotPromised) => {
-            ("  -  ", format!("not promised, did not hold in {}", counted(property.violations, "case", "cases")))
-        }
-    };
-    format!("{mark} {:<width$} {}\n", property.property, wrap(&rest, width + 7))
-}
-
-/// The first violations of a property. Isolation levels share their witnesses, so those in `printed` are skipped.
-fn violations<'v>(property: &'v PropertyVerdict, printed: &mut Vec<&'v Witness>) -> String {
-    let is_level = isolation::is_level(&property.property);
-    let (known, new): (Vec<_>, Vec<_>) =
-        property.witnesses.iter().partition(|witness| is_level && printed.contains(witness));
-    if is_level && new.is_empty() {
-        return String::new();
-    }
-
-    let mut text = String::from("\n");
-    for witness in new.iter().take(WITNESSES_MAX) {
-        push_line(&mut text, &wrap(&format!("{}: {}", property.property, witness.sentence), 0));
-        let style = Style { charset: Charset::Ascii, colours: Colours::Without };
-        text.extend(Cycle::of(witness).map(|cycle| cycle.text(style)));
-        printed.push(witness);
-    }
-    // Count the rest from all violations: a level keeps only one witness for each kind of anomaly.
-    let shown = (known.len() + new.len().min(WITNESSES_MAX)) as u64;
-    if property.violations > shown {
-        push_line(&mut text, &format!("... and {} more", property.violations - shown));
-    }
-    text
-}
-
-fn times(count: u64) -> String {
-    if count == 1 { "violated once".to_owned() } else { format!("violated {count} times") }
-}
-
 fn push_line(text: &mut String, line: &str) {
     text.push_str(line.trim_end());
     text.push('\n');
-}
-
-#[cfg(test)]
-mod tests {
-    use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing};
-
-    #[test]
-    fn no_property_is_ok_in_a_run_without_a_verdict() {
-        let held = PropertyVerdict {
-            property: "survives".to_owned(),
-            promised: None,
-            standing: Standing::Promised,
-            judgement: Judgement::Valid,
-            reason: None,
-            exercised: 3,
-            violations: 0,
-            witnesses: Vec::new(),
-        };
-        let line = |outcome| super::property_line(&held, &outcome, 8);
-        assert_eq!(line(Outcome::Clean), "  ok  survives held (3 checks)\n");
-        for outcome in [Outcome::Nothing(String::new()), Outcome::Inconclusive(Vec::new())] {
-            assert_eq!(line(outcome), "  -   survives no violation (3 checks)\n");
-        }
-    }
 }

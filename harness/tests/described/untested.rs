@@ -84,7 +84,7 @@ fn every_report_names_a_promise_that_no_run_exercised() {
 
     let run = "run store.toml --nemesis none --time-limit 1s --seed 1";
     let ended = temblor.run_in_time(&format!("{run} --fail-untested"), 0);
-    assert!(ended.out_has("but causal-order is untested") && !ended.out_has("causal broadcast"), "{}", ended.out);
+    assert!(ended.out_has("but causal-order was not exercised") && !ended.out_has("causal broadcast"), "{}", ended.out);
     temblor.run("check results/latest --fail-unexercised").expect(3);
     assert_says(&temblor.run(&format!("{run} --runs 2 --fail-unexercised")).expect(3), "no run exercised causal-order");
 

@@ -28,7 +28,11 @@ fn up_keeps_the_promises_that_need_no_workload() {
     assert_says(&with_leaders("1", "'one-leader-per-term'").run_in_time(up, 1), "both led term 1");
     let correct = with_leaders("{number}", "'one-leader-per-term'").run_in_time(up, 0);
     assert_says(&correct, "not checked, because their workloads did not run: fifo-order, reads-complete");
-    assert_says(&with_leaders("1", "").run_in_time(up, 0), r#"under [promises]: logs = ["one-leader-per-term"]"#);
+
+    let unpromised = with_leaders("1", "");
+    assert_says(&unpromised.run_in_time(up, 0), "not promised, did not hold: one-leader-per-term");
+    let verbose = unpromised.run_in_time("run my.toml -w logs --nemesis none --time-limit 1s --verbose", 0);
+    assert_says(&verbose, r#"under [promises]: logs = ["one-leader-per-term"]"#);
 }
 
 #[apply(trial!)]

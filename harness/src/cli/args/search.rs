@@ -33,7 +33,8 @@ pub(crate) struct SearchArgs {
     /// Run only shard I of N, or use `auto` in a CI job. Combine the results with `temblor merge`
     #[arg(long, value_name = "I/N", requires = "for", conflicts_with_all = ["runs", "plan", "verify", "log_stderr", "resume"])]
     pub shard: Option<String>,
-    #[arg(long, help = VERBOSE)]
+    /// List every property and violation of a run, or the tables of a search
+    #[arg(long)]
     pub verbose: bool,
     #[arg(long, help = FAIL_UNTESTED)]
     pub fail_untested: bool,

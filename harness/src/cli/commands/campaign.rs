@@ -80,12 +80,12 @@ impl Prepared {
     }
 }
 
-/// How much a search prints of its result.
+/// How much a run or a search prints of its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
     /// One screen.
     Brief,
-    /// The whole report, with its tables.
+    /// Every property and its witnesses, or the tables of a search.
     Full,
 }
 

@@ -78,7 +78,6 @@ fn note_idle_flags(args: &RunArgs, many: &SearchArgs) {
         (args.log_stderr && args.executor != Executor::Processes, "--log-stderr", "--executor processes"),
         (many.no_feedback && many.time.is_none(), "--no-feedback", "--for"),
         (many.fail_fast && many.time.is_none(), "--fail-fast", "--for"),
-        (many.verbose && many.time.is_none(), "--verbose", "--for"),
         (many.trust, "--trust", "--resume"),
     ] {
         if is_idle {

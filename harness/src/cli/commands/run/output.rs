@@ -11,6 +11,7 @@ use super::FinishedRun;
 use super::cost::available;
 use crate::campaign::reached::Reached;
 use crate::cli::RunArgs;
+use crate::cli::commands::campaign::Detail;
 use crate::cli::commands::explain::{in_words, show, style};
 use crate::cli::commands::next::next;
 use crate::cli::commands::{answer, answer_json, note, scene};
@@ -55,7 +56,7 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
 }
 
 /// The verdict, where its files are, and what comes next; of a scene of the lectures its picture.
-pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
+pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Result<()> {
     let FinishedRun { record, notes, cost, .. } = run;
     let folder = &record.folder;
     let verdict = record.verdict();
@@ -68,10 +69,12 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
         let history = History::open(folder.path()).ok();
         let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
         let verdict = &summary::with_named_faults(verdict, &record.judged.effects);
-        answer(&format!(
-            "{nodes}{}",
-            summary::of_run(verdict, record.facts().outages.as_deref(), run.promising.as_deref())
-        ))?;
+        let outages = record.facts().outages.as_deref();
+        let summary = match detail {
+            Detail::Brief => summary::in_brief(verdict, outages),
+            Detail::Full => summary::in_full(verdict, outages, run.promising.as_deref()),
+        };
+        answer(&format!("{nodes}{summary}"))?;
     }
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;

@@ -20,6 +20,7 @@ use super::{FinishedRun, Plans, finish};
 use crate::campaign::reached::{self, Reached};
 use crate::cli::RunArgs;
 use crate::cli::args::search::SearchArgs;
+use crate::cli::commands::campaign::Detail;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::exit::Exit;
@@ -53,6 +54,8 @@ struct Runs<'a> {
     fails_untested: bool,
     /// `--fail-unexercised`: the series does not pass if some promised property was exercised by no run.
     fails_unexercised: bool,
+    /// `--verbose`: how much is printed of a verdict.
+    detail: Detail,
     /// Which of the promised properties the runs have exercised.
     promises: Promises,
     /// The runs that pass only because dequeues without a reply may have taken the missing elements of a queue.
@@ -110,6 +113,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         tally: Tally::new(Tolerance::RUNS),
         fails_untested: many.fail_untested,
         fails_unexercised: many.fail_unexercised,
+        detail: Detail::of(many.verbose),
         promises: Promises::default(),
         runs_with_excused_losses: 0,
         shown: None,
@@ -198,7 +202,7 @@ impl<'a> Runs<'a> {
                 run.notes.iter().for_each(|text| note(text));
             }
         } else {
-            report(args, &run)?;
+            report(args, &run, self.detail)?;
         }
         // The link `latest` stays at the first violation. The run is counted even if linking fails.
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
@@ -333,7 +337,7 @@ impl<'a> Runs<'a> {
         {
             if tally.failed > 0 {
                 answer("\n")?;
-                report(args, run)?;
+                report(args, run, self.detail)?;
             } else if exit == Exit::Clean {
                 advise(args, run);
             }
@@ -446,7 +450,7 @@ fn in_words(tally: &Tally, runs: u64) -> String {
     let mut text = format!("{} of {}, {} with a violation", tally.runs, counted(runs, "run", "runs"), tally.failed);
     let others = [
         (tally.expected, "with an expected failure"),
-        (tally.untested, "that tested little or nothing"),
+        (tally.untested, "hardly tested"),
         (tally.partial, "in which a requested fault had no effect"),
         (tally.starts.failed, "that failed to start"),
         (tally.undecided + tally.late + tally.declared, "that could not be checked"),

@@ -17,6 +17,7 @@ use temblor_workloads::workloads::TESTS;
 use super::{FinishedRun, finish, report, runner};
 use crate::cli::RunArgs;
 use crate::cli::args::up::UpArgs;
+use crate::cli::commands::campaign::Detail;
 use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
 use crate::executor::processes::{Interrupts, control_folder};
 use crate::host::exit::{Exit, usage};
@@ -58,7 +59,7 @@ pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
         return Ok(Exit::Clean);
     }
 
-    report(&RunArgs { plan: Some(run.record.folder.file("plan.json")), ..args }, &run)?;
+    report(&RunArgs { plan: Some(run.record.folder.file("plan.json")), ..args }, &run, Detail::Brief)?;
     Ok(run.exit)
 }
 
