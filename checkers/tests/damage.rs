@@ -155,7 +155,7 @@ fn any_line() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn whatever_a_line_says_there_is_a_verdict_or_an_error_that_names_it(

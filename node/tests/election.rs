@@ -104,7 +104,7 @@ fn a_frame_that_cannot_be_read_is_complained_of() {
 
 #[test]
 fn whatever_happens_a_term_has_one_leader_and_in_the_end_all_follow_one() {
-    for seed in 0..200 {
+    for seed in 0..quick_tier::cases(200) {
         let network = chaos(election(3 + 2 * (seed % 2) as u32).seeded(seed), 40);
         assert_eq!(of_terms(&network), Vec::<String>::new(), "{seed}");
         let (at, in_term) = leader(&network).unwrap();

@@ -263,7 +263,7 @@ fn perform(acts: &[Act], network: &mut Network) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(96) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(quick_tier::cases(96)) })]
 
     #[test]
     fn every_algorithm_keeps_its_promises_within_its_model(acts in prop::collection::vec(act(), 0..60), seed: u64) {

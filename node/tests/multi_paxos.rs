@@ -14,7 +14,7 @@ fn with(nodes: u32) -> Network {
 
 #[test]
 fn whatever_happens_all_deliver_one_log_of_all_that_was_asked_for() {
-    for seed in 0..100 {
+    for seed in 0..quick_tier::cases(100) {
         let network = chaos(with(3 + (seed % 3) as u32).seeded(seed), 40 + seed);
         assert_eq!((unsafe_in(&network), missing(&network)), (NOTHING, NOTHING), "{seed}");
         let is_answered = |node: &Node| node.broadcast.iter().all(|message| node.done.contains(message));

@@ -89,15 +89,16 @@ fn whoever_is_asked_answers_of_one_store() {
 #[test]
 fn the_store_is_linearizable_whatever_crashes_and_is_cut_off() {
     for ground in GROUNDS.into_iter().chain(["raft-reads"]) {
+        let seeds = quick_tier::cases(12).max(2);
         let mut done = 0;
-        for seed in 0..12 {
+        for seed in 0..seeds {
             let mut network = busy("kv", ground, seed, register);
             linearizable(&network).unwrap_or_else(|wrong| panic!("{ground} {seed}: {wrong}"));
             done += known(&network);
             assert_eq!(network.write(1, 1_000)["type"], "write_ok", "{ground} {seed}");
             assert_eq!(network.read(2), 1_000, "{ground} {seed}");
         }
-        assert!(done > 12 * 15, "{ground}: of 720 requests {done} are known to be done");
+        assert!(done > seeds as usize * 15, "{ground}: of {} requests {done} are known to be done", seeds * 60);
     }
 }
 
@@ -210,7 +211,7 @@ fn lock(network: &mut Network) -> (&'static str, Value) {
 #[test]
 fn a_lock_has_one_holder_at_a_time() {
     for ground in GROUNDS {
-        for seed in 0..15 {
+        for seed in 0..quick_tier::cases(15) {
             let mut network = busy("lock", ground, seed, lock);
             assert_eq!(of_locks(&network), Vec::<String>::new(), "{ground} {seed}");
             network.run_for(1_000 * MS);

@@ -414,7 +414,7 @@ fn a_candidate_that_nobody_answers_asks_again_and_then_stands_again() {
 
 #[test]
 fn whatever_happens_logs_agree_and_all_is_delivered_in_the_end() {
-    for seed in 0..100 {
+    for seed in 0..quick_tier::cases(100) {
         let (nodes, elections) = match seed % 4 {
             0 => (3, RaftVariant::AtOnce),
             1 => (5, RaftVariant::WithPreVote),

@@ -83,12 +83,12 @@ fn weather(seeds: std::ops::Range<u64>, nodes: u32, turns: u64) {
 
 #[test]
 fn in_chaos_three_nodes_stay_safe_and_come_to_an_end() {
-    weather(0..100, 3, 40);
+    weather(0..quick_tier::cases(100), 3, 40);
 }
 
 #[test]
 fn in_chaos_five_nodes_stay_safe_and_come_to_an_end() {
-    weather(0..30, 5, 40);
+    weather(0..quick_tier::cases(30), 5, 40);
 }
 
 #[test]

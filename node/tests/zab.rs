@@ -22,12 +22,12 @@ fn weather(seeds: std::ops::Range<u64>, nodes: u32, turns: u64) {
 
 #[test]
 fn in_chaos_three_nodes_stay_safe_and_come_to_an_end() {
-    weather(0..150, 3, 40);
+    weather(0..quick_tier::cases(150), 3, 40);
 }
 
 #[test]
 fn in_chaos_five_nodes_stay_safe_and_come_to_an_end() {
-    weather(0..60, 5, 40);
+    weather(0..quick_tier::cases(60), 5, 40);
 }
 
 /// Phase 0, which no other algorithm here has: among equals the last node leads, whatever the time-outs.

@@ -65,7 +65,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(20_000))]
+        #![proptest_config(ProptestConfig::with_cases(quick_tier::cases(20_000)))]
 
         #[test]
         fn merging_keeps_the_verdict(drawn in prop::collection::vec((action(), 0..6_u32), 1..8)) {

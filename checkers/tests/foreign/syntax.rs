@@ -135,7 +135,7 @@ fn any_json() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(500), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn json_means_what_it_means_to_serde_json(json in any_json()) {

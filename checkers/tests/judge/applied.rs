@@ -67,7 +67,7 @@ fn violated(lines: &[Line]) -> [bool; 3] {
 
 #[test]
 fn a_correct_log_violates_nothing() {
-    for seed in 0..SEEDS {
+    for seed in 0..quick_tier::cases(SEEDS) {
         let batch_max = 1 + seed as u32 % 4;
         let lines = correct(&mut Dice(seed), batch_max);
         let place = |line: &Line| (line.node, line.life, line.index, line.message.is_some());
@@ -82,7 +82,7 @@ fn a_correct_log_violates_nothing() {
 #[test]
 fn on_a_flawed_log_the_checkers_agree_with_their_twins() {
     let mut counts = [0; 3];
-    for seed in 0..SEEDS {
+    for seed in 0..quick_tier::cases(SEEDS) {
         let dice = &mut Dice(seed);
         let mut lines = correct(dice, 1);
         if lines.iter().filter(|line| line.message.is_some()).count() < 2 {
@@ -99,5 +99,5 @@ fn on_a_flawed_log_the_checkers_agree_with_their_twins() {
         assert_eq!(violated(&lines), [flaws[0], flaws[0] || flaws[1], flaws[2]], "seed {seed}: {lines:?}");
         counts.iter_mut().zip(flaws).for_each(|(count, is_flawed)| *count += u64::from(is_flawed));
     }
-    assert!(counts.iter().all(|count| *count > SEEDS / 20), "{counts:?}");
+    assert!(counts.iter().all(|count| *count > quick_tier::cases(SEEDS) / 20), "{counts:?}");
 }

@@ -88,7 +88,7 @@ fn run(dice: &mut Dice, is_list: bool, forgets: u32) -> (Vec<String>, Vec<Write>
 #[test]
 fn lost_commits_are_judged_as_by_their_twin() {
     let mut violated = [0; 2];
-    for seed in 0..SEEDS {
+    for seed in 0..quick_tier::cases(SEEDS) {
         let (is_list, forgets) = (seed % 2 == 0, if seed % 3 == 0 { 0 } else { 30 });
         let (lines, writes, finals) = run(&mut Dice(seed), is_list, forgets);
         let script = lines.join("\n") + "\nnemesis ok drained";
@@ -99,5 +99,5 @@ fn lost_commits_are_judged_as_by_their_twin() {
         assert!(forgets > 0 || !is_lost, "a false alarm, seed {seed}:\n{script}");
         violated[usize::from(is_list)] += u64::from(is_lost);
     }
-    assert!(violated.iter().all(|count| *count >= SEEDS / 20), "{violated:?}");
+    assert!(violated.iter().all(|count| *count >= quick_tier::cases(SEEDS) / 20), "{violated:?}");
 }

@@ -129,6 +129,8 @@ fn slow_rounds(position: Position, entries: u64, steps: &[Vec<(usize, usize, u64
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(quick_tier::cases(256)))]
+
     #[test]
     fn the_checker_agrees_with_its_twin(rounds in random_rounds()) {
         let verdict = judged(&rounds, rounds.len() - 1);

@@ -104,7 +104,7 @@ fn violated(lines: &[String]) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn a_life_may_go_on_from_an_earlier_snapshot_than_the_life_before((lives, order) in lives(Just(None))) {

@@ -70,7 +70,7 @@ fn only_a_correct_sender_has_to_report_what_it_acknowledged() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(300), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_broadcasts_every_checker_agrees_with_its_twin(

@@ -155,13 +155,13 @@ fn judgement(history: &str, property: &str) -> Judgement {
 fn groups_sessions_and_redeliveries_are_judged_as_by_their_twin() {
     for property in PROPERTIES {
         let mut violated = 0;
-        for seed in 0..2_000 {
+        for seed in 0..quick_tier::cases(2_000) {
             let case = Case::draw(&mut Dice(seed));
             let expected = (0..case.groups).any(|group| case.violates(property, group));
             assert_eq!(judgement(&case.history(), property) == Judgement::Invalid, expected, "{property}: {case:?}");
             violated += u32::from(expected);
         }
-        assert!((200..1_800).contains(&violated), "{property}: {violated}");
+        assert!((quick_tier::cases(200)..quick_tier::cases(1_800)).contains(&violated), "{property}: {violated}");
     }
 }
 

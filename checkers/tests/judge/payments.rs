@@ -23,7 +23,7 @@ fn line() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_lines_about_payments_every_checker_agrees_with_its_twin(lines in prop::collection::vec(line(), 0..14)) {

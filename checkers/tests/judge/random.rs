@@ -352,7 +352,7 @@ fn the_missing_cause_that_a_witness_names_does_not_depend_on_the_interleaving() 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_lines_every_checker_agrees_with_its_twin(

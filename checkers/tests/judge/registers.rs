@@ -55,7 +55,7 @@ fn correct_history(steps: &[(usize, bool)]) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_lines_about_registers_the_checker_agrees_with_its_twin(

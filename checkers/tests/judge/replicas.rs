@@ -105,7 +105,7 @@ fn a_leader_is_not_judged_by_what_a_later_life_tells_of_its_log() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_lines_about_logs_every_checker_agrees_with_its_twin(lines in prop::collection::vec(line(), 0..30)) {

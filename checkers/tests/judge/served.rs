@@ -43,7 +43,7 @@ impl Open {
 pub fn agrees_with_twins<S: Served>(twins: &[(&str, Violated)]) {
     let names: Vec<&str> = twins.iter().map(|(name, _)| *name).collect();
     let (mut violated, mut held) = (vec![0; twins.len()], vec![0; twins.len()]);
-    for seed in 0..SEEDS {
+    for seed in 0..quick_tier::cases(SEEDS) {
         let (mut dice, slips) = (Dice(seed), if seed % 3 == 0 { 0 } else { 15 });
         let mut object = S::new(&mut dice);
         let header = Header { initially: object.initially(), ..header(NODES as usize, &names) };
@@ -61,7 +61,10 @@ pub fn agrees_with_twins<S: Served>(twins: &[(&str, Violated)]) {
             held[at] += u64::from(found.judgement == Judgement::Valid && found.exercised > 0);
         }
     }
-    assert!(violated.iter().chain(&held).all(|count| *count >= SEEDS / 50), "{names:?}: {violated:?}, {held:?}");
+    assert!(
+        violated.iter().chain(&held).all(|count| *count >= quick_tier::cases(SEEDS) / 50),
+        "{names:?}: {violated:?}, {held:?}"
+    );
 }
 
 fn run<S: Served>(object: &mut S, dice: &mut Dice, slips: u32) -> Vec<String> {

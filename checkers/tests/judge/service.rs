@@ -17,7 +17,7 @@ fn agrees(name: &str, run: fn(&mut Dice) -> Vec<String>, twin: fn(&Past) -> usiz
     let guarantees = json!({ "serves_within_us": BOUND_US, "memory_safe": true });
     let first = format!("nemesis info run {}\nn1 n2 n3 start", json!({ "guarantees": guarantees }));
     let mut violated = 0;
-    for seed in 0..SEEDS {
+    for seed in 0..quick_tier::cases(SEEDS) {
         let script = format!("{first}\n{}\nnemesis ok drained", run(&mut Dice(seed)).join("\n"));
         let ops = ops(&script);
         let verdict = judge(Some(&header), &ops, &Options::default());
@@ -25,7 +25,7 @@ fn agrees(name: &str, run: fn(&mut Dice) -> Vec<String>, twin: fn(&Past) -> usiz
         assert_eq!(found, twin(&Past::new(&header, &ops, FifoGaps::default())) as u64, "seed {seed}:\n{script}");
         violated += u64::from(found > 0);
     }
-    assert!((SEEDS / 10..SEEDS * 9 / 10).contains(&violated), "{violated}");
+    assert!((quick_tier::cases(SEEDS) / 10..quick_tier::cases(SEEDS) * 9 / 10).contains(&violated), "{violated}");
 }
 
 /// Clients that put keys.

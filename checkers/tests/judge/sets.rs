@@ -71,7 +71,7 @@ fn latencies(lines: &[(u64, Vec<i64>)], known_ns: u64, element: i64) -> Option<u
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_requests_for_a_set_every_checker_agrees_with_its_twin(run in runs()) {

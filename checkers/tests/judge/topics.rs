@@ -44,7 +44,7 @@ fn answer(turn: &Turn, f: &'static str, value: &mut Value) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(1000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_requests_for_logs_every_checker_agrees_with_its_twin(run in runs()) {

@@ -20,7 +20,9 @@ fn the_search_finds_an_order_where_there_is_one_and_nowhere_else() {
     let begun = Instant::now();
     let seed =
         asked.map_or(0, |_: u64| SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos() as u64));
-    let goes_on = |round: u64| asked.map_or(round < USUAL, |seconds| begun.elapsed() < Duration::from_secs(seconds));
+    let goes_on = |round: u64| {
+        asked.map_or(round < quick_tier::cases(USUAL), |seconds| begun.elapsed() < Duration::from_secs(seconds))
+    };
     let mut found = [[0_u64; 2]; AIMS.len()];
     let mut round = 0;
     while goes_on(round) {

@@ -23,8 +23,8 @@ use readers::{FileReader, READERS, samples};
 
 use crate::host::terminal::{in_words, note};
 
-/// The default duration.
-const USUAL: Duration = Duration::from_secs(4);
+/// The default duration, in milliseconds.
+const USUAL_MS: u64 = 4_000;
 /// How long to keep changing the same file.
 const TURN: Duration = Duration::from_millis(50);
 /// The longest time for reading a file of this size, even on a busy machine.
@@ -36,7 +36,7 @@ fn whatever_is_in_a_file_it_is_read_or_refused_with_the_place() {
     let asked = std::env::var("TEMBLOR_MUTATE_S").ok().map(|text| text.parse().expect("a number of seconds"));
     let (length, seed) = match asked {
         Some(seconds) => (Duration::from_secs(seconds), crate::runner::sources::generator::fresh_seed()),
-        None => (USUAL, 0),
+        None => (Duration::from_millis(quick_tier::cases(USUAL_MS)), 0),
     };
     let folder = tempfile::tempdir().expect("a folder can be made");
     let root = folder.path().to_owned();

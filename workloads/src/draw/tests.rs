@@ -81,8 +81,13 @@ fn wishes(nemesis: &[&str]) -> Wishes {
 
 const SEEDS: u64 = 2_000;
 
-/// The plans of [`SEEDS`] seeds for one system.
+/// The plans of [`SEEDS`] seeds for one system, or fewer in the quick tier.
 fn plans(setting: Setting, nemesis: &[&str]) -> impl Iterator<Item = Plan> {
+    plans_in_any_tier(setting, nemesis).take(quick_tier::cases(SEEDS as usize))
+}
+
+/// The plans of all [`SEEDS`] seeds, for a test that counts them.
+fn plans_in_any_tier(setting: Setting, nemesis: &[&str]) -> impl Iterator<Item = Plan> {
     let wishes = wishes(nemesis);
     (0..SEEDS).map(move |seed| draw(&setting, &wishes, seed).unwrap())
 }
@@ -90,7 +95,7 @@ fn plans(setting: Setting, nemesis: &[&str]) -> impl Iterator<Item = Plan> {
 /// For each system the plans of a share of the seeds.
 fn plans_of_all(nemesis: &[&str]) -> impl Iterator<Item = (Setting, Plan)> {
     let (settings, wishes) = (settings(), wishes(nemesis));
-    (0..SEEDS).map(move |seed| {
+    (0..quick_tier::cases(SEEDS)).map(move |seed| {
         let setting = settings[seed as usize % settings.len()].clone();
         // Every system meets every workload: their numbers have no common divisor.
         let broadcasts: Vec<_> = workloads::of(Ask::Broadcast).collect();
@@ -321,7 +326,9 @@ fn about_half_of_the_runs_without_scenes_follow_templates() {
         plan.faults.iter().any(is_story)
     };
     let stories = plans(setting(5), &["all"]).filter(follows).count();
-    assert!((675..825).contains(&stories), "{stories}");
+    // Fewer plans vary more.
+    let expected = if quick_tier::is_on() { 55..95 } else { 675..825 };
+    assert!(expected.contains(&stories), "{stories}");
 }
 
 #[test]
@@ -362,7 +369,7 @@ fn some_requests_to_the_dead_stay_and_most_do_not() {
 #[test]
 fn lengths_are_spread_over_all_octaves() {
     let mut octaves = [0_u32; 7];
-    for plan in plans(setting(5), &["pause"]).filter(|plan| !chooses_scenes(plan.seed)) {
+    for plan in plans_in_any_tier(setting(5), &["pause"]).filter(|plan| !chooses_scenes(plan.seed)) {
         for fault in plan.faults.iter().filter(|fault| fault.for_us != Some(plan.length_us / 4)) {
             octaves[(fault.for_us.unwrap() / 1_000).ilog2().min(6) as usize] += 1;
         }
@@ -381,9 +388,10 @@ fn every_class_of_faults_is_off_in_some_runs_and_one_that_was_asked_for_in_none(
             _ => setting(5),
         };
         let has = |plan: &Plan| plan.faults.iter().any(|fault| class_of(&fault.fault) == class);
-        let with = plans(setting.clone(), &["all"]).take(500).filter(has).count();
-        assert!((100..490).contains(&with), "{class} is in {with} of 500 plans");
-        assert!(plans(setting.clone(), &["all", class]).take(500).all(|plan| has(&plan)), "{class}");
+        let count = quick_tier::cases(500);
+        let with = plans(setting.clone(), &["all"]).take(count).filter(has).count();
+        assert!((count / 5..count * 49 / 50).contains(&with), "{class} is in {with} of {count} plans");
+        assert!(plans(setting.clone(), &["all", class]).take(count).all(|plan| has(&plan)), "{class}");
     }
 }
 

@@ -393,7 +393,7 @@ fn plan() -> impl Strategy<Value = Plan> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(quick_tier::cases(300)))]
 
     #[test]
     fn every_plan_survives_being_written_and_read(plan in plan()) {

@@ -352,7 +352,7 @@ fn regressions_that_need_many_tries_take_turns() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: quick_tier::cases(100), failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
     fn a_known_bug_stays_red_until_it_is_fixed(

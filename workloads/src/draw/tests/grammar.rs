@@ -46,6 +46,9 @@ fn every_pair_of_values_occurs_unless_the_grammar_says_why_not() {
         );
     }
     assert!(wanted.len() > 2_500, "{}", wanted.len());
+    if quick_tier::is_on() {
+        wanted = wanted.into_iter().step_by(10).collect();
+    }
     for seed in 0..20_000_u64 {
         let (asks, workload) = if seed % 3 == 0 { (Ask::Acquire, "lock") } else { (Ask::Write, "lin-kv") };
         // A rare fault gets its turn beside those that the other places of a scene need.
@@ -53,7 +56,7 @@ fn every_pair_of_values_occurs_unless_the_grammar_says_why_not() {
         let missing = wanted
             .iter()
             .find_map(|pair: &String| faults.iter().find(|fault| pair.starts_with(&format!("{}+", fault.name))));
-        let name = missing.filter(|_| seed > 1_000).map_or(name, |fault| fault.name);
+        let name = missing.filter(|_| seed > quick_tier::cases(1_000)).map_or(name, |fault| fault.name);
         let nemesis = [name, "kill", "partition", "delay", "action", if seed % 5 == 0 { "replace" } else { "kill" }];
         let wishes = Wishes {
             workload: workload.to_owned(),
@@ -144,7 +147,7 @@ fn a_search_draws_a_scene_again_and_aims_at_what_it_led_to() {
 #[test]
 fn every_plan_of_a_search_is_within_any_model() {
     let mut guide = Guide { files: vec!["*.wal".to_owned()], ..Guide::default() };
-    for seed in 0..3_000_u64 {
+    for seed in 0..quick_tier::cases(3_000_u64) {
         let nodes = 1 + seed as usize % 5;
         let mut setting = operated(nodes, if seed % 7 < 3 || nodes < 3 { nodes } else { (nodes - 1) / 2 });
         setting.features.survives = ["disk", "io", "clock"].map(str::to_owned).into();

@@ -32,7 +32,7 @@ fn all_has_what_is_claimed_and_possible_and_many_runs_have_none_of_it() {
 
 #[test]
 fn a_named_fault_is_in_every_plan_of_any_length_and_model() {
-    for seed in 0..2_400_u64 {
+    for seed in 0..quick_tier::cases(2_400_u64) {
         let (nodes, name) = (1 + seed as usize % 5, names().nth(seed as usize / 5 % names().count()).unwrap());
         let setting = claiming(nodes, if seed % 7 < 4 || nodes < 3 { nodes } else { (nodes - 1) / 2 });
         let nemesis = [name, ["all", "kill", "pause", "disk", name][seed as usize / 11 % 5]];

@@ -88,7 +88,7 @@ fn is_killed(plan: &Plan, node: &str, at_us: u64, besides: u32) -> bool {
 fn a_split_parts_nodes_that_are_up_and_speak_whoever_crashes_besides() {
     let short = Wishes { length_us: 1_100_000, rate: 11, ..wishes(&["kill", "partition"]) };
     let durable = Setting { leader: false, consensus: false, ..durable() };
-    for seed in 0..SEEDS {
+    for seed in 0..quick_tier::cases(SEEDS) {
         let plan = draw(&durable, &short, seed).unwrap();
         let speaks_over = |(from, to): &Link, (begin, end): (u64, u64)| {
             plan.operations.iter().filter(|op| op.node == *from && (begin..end).contains(&due_us(&op.when))).any(|op| {
@@ -125,7 +125,7 @@ fn a_crash_that_was_asked_for_finds_somebody_up_however_many_others_there_are() 
     let store = Setting { leader: false, consensus: false, nodes: setting(3).nodes, faulty_max: 3, ..durable() };
     for (wanted, others) in [("crash-during-recovery", "kill"), ("rolling-restart", "kill-all"), ("stutter", "kill")] {
         let short = Wishes { length_us: 1_700_000, ..wishes(&[wanted, others]) };
-        for seed in 0..SEEDS {
+        for seed in 0..quick_tier::cases(SEEDS) {
             let plan = draw(&store, &short, seed).unwrap();
             let meets = |fault: &&Fault| {
                 let hits = |node: &&String| fault.fault.target().is_none_or(|target| target == **node);

@@ -71,7 +71,7 @@ fn each_part_of_the_grammar_occurs_in_some_plans_and_not_in_others() {
 
 #[test]
 fn what_was_requested_of_an_operator_is_in_every_plan_of_any_length_and_model() {
-    for seed in 0..1_500_u64 {
+    for seed in 0..quick_tier::cases(1_500_u64) {
         let nodes = 1 + seed as usize % 5;
         let setting = operated(nodes, if seed % 7 < 4 || nodes < 3 { nodes } else { (nodes - 1) / 2 });
         let nemesis =

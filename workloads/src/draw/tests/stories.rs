@@ -11,7 +11,7 @@ fn a_real_system_loses_its_leader_for_longer_than_it_takes_to_replace_it_and_has
     };
     let wanted = [["partition"].as_slice(), &["partition", "kill", "pause"], &["all"]];
     for (real, nemesis) in [real(2), real(3)].iter().flat_map(|real| wanted.map(|nemesis| (real, nemesis))) {
-        for seed in 0..300 {
+        for seed in 0..quick_tier::cases(300) {
             let plan = draw(real, &Wishes { length_us: 20 * patience_us, ..wishes(nemesis) }, seed).unwrap();
             check_against(&plan, real).unwrap();
             let ends = plan.scenes.iter().skip(1).map(|scene| scene.at_us);
@@ -61,7 +61,7 @@ fn scenes_keep_to_any_model_workload_and_length() {
 fn where_one_value_is_decided_several_propose_at_once_and_faults_come_with_the_first_frames() {
     let paxos = Setting { leader: false, ..durable() };
     let (mut duels, mut early) = (0, 0);
-    for plan in plans(paxos, &["all"]).take(500) {
+    for plan in plans_in_any_tier(paxos, &["all"]).take(500) {
         let first: BTreeSet<&str> =
             plan.operations.iter().filter(|op| due_us(&op.when) < 5_000).map(|op| op.node.as_str()).collect();
         duels += u32::from(first.len() > 1);
@@ -80,7 +80,7 @@ fn answers_of_a_first_reign_arrive_in_a_second_one() {
         }
         _ => false,
     };
-    let stories = plans(durable(), &["all"]).filter(|plan| !chooses_scenes(plan.seed));
+    let stories = plans_in_any_tier(durable(), &["all"]).filter(|plan| !chooses_scenes(plan.seed));
     let plans = stories.take(500).filter(|plan| plan.faults.iter().any(held)).count();
     assert!(plans > 50, "{plans} of 500");
 }
@@ -88,7 +88,7 @@ fn answers_of_a_first_reign_arrive_in_a_second_one() {
 #[test]
 fn in_some_plans_a_minority_stays_faulty_and_some_nodes_are_left_alone_after_the_heal() {
     let (mut faulty, mut unprobed) = (0, 0);
-    for plan in plans(durable(), &["all"]).take(500) {
+    for plan in plans_in_any_tier(durable(), &["all"]).take(500) {
         assert!(plan.faulty.len() <= 2);
         faulty += u32::from(!plan.faulty.is_empty());
         unprobed += u32::from(!plan.unprobed.is_empty());
@@ -104,7 +104,7 @@ fn in_some_plans_all_who_may_die_do_so_at_once_and_leave_what_was_decided_to_one
         let deaths: Vec<u64> = deaths.map(|fault| due_us(&fault.when)).collect();
         plan.faulty.len() == 2 && deaths.len() == 2 && deaths[0].abs_diff(deaths[1]) < 25_000
     };
-    let left = plans(durable(), &["all"]).take(1_000).filter(is_left).count();
+    let left = plans_in_any_tier(durable(), &["all"]).take(1_000).filter(is_left).count();
     assert!(left > 5, "{left} of 1000");
 }
 
@@ -115,6 +115,6 @@ fn in_some_plans_all_but_the_leader_forget_at_once_what_they_did_not_sync() {
         let losses: Vec<_> = plan.faults.iter().filter(|fault| loses(&fault.fault)).collect();
         losses.iter().any(|fault| losses.iter().filter(|other| other.when == fault.when).count() == 2)
     };
-    let forgotten = plans(durable(), &["all"]).take(1_000).filter(forget).count();
+    let forgotten = plans_in_any_tier(durable(), &["all"]).take(1_000).filter(forget).count();
     assert!(forgotten > 10, "{forgotten} of 1000");
 }

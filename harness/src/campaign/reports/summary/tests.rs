@@ -66,7 +66,7 @@ fn comparable(mut summary: Summary) -> Summary {
 fn counted_runs_give_the_same_summary_as_their_lines() {
     let definition = definition();
     let outline = Outline::of(&definition);
-    for seed in 0..24 {
+    for seed in 0..quick_tier::cases(24).max(3) {
         let shards = Vec::from_iter((1..=1 + seed % 3).map(|number| Shard { number, of: 1 + seed % 3 }));
         let whole = tempfile::tempdir().unwrap();
         let path = whole.path().join("runs.jsonl");

@@ -93,14 +93,16 @@ impl Results {
         self.wrong.sort_by_key(String::len);
         let shortest = &self.wrong[..self.wrong.len().min(5)];
         assert!(shortest.is_empty(), "{} wrong verdicts, such as:\n{}", self.wrong.len(), shortest.join("\n"));
-        assert!(share < INCONCLUSIVE_MAX);
+        // The share of fewer cases varies more.
+        let margin = if quick_tier::is_on() { 1.5 } else { 1.0 };
+        assert!(share < INCONCLUSIVE_MAX * margin);
     }
 }
 
 /// The choices for each case, from the seed in `PROPTEST_RNG_SEED`.
 fn seeds() -> impl Iterator<Item = Dice> {
     let mut runner = TestRunner::default();
-    let cases = runner.config().cases.max(CASES);
+    let cases = runner.config().cases.max(quick_tier::cases(CASES));
     (0..cases).map(move |_| Dice::new(any::<u64>().new_tree(&mut runner).unwrap().current()))
 }
 

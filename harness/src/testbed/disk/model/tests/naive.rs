@@ -249,12 +249,12 @@ impl Program {
 fn a_power_failure_leaves_what_the_naive_model_allows() {
     for &profile in Profile::KNOWN {
         let mut partial = 0;
-        for seed in 0..PROGRAMS {
+        for seed in 0..quick_tier::cases(PROGRAMS) {
             let program = Program::run(profile, seed);
             let checked = std::panic::catch_unwind(|| [0, 300_000, 700_000, 1_000_000].map(|ppm| program.check(ppm)));
             partial += checked.unwrap_or_else(|_| panic!("program {seed} on {profile:?}")).iter().sum::<usize>();
         }
-        assert!(partial > PROGRAMS as usize / 4, "only {partial} files survived in part");
+        assert!(partial > quick_tier::cases(PROGRAMS) as usize / 4, "only {partial} files survived in part");
     }
 }
 

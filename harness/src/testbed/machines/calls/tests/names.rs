@@ -214,7 +214,7 @@ fn damaged_traffic_passes_unchanged() {
         ("", vec![redis("multi;evalsha a 1 b;exec"); 3], "+"),
         ("", super::streams::requests(), "\0\0\x01\x01\x05\0\0\0\x01\x08"),
     ];
-    for seed in 0..5_000 {
+    for seed in 0..quick_tier::cases(5_000) {
         let (greeting, mut requests, reply) = samples[seed as usize % samples.len()].clone();
         for change in 0..4 {
             let random = |what: u64, below: usize| mix(seed, &[change, what]) as usize % below;
