@@ -65,6 +65,33 @@ fn quorums_cannot_be_required_on_real_processes() {
 #[apply(trial!)]
 fn a_storm_in_which_nothing_is_delivered_leaves_a_search_conclusive() {
     let temblor = Temblor::new();
+    let search = |limit: &str, seed: u64| {
+        let scenario =
+            "algorithms = ['fifo-total']\nexecutors = ['sim']\nfaults = ['all']\nrate = 1\ntime-limit = '1s'";
+        temblor.write("c.toml", format!("{limit}\nseed = {seed}\n[search]\n[[scenario]]\n{scenario}"));
+        temblor.run("campaign c.toml --keep all --jobs 1")
+    };
+    let of_first_run = |name: &str| -> Value {
+        serde_json::from_str(&temblor.read(&format!("results/latest/runs/000000/{name}"))).unwrap()
+    };
+
+    // A search without time can't replace its first plan, so it keeps that run.
+    let begins_with_silent_storm = |seed: &u64| {
+        search("time = '1us'", *seed);
+        is_storm(&&of_first_run("plan.json")) && of_first_run("run.json")["reasons"][0]["kind"] == "no-events"
+    };
+    let seed = (1..200).find(begins_with_silent_storm).expect("some storm keeps its only message from every node");
+
+    search("runs = 3", seed).expect(0);
+    let lines = temblor.json_lines("results/latest/runs.jsonl");
+    let first = lines.iter().find(|line| line["k"] == 0).unwrap();
+    assert_eq!(first["mark"], "held");
+    assert!(first["reached"]["repeated_because"][0].to_string().contains("no node reported `deliver`"), "{first}");
+}
+
+#[apply(trial!)]
+fn a_run_in_which_faults_prevent_every_delivery_only_lacks_events() {
+    let temblor = Temblor::new();
     let kill = json!([{ "id": 1, "when": { "at_us": 0 }, "fault": { "kill": { "node": "n1" } } }]);
     let late = json!([{ "when": { "at_us": 100_000 }, "node": "n2", "broadcast": 1 }]);
     temblor.write_plan("fifo-total --nodes 3", &json!({ "faults": kill, "operations": late }));
