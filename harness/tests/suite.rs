@@ -70,6 +70,8 @@ use std::process::ExitCode;
 /// The tests that sleep for longest. They start first, and the computing ones fill the time that they leave.
 const FIRST: &[&str] = &[
     "tutorial",
+    "described::screening",
+    "interruption::sigkill_at_any_moment",
     "described::a drawn",
     "readme",
     "virtual_time",
