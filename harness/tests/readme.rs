@@ -98,7 +98,12 @@ fn listings(text: &str) -> String {
     while let Some((before, block)) = rest.split_once("```console\n$ temblor ") {
         let (command, block) = block.split_once('\n').expect("a command ends with its line");
         let (listing, after) = block.split_once("```").expect("a block has an end");
-        let output = temblor(&command.split_whitespace().collect::<Vec<_>>());
+        let results = tempfile::tempdir().expect("a temporary directory");
+        let mut arguments: Vec<&str> = command.split_whitespace().collect();
+        if arguments[0] == "run" {
+            arguments.extend(["--out", results.path().to_str().expect("a path in UTF-8")]);
+        }
+        let output = temblor(&arguments);
         let printed = String::from_utf8(output.stdout).expect("output is UTF-8");
         assert!(printed.lines().all(|line| line.chars().count() <= 80), "{command} is wider than 80 columns");
         let shown = match listing.strip_suffix("...\n") {

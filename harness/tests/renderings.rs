@@ -196,7 +196,7 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
 fn the_pictures_of_readme_are_what_a_page_draws() {
     let temblor = Temblor::new();
     let command = include_str!("../../README.md").lines().find(|line| line.contains("--bug quorum-of-half")).unwrap();
-    temblor.run(command.trim_start_matches("temblor ")).expect(1);
+    temblor.run(command.trim_start_matches("$ temblor ")).expect(1);
     compare_picture("readme-leaders.svg", "Raft", &temblor.file("results/latest"), "one-leader-per-term");
     compare_picture(
         "readme.svg",
