@@ -103,7 +103,7 @@ pub struct Judge {
     limits: evidence::Limits,
     /// What a converted history rests on without saying it, so that only a violation is certain.
     guess: Option<String>,
-    /// Whether the harness ended the run because the machine was too busy, or at a limit of its own. Then missing events prove nothing.
+    /// Whether the harness ended the run because the host was too busy, or at a limit of its own. Then missing events prove nothing.
     starved: bool,
     /// Whether temblor conducted the run: it heals every cluster. Histories of others only say what clients saw.
     conducted: bool,

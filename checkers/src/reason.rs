@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::verdict::NEVER_STARTED;
 
 /// Starts the sentence of a run that tested too little.
-const HARDLY_TESTED: &str = "the run tested almost nothing";
+const HARDLY_TESTED: &str = "the run was hardly tested";
 
 /// One reason why a run is inconclusive, or has nothing to judge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

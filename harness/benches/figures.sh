@@ -67,7 +67,7 @@ wait_until_idle() {
     sleep 2
     [ $(($(busy_ticks) - before)) -ge 40 ] || return 0
   done
-  echo "the machine has been busy for two minutes; run this command again when it is idle" >&2
+  echo "the host has been busy for two minutes; run this command again when it is idle" >&2
   exit 3
 }
 

@@ -87,7 +87,7 @@ fn run(nodes: usize, seen: &mut Seen) -> f64 {
     }
     let status = child.wait().expect("a child can be waited for");
     if !status.success() {
-        println!("{nodes:>5} nodes: a run was not clean, {status}; the machine may be too busy for so many");
+        println!("{nodes:>5} nodes: a run was not clean, {status}; the host may be too busy for so many");
     }
     links_up_s(nodes, &results.path().join("latest/messages.jsonl"))
 }

@@ -327,10 +327,12 @@ fn a_series_is_inconclusive_only_if_many_of_its_runs_tested_little() {
     // Seeds 700117 and 700123 get hardly any answer, and 700147 none.
     for first in [700_108, 700_140] {
         let line = last_line(&format!("{run} --seed {first} --runs 10"), 0);
-        assert_eq!(line, "10 of 10 runs, 0 with a violation, 1 that tested little or nothing");
+        assert_eq!(line, "10 of 10 runs, 0 with a violation, 1 hardly tested");
     }
-    expect!["10 of 10 runs, 0 with a violation, 2 that tested little or nothing; inconclusive, because more than 1 in 10 tested little or nothing"]
-        .assert_eq(&last_line(&format!("{run} --seed 700115 --runs 10"), 3));
+    expect![
+        "10 of 10 runs, 0 with a violation, 2 hardly tested; inconclusive, because more than 1 in 10 were hardly tested"
+    ]
+    .assert_eq(&last_line(&format!("{run} --seed 700115 --runs 10"), 3));
     temblor.write("plan.json", PLAN);
     let line = last_line("run best-effort --plan plan.json -x sim --runs 2", 3);
     assert!(line.ends_with("because `partition` never had an effect"), "{line}");

@@ -7,7 +7,7 @@ use crate::generate::Written;
 pub struct Figures {
     /// How long it took, ns.
     pub took_ns: u64,
-    /// The time on a core, ns. If this is far less than `took_ns`, the machine was busy.
+    /// The time on a core, ns. If this is far less than `took_ns`, the host was busy.
     pub on_core_ns: u64,
     /// The peak memory of the process, kB (`VmHWM`).
     pub peak_kb: u64,

@@ -7,7 +7,7 @@ use crate::reason::Reason;
 use crate::verdict::{Outcome, Verdict};
 
 const NEVER_STARTED: &str = "the system never started";
-const HARDLY_TESTED: &str = "the run tested almost nothing";
+const HARDLY_TESTED: [&str; 2] = ["the run was hardly tested", "the run tested almost nothing"];
 const NO_FAULT: &str = "no fault of the plan had an effect";
 const NO_EFFECT: &str = "was requested but had no effect";
 const IS_UNKNOWN: &str = " is unknown: ";
@@ -51,7 +51,7 @@ impl Verdict {
     #[deprecated(note = "use `TypedVerdict::reasons`")]
     pub fn only_misses(&self) -> Option<Vec<&str>> {
         let Outcome::Inconclusive(sentences) = &self.outcome else { return None };
-        let others = sentences.iter().filter(|sentence| !sentence.starts_with(HARDLY_TESTED));
+        let others = sentences.iter().filter(|sentence| after_hardly_tested(sentence).is_none());
         others.map(|sentence| Some(missed_fault(sentence)?.0)).collect()
     }
 
@@ -109,7 +109,7 @@ fn parse_nothing(sentence: &str) -> Reason {
 }
 
 fn parse_inconclusive(sentence: &str, has_faults: bool) -> Reason {
-    if let Some(rest) = sentence.strip_prefix(HARDLY_TESTED) {
+    if let Some(rest) = after_hardly_tested(sentence) {
         return parse_hardly_tested(after_colon(rest));
     }
     if let Some((fault, rest)) = missed_fault(sentence) {
@@ -133,7 +133,12 @@ fn parse_inconclusive(sentence: &str, has_faults: bool) -> Reason {
     }
 }
 
-/// Parses what follows "the run tested almost nothing: ".
+/// The rest of a sentence that calls the run hardly tested.
+fn after_hardly_tested(sentence: &str) -> Option<&str> {
+    HARDLY_TESTED.iter().find_map(|phrase| sentence.strip_prefix(phrase))
+}
+
+/// Parses what follows "the run was hardly tested: ".
 fn parse_hardly_tested(rest: &str) -> Reason {
     if let Some(rest) = rest.strip_prefix(NO_FAULT) {
         Reason::NoFaultHadEffect { why: in_parentheses(rest) }

@@ -208,7 +208,7 @@ pub const LEVELS: [Level; 22] = [
         rule: Rule { cycles: Cycles::Any, timing: Timing::Free },
         is_internally_consistent: false,
         is_common: false,
-        definition: "read committed, and dependencies form no cycle (G2-item); stronger than what most databases call so",
+        definition: "read committed, and dependencies form no cycle (G2-item); stronger than most databases' level of that name",
         source: "Adya 1999, PL-2.99",
     },
     Level {

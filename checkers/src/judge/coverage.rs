@@ -18,7 +18,7 @@ const FEW: usize = 5;
 /// The requests without which a workload still tests something.
 const OPTIONAL: [&str; 3] = ["cas", "commit_offsets", "list_committed_offsets"];
 
-/// Why a run tested almost nothing, and what to change; `None` if it tested enough.
+/// Why a run was hardly tested, and what to change; `None` if it tested enough.
 pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reason> {
     let service = &ledger.service;
     // The requests after the heal are not the plan's, and meet no fault.

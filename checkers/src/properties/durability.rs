@@ -132,7 +132,7 @@ fn check_sets_and_logs(end: &Ending<'_>) -> Finding {
     let why = match end.close {
         _ if has_too_many_faulty => "more nodes are down than the model allows",
         Close::Drained => "not every node answered",
-        Close::Late { .. } => "the machine was busy",
+        Close::Late { .. } => "the host was busy",
         Close::CutShort => "the history is cut short",
     };
     let unknown = undecided.first().map(|write| format!("no final read returns {}, but {why}", write.name));

@@ -126,7 +126,7 @@ impl Property for EventualLeadership {
             self.require_leader(&candidates, &mut tally, end);
         }
 
-        // `finding_of_liveness` makes violations inconclusive if the machine was busy or the history is cut short.
+        // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
         self.add_doubts(finding, &correct, end.ledger)
     }

@@ -52,7 +52,7 @@ impl Property for TestsPass {
         let setup_mistake = executions.mistake.as_ref().map(|_| "a test failed before any fault".to_owned());
         let busy = excused
             .first()
-            .map(|failure| format!("{} reached its limit while the machine was busy", shortened(&failure.name)));
+            .map(|failure| format!("{} reached its limit while the host was busy", shortened(&failure.name)));
         // `doubt` is the harness's reason why an execution that neither passed nor failed leaves the verdict open.
         let undecided = executions.doubt.clone().or(busy);
         let faults = Vec::from_iter(end.ledger.faults.all());
@@ -128,7 +128,7 @@ fn missing_evidence(
         }
         _ if judged == 0 && (has_only_tests || executions.has_judge) => {
             let when = if faults.is_empty() { "" } else { " after a fault had begun" };
-            return Some(format!("no test that judges ran to its end{when}").into());
+            return Some(format!("no check ran to its end{when}").into());
         }
         _ => {}
     }

@@ -78,7 +78,7 @@ impl Feed {
             Self::AnyRequest => "requests",
             Self::Tests => "executions of tests",
             Self::Assertions => "assertions",
-            Self::Copies => "comparison of the replicas (that takes `[replicas]`, and two nodes that have started)",
+            Self::Copies => "comparison of the replicas (it needs `[replicas]` and at least two nodes)",
         };
         words.to_owned()
     }

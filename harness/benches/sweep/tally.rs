@@ -65,7 +65,7 @@ impl fmt::Display for Ending {
         match self {
             Ending::Clean => write!(f, "is clean"),
             Ending::Undecided(reason) => write!(f, "is undecided: {reason}"),
-            Ending::Overloaded(reason) => write!(f, "is undecided under more than the machine carries: {reason}"),
+            Ending::Overloaded(reason) => write!(f, "is undecided under more than the host carries: {reason}"),
             Ending::Failed(how) => write!(f, "FAILED: {how}"),
         }
     }

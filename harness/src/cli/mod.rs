@@ -104,7 +104,7 @@ pub enum Verb {
     /// Delete old runs from a results directory
     #[command(after_help = PRUNE_EXAMPLES)]
     Prune(PruneArgs),
-    /// Check what works on this machine and how to enable the rest
+    /// Check what works on this host and how to enable the rest
     #[command(after_help = DOCTOR_EXAMPLES)]
     Doctor(DoctorArgs),
     /// Run the bundled algorithms under each class of fault

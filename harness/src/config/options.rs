@@ -89,7 +89,7 @@ pub struct WishArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub settle: Option<u64>,
     /// Store the nodes' files on served disks: ext4, ext4-dioread-lock or posix [default: ext4 if a
-    /// fault needs a served disk]
+    /// fault needs a served disk]. A plan calls the first two ext4-dioread-nolock and ext4
     #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
     pub disk: Option<Profile>,
     /// Seed for all random choices [default: random]

@@ -1,4 +1,4 @@
-//! The one list of what runtimes log when something crashes. `descriptions.md` has it for users.
+//! The one list of what runtimes log when something crashes. `descriptions.md` links here.
 //!
 //! The log watcher takes `<crashes>` and memory errors from it, and `error_line.rs` the line that explains an exit.
 

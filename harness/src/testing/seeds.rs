@@ -101,7 +101,7 @@ impl Runs {
         if self.tally.exit() == Exit::Clean {
             if let Some(first) = self.untested.first() {
                 let runs = counted(self.tally.runs, "run", "runs");
-                note(&format!("temblor: {} of {runs} tested little or nothing; {first}", self.untested.len()));
+                note(&format!("temblor: {} of {runs} hardly tested; {first}", self.untested.len()));
                 terminal::flush();
             }
             return Ok(self.passed);

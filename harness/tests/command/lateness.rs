@@ -19,7 +19,7 @@ impl Temblor {
         // That reason also hides the one that a test of an inconclusive run asks for.
         let is_hidden = |ended: &Ended| {
             let out = Vec::from_iter(ended.out.split_whitespace()).join(" ");
-            out.contains("but the machine was busy") && !out.contains("was still serving old requests")
+            out.contains("but the host was busy") && !out.contains("was still serving old requests")
         };
         let stands =
             |ended: &Ended| !matches!(ended.code, Some(3 | 4)) || ended.code == Some(code) && !is_hidden(ended);

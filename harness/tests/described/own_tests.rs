@@ -107,12 +107,12 @@ fn mistakes() {
 
 fn unearned() {
     let temblor = idle(&tests(&[("during", "sleep 0.1", "")]));
-    assert_says(&temblor.run(QUIET).expect(3), "no test that judges ran to its end");
+    assert_says(&temblor.run(QUIET).expect(3), "no check ran to its end");
     describe(&temblor, &tests(&[("before", "true", ""), ("after", "true", "")]));
     plan(&temblor, "store.toml", "500ms", json!([kill(100_000)]));
     assert_says(
         &temblor.run("run store.toml --plan plan.json").expect(3),
-        "tested almost nothing: no fault that had an effect overlapped a test",
+        "was hardly tested: no fault that had an effect overlapped a test",
     );
     // Its own machine is killed, and then its limit comes under a fault.
     describe(&temblor, &tests(&[("during", "sleep 99", "on = 'node', limit = '2s',")]));

@@ -206,7 +206,7 @@ impl Evidence<'_> {
             }
             _ => return None,
         };
-        Some(format!("{what} {} after the heal, but the machine was busy", seconds(us.saturating_mul(1_000))))
+        Some(format!("{what} {} after the heal, but the host was busy", seconds(us.saturating_mul(1_000))))
     }
 
     /// What the judge has dropped at a bound of its own, if this property needed it.

@@ -122,7 +122,7 @@ fn final_empty_replies(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, 
         _ if correct.is_empty() || end.has_too_many_faulty() => {
             return Err("more nodes are down than the model allows".to_owned());
         }
-        Close::Late { .. } => return Err("the machine was busy".to_owned()),
+        Close::Late { .. } => return Err("the host was busy".to_owned()),
         Close::CutShort => return Err("the history is cut short".to_owned()),
         Close::Drained => {}
     }

@@ -214,7 +214,7 @@ fn in_words(policy: &RetryPolicy, purpose: &Purpose, evidence: &TryResult) -> St
         TryResult::Returned(_) => "failed",
         TryResult::Hidden(_) => "failed in another way",
         TryResult::Clean { .. } => "held",
-        TryResult::Untested(_) => "tested too little",
+        TryResult::Untested(_) => "hardly tested",
         TryResult::StepGone { why, .. } => why,
         TryResult::Undecided(_) => "could not be checked",
     };

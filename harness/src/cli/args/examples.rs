@@ -113,7 +113,7 @@ Examples:
 
 The page lists all runs. You can filter them by algorithm, fault, verdict and
 seed, compare two of them, or download one as a zip. The server only answers
-requests from this machine, and never changes a file.";
+requests from this host, and never changes a file.";
 
 pub(in crate::cli) const EXPORT_EXAMPLES: &str = "\
 Examples:

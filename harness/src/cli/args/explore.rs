@@ -23,7 +23,8 @@ pub(crate) struct ExploreArgs {
     /// faults that the description lists under `survives`
     #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "all")]
     pub nemesis: Vec<String>,
-    /// File system guarantees to assume: ext4, ext4-dioread-lock or posix [default: from the description]
+    /// File system guarantees to assume: ext4, ext4-dioread-lock or posix [default: from the description].
+    /// A plan calls the first two ext4-dioread-nolock and ext4
     #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
     pub disk: Option<Profile>,
     /// Explore for this long

@@ -23,7 +23,7 @@ const IDLE: &[(&str, bool, &str)] = &[
     ("strict-host-key-checking", false, LOCAL),
 ];
 const LOGGED: &str = "messages between nodes are always logged to messages.jsonl in the run directory";
-const LOCAL: &str = "all nodes run on this machine";
+const LOCAL: &str = "all nodes run on this host";
 
 /// `temblor test`: Maelstrom's options, with their defaults filled in. Times are in microseconds.
 #[derive(Debug, Clone)]

@@ -69,7 +69,7 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     if tally.objections().iter().any(|objection| !matches!(objection, Objection::Undecided(_))) {
         undecided.append(&mut idle);
     } else if !idle.is_empty() {
-        note(&format!("{} tested almost nothing", counted(idle.len(), "plan", "plans")));
+        note(&format!("{} hardly tested", counted(idle.len(), "run was", "runs were")));
     }
     let (word, exit) =
         if tally.exit() == Exit::Clean { ("OK", Exit::Clean) } else { ("INCONCLUSIVE", Exit::Inconclusive) };

@@ -23,7 +23,7 @@ pub fn cores() -> Diagnosis {
     let found = format!("{}, load {load}", counted(allowed, "core", "cores"));
     let busy = load.split('.').next().and_then(|whole| whole.parse::<u64>().ok()).is_some_and(|load| load >= allowed);
     if busy {
-        Diagnosis::limited("cores", format!("{found}: the machine is busy, so faults will be late")).enabled_by(WHO)
+        Diagnosis::limited("cores", format!("{found}: the host is busy, so faults will be late")).enabled_by(WHO)
     } else if allowed < present {
         Diagnosis::limited("cores", format!("{found}, out of {present} on this host"))
             .enabled_by(format!("taskset -cp 0-{} $$", present - 1))

@@ -60,7 +60,7 @@ pub(in crate::run) struct Recovery {
     next_ns: u64,
     /// When a further write succeeded or a backlog shrank, in ns. The time to settle begins again then.
     pub written_ns: u64,
-    /// What was still owed when the drain was first extended because the machine was busy.
+    /// What was still owed when the drain was first extended because the host was busy.
     pub overdue: Option<Overdue>,
 }
 

@@ -284,7 +284,7 @@ impl Conductor<'_> {
             }
             (None, _) if has_agreed => return self.begin_tests(),
             (None, Some(late_us)) => {
-                let reason = "the replicas did not agree before any load, but the machine was so busy that this may not be their fault";
+                let reason = "the replicas did not agree before any load, but the host was so busy that this may not be their fault";
                 self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "late_us": late_us }));
             }
             (None, None) => self.phases.replicas.has_mistake = true,

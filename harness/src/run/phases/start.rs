@@ -118,7 +118,7 @@ impl Conductor<'_> {
         let names = names.join(", ");
         let within = seconds(self.task.init_timeout_us);
         let reason = format!(
-            "{names} did not answer init within {within} s, but the machine was so busy that this may not be their fault"
+            "{names} did not answer init within {within} s, but the host was so busy that this may not be their fault"
         );
 
         let value = json!({ "reason": reason, "late_us": lateness.worst_us() });

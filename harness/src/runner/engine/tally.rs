@@ -56,7 +56,7 @@ pub(crate) struct Tally {
     pub runs: u64,
     pub failed: u64,
     pub expected: u64,
-    /// The runs that tested little or nothing, and among them those that tested nothing.
+    /// The runs hardly tested, and among them those that tested nothing.
     pub untested: u64,
     empty: u64,
     /// The further runs in which a requested fault had no effect.
@@ -219,7 +219,7 @@ impl fmt::Display for Objection {
             Self::NothingTested => write!(f, "no run tested enough for a verdict"),
             Self::Undecided(count) => write!(f, "{} could not be checked", runs(count)),
             Self::NoEffect { fault } => write!(f, "`{fault}` never had an effect"),
-            Self::TooManyUntested { one_in } => write!(f, "more than 1 in {one_in} tested little or nothing"),
+            Self::TooManyUntested { one_in } => write!(f, "more than 1 in {one_in} were hardly tested"),
         }
     }
 }

@@ -25,6 +25,13 @@ pub(crate) const BUSY_HOST: &str = "the host was busy during this start";
 const LISTED: usize = 20;
 /// How much of a reason or an error is kept, in columns.
 const WHY_MAX: usize = 500;
+/// Phrases of reasons, each with its wording up to 0.6. An `undecided` entry may quote either.
+const REWORDED: [(&str, &str); 4] = [
+    ("the host was", "the machine was"),
+    ("the run was hardly tested", "the run tested almost nothing"),
+    ("no check ran", "no test that judges ran"),
+    ("it needs `[replicas]` and at least two nodes", "that takes `[replicas]`, and two nodes that have started"),
+];
 
 /// Why one run has no verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +107,7 @@ impl Undecided {
     fn expect(&mut self, reasons: &[String], system: &System) {
         let entries = system.expected_undecided();
         let entry_for = |why: &String| {
-            entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| contains(why, text)))
+            entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| is_declared_by(why, text)))
         };
         let matches: Option<Vec<_>> = reasons.iter().map(entry_for).collect();
         if let Some(entry) = matches.as_ref().and_then(|matches| matches.first()) {
@@ -118,6 +125,15 @@ impl Undecided {
     pub fn key(&self) -> String {
         format!("{:?} {}", self.doubt, template(&self.why))
     }
+}
+
+/// Whether the text of an `undecided` entry matches a reason, in its current wording or in an earlier one.
+fn is_declared_by(why: &str, text: &str) -> bool {
+    let mut earlier = why.to_owned();
+    for (current, released) in REWORDED {
+        earlier = earlier.replace(current, released);
+    }
+    contains(why, text) || contains(&earlier, text)
 }
 
 /// A node's own words, to follow a reason; empty if it left none.
@@ -210,7 +226,18 @@ impl UndecidedRuns {
 mod tests {
     use std::path::Path;
 
-    use super::{Doubt, LISTED, Undecided, UndecidedRuns};
+    use super::{Doubt, LISTED, Undecided, UndecidedRuns, is_declared_by};
+
+    #[test]
+    fn an_entry_that_quotes_an_earlier_release_still_matches() {
+        let why = "tests-pass is unknown: t reached its limit while the host was busy";
+        for text in ["the host was busy", "limit while the machine", "t reached * machine was busy"] {
+            assert!(is_declared_by(why, text), "{text}");
+        }
+        assert!(!is_declared_by(why, "the machine was so busy"));
+        assert!(!is_declared_by("tests-pass is unknown: no check ran to its end", "the machine was busy"));
+        assert!(is_declared_by("tests-pass is unknown: no check ran to its end", "no test that judges"));
+    }
 
     #[test]
     fn runs_are_counted_by_their_reason_with_crashes_first() {

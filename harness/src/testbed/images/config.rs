@@ -72,7 +72,7 @@ impl Config {
         let platform = [key(["os", "Os"]), key(["architecture", "Architecture"])].map(|of| of.as_str().unwrap_or(""));
         ensure!(
             platform.iter().zip(["linux", ARCHITECTURE]).all(|(its, ours)| its.is_empty() || *its == ours),
-            "it is for {}, but this machine is linux/{ARCHITECTURE}",
+            "it is for {}, but this host is linux/{ARCHITECTURE}",
             platform.join("/")
         );
         let layers = json["rootfs"]["diff_ids"].as_array().or(json["RootFS"]["Layers"].as_array());

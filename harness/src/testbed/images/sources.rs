@@ -258,7 +258,7 @@ fn choose_by_platform<'a>(all: &[&'a Value]) -> Result<&'a Value> {
     let Some(first) = fitting.first() else {
         let platforms = Vec::from_iter(all.iter().copied().filter_map(platform));
         ensure!(!platforms.is_empty(), "its index lists no image");
-        bail!("it is for {}, but this machine is {ours}", platforms.join(", "));
+        bail!("it is for {}, but this host is {ours}", platforms.join(", "));
     };
 
     // The first entry wins if each other one is the same image under another tag, or is for a processor `variant`.

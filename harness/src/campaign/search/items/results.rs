@@ -39,7 +39,7 @@ impl Miss {
             Self::NoEffect => "its fault had no effect, or its step never happened",
             Self::OtherState => "its fault did not leave the crash state that screening had found",
             Self::NoEnding => "the nodes that had to serve after the fault did not do so in time",
-            Self::HardlyTested => "its run tested too little",
+            Self::HardlyTested => "its run was hardly tested",
             Self::NoVerdict => "its run had no verdict",
             Self::OtherCall => "its fault may have hit another call",
             Self::UnreadEpisode => "some node did not serve its reads before the next item of its chain",

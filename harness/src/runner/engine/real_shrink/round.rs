@@ -99,7 +99,7 @@ impl<'a> Round<'a> {
             // Fewer runs go on at once from now on, so this ends.
             None if is_late && self.search.width() > 1 => {
                 self.waiting.push_front(at);
-                ("the machine was too busy; retrying".to_owned(), false)
+                ("the host was too busy; retrying".to_owned(), false)
             }
             None => ("inconclusive".to_owned(), false),
         };
