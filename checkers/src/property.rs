@@ -10,6 +10,7 @@ use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::Absences;
+use crate::ledger::logs::backlogs::Backlog;
 use crate::ledger::messages::Id;
 pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 pub use crate::ledger::requests::RecordedRequest;
@@ -299,7 +300,23 @@ impl Ending<'_> {
     /// The finding of a liveness checker that asks for deliveries.
     pub fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
         let no_receiver = self.correct_receivers().is_empty().then_some("no node that receives messages is correct");
-        self.finding_of_liveness(tally, exercised).or_unknown(no_receiver).with_absences(absences)
+        let finding = self.finding_of_liveness(tally, exercised).or_unknown(no_receiver);
+        finding.or_unknown(self.largest_backlog(absences)).with_absences(absences)
+    }
+
+    /// Why these absences leave a property unknown, with the names of a receiver that is far behind and its sender.
+    fn largest_backlog(&self, absences: &Absences) -> Option<String> {
+        if !absences.has_undecided() {
+            return None;
+        }
+        let (receiver, sender, Backlog { missing, late }) =
+            self.ledger.logs.backlogs.largest(&self.correct_receivers())?;
+        Some(format!(
+            "{} lacks {missing} of the {late} messages of {} from after the heal; {}",
+            self.name(receiver),
+            self.name(sender),
+            absences.unknown()?
+        ))
     }
 
     /// The nodes that are faulty because of their disks, each with the fault and its own error.

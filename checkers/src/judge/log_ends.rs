@@ -9,6 +9,7 @@ use super::Judge;
 use super::hold_back::WaitingLine;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
+use crate::ledger::logs::backlogs::Backlogs;
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::lost_lines::LostLines;
 use crate::ledger::logs::send_times::{MARGIN_NS, SendTimes};
@@ -67,7 +68,7 @@ impl Judge {
             return self.close_logs_of_group(whole);
         }
         self.ledger.logs.due = self.ledger.due_messages();
-        self.find_receivers_behind();
+        self.find_backlogs();
 
         let mut promises = self.promises.clone();
         if self.expects_groups() {
@@ -83,9 +84,9 @@ impl Judge {
         let ids = Vec::from_iter(self.ledger.messages.iter().map(|(_, message)| whole.messages.lookup(message.number)));
         self.ledger.logs.inherit_times(&whole.logs, &ids);
 
-        self.find_receivers_behind();
+        self.find_backlogs();
         if whole.guarantees.as_ref().is_none_or(|guarantees| guarantees.messaging.subscribes.is_empty()) {
-            self.ledger.logs.behind.absorb(&mut whole.logs.behind.clone());
+            self.ledger.logs.backlogs.absorb(&whole.logs.backlogs);
         }
 
         self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises);
@@ -94,10 +95,10 @@ impl Judge {
         }
     }
 
-    fn find_receivers_behind(&mut self) {
+    fn find_backlogs(&mut self) {
         let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
-        self.ledger.logs.behind =
-            if must_agree { self.ledger.receivers_behind() } else { self.ledger.workers_behind() };
+        self.ledger.logs.backlogs =
+            if must_agree { Backlogs::of_each_receiver(&self.ledger) } else { Backlogs::of_workers(&self.ledger) };
     }
 
     /// Names the delivered messages whose broadcasts may be among lost lines, so that their deliveries can still be compared.

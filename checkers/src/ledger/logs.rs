@@ -11,6 +11,7 @@
 //! its own `Logs`. The sentences that explain an unknown result are in `doubts`.
 
 pub mod absence;
+pub mod backlogs;
 mod doubts;
 pub mod events;
 pub mod gaps;
@@ -20,6 +21,7 @@ pub mod send_times;
 
 use std::collections::BTreeMap;
 
+use self::backlogs::Backlogs;
 use self::events::{EventKind, LogEvents};
 use self::gaps::Gaps;
 use self::lost_lines::LostLines;
@@ -51,7 +53,7 @@ pub struct Logs {
     /// The *due* messages, which were sent early enough to have arrived by the end; `None` if all are.
     pub due: Option<Bits>,
     /// The receivers that lack so many messages which are not due that these can't all be in flight.
-    pub behind: Bits,
+    pub backlogs: Backlogs,
     /// When the messages were sent, if that was computed once for all groups.
     pub times: Option<SendTimes>,
     /// In a group's `Logs`: whether any message of the whole history is due.

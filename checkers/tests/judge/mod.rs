@@ -13,6 +13,7 @@ mod conditions;
 mod copies;
 mod counters;
 mod disk_excuses;
+mod late_lines;
 mod limits;
 mod locks;
 mod logs;

@@ -9,6 +9,7 @@ use super::recording::message_of;
 use crate::applied;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
+use crate::ledger::logs::backlogs::Backlog;
 use crate::ledger::logs::{DELIVER, Logs};
 use crate::ledger::members::Members;
 use crate::ledger::messages::Id;
@@ -66,8 +67,8 @@ struct Hole {
 struct Holes {
     tally: Tally<Hole>,
     absences: Absences,
-    /// How many may precede their sessions, because the earlier message can have been overtaken after its sender crashed.
-    uncertain: u64,
+    /// Those that may precede their sessions, because the earlier message can have been overtaken after its sender crashed.
+    uncertain: Vec<Hole>,
 }
 
 impl Sessions {
@@ -145,10 +146,11 @@ impl Sessions {
 
             for delivered in open.by_sender(ledger) {
                 let sender = delivered[0].place.sender;
-                for hole in missing_after(&delivered, node, ledger) {
-                    if !ledger.faulty(sender) && !ledger.is_open(hole.id) {
-                        holes.add(hole, end);
-                    }
+                let mut missing = missing_after(&delivered, node, ledger);
+                missing.retain(|hole| !ledger.faulty(sender) && !ledger.is_open(hole.id));
+                silence = silence.or(deafness(&missing, end));
+                for hole in missing {
+                    holes.add(hole, end);
                 }
             }
         }
@@ -226,6 +228,31 @@ fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole>
         .collect()
 }
 
+/// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.
+fn deafness(missing: &[Hole], end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let Hole { node, earlier, .. } = missing.first()?;
+    if ledger.logs.get(*node).is_some_and(|log| log.is_unflushed) {
+        return None;
+    }
+
+    let stream = ledger.stream(earlier.place.sender);
+    let backlog = Backlog {
+        missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
+        late: (0..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
+    };
+    if !backlog.is_too_large() {
+        return None;
+    }
+    Some(format!(
+        "the last session of {} lacks {} of the {} messages of {} from after the heal",
+        end.name(*node),
+        backlog.missing,
+        backlog.late,
+        end.name(earlier.place.sender)
+    ))
+}
+
 /// The last of these deliveries whose message was sent before this one, preferably one that it can't have overtaken.
 fn last_sent_before(id: Id, delivered: &[Placed], ledger: &Ledger) -> Option<Placed> {
     let place = ledger.place(id)?;
@@ -251,13 +278,13 @@ fn precedes(rank: u32, place: StreamPosition, ledger: &Ledger) -> bool {
 
 impl Holes {
     fn new() -> Self {
-        Self { tally: Tally::new(), absences: Absences::default(), uncertain: 0 }
+        Self { tally: Tally::new(), absences: Absences::default(), uncertain: Vec::new() }
     }
 
     /// Counts a hole as a violation, unless the node's log may just lack the line.
     fn add(&mut self, hole: Hole, end: &Ending<'_>) {
         match hole.absence(end.ledger) {
-            Absence::Proven if !arrived_first(hole.earlier, hole.id, end.ledger) => self.uncertain += 1,
+            Absence::Proven if !arrived_first(hole.earlier, hole.id, end.ledger) => self.uncertain.push(hole),
             Absence::Proven => {
                 let rank = if hole.previous(end.ledger).is_some() { Rank::Consequence } else { Rank::First };
                 let line = hole.later.map_or(end.last.index, |later| later.at.index);
@@ -268,10 +295,14 @@ impl Holes {
     }
 
     fn into_finding(self, end: &Ending<'_>) -> Finding {
-        let uncertain = (self.uncertain > 0).then(|| {
+        let uncertain = self.uncertain.first().map(|first| {
             format!(
-                "a session lacks messages of a restarted sender ({}), but they may have overtaken those from before the restart",
-                self.uncertain
+                "a session lacks messages of a restarted sender ({}), but they may have overtaken those from before \
+                 the restart; the first is {} of {}, which {} lacks",
+                self.uncertain.len(),
+                end.message(first.id),
+                end.name(first.earlier.place.sender),
+                end.name(first.node)
             )
         });
         Finding::of_safety(self.tally.map(|hole| hole.into_proof(end)), 0)

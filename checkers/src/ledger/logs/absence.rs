@@ -8,9 +8,6 @@ use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::Reporting;
 use crate::op::Node;
 
-/// So many messages from after the heal may all be on their way in the end.
-const IN_FLIGHT_MIN: usize = 4;
-
 /// The meaning of a missing delivery, from the most harmless one on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Absence {
@@ -42,7 +39,7 @@ impl Ledger {
         if !logs.has_deliveries {
             return Absence::Proven;
         }
-        if self.may_be_in_flight(id) && !logs.behind.contains(node.at()) {
+        if self.may_be_in_flight(id) && !logs.backlogs.is_behind(node, self.messages.get(id).sender) {
             return Absence::InFlight;
         }
 
@@ -122,39 +119,6 @@ impl Ledger {
         }
         Some(due)
     }
-
-    /// The receivers that lack most of the messages which showed up after the heal.
-    pub fn receivers_behind(&self) -> Bits {
-        let mut behind = Bits::default();
-        for (node, _) in self.nodes.iter().filter(|(node, _)| self.lack_most_late_messages(&[*node])) {
-            behind.insert(node.at());
-        }
-        behind
-    }
-
-    /// The same for receivers that may share a queue. They can only be behind together.
-    pub fn workers_behind(&self) -> Bits {
-        let nodes = Vec::from_iter(self.nodes.iter().map(|(node, _)| node).filter(|node| self.is_receiver(*node)));
-        if self.lack_most_late_messages(&nodes) { self.receivers_behind() } else { Bits::default() }
-    }
-
-    /// Whether these nodes lack over half of the messages that are not due. Those may only look late, because their lines were
-    /// buffered. Or the nodes went deaf at about the time of the heal.
-    fn lack_most_late_messages(&self, nodes: &[Node]) -> bool {
-        let logs = &self.logs;
-        if logs.due.is_none() || nodes.iter().any(|node| logs.get(*node).is_some_and(|log| log.is_unflushed)) {
-            return false;
-        }
-
-        let mut delivered = Bits::default();
-        for (_, id) in nodes.iter().flat_map(|node| logs.events.deliveries(*node)) {
-            delivered.insert(id.at());
-        }
-
-        let late = self.messages.iter().filter(|(id, message)| !logs.is_due(*id) && !self.faulty(message.sender));
-        let late = Vec::from_iter(late.map(|(id, _)| id));
-        late.iter().filter(|id| !delivered.contains(id.at())).count() > IN_FLIGHT_MIN.max(late.len() / 2)
-    }
 }
 
 impl Absences {
@@ -165,6 +129,11 @@ impl Absences {
     /// Whether a delivery that was due had to be excused.
     pub fn has_excused_loss(&self) -> bool {
         self.count(Absence::Abandoned) + self.count(Absence::LostLine) + self.count(Absence::Ambiguous) > 0
+    }
+
+    /// Whether a missing delivery is neither excused nor proven, because its message was not due or its log not flushed.
+    pub fn has_undecided(&self) -> bool {
+        self.count(Absence::Undecided) > 0
     }
 
     /// Why they leave a property unknown, if they do.

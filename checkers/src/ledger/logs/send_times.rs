@@ -5,8 +5,10 @@
 //! pending at that moment has come out, and its later lines are about later messages.
 //!
 //! That fails for a sender which always logs late, such as one that waits for confirmations. Deliveries that arrive before their
-//! broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything.
+//! broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything. It also fails if all logs lag
+//! alike. Only a kill reveals that: the deliveries of the broadcasts that it cut off go on arriving one by one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Logs;
@@ -26,6 +28,8 @@ const PENDING_LINES: usize = 2;
 /// So many broadcasts within this time, in ns, have come out of a block buffer together.
 const BLOCK_LINES: usize = 3;
 const BLOCK_NS: u64 = 5_000_000;
+/// So many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.
+const TRICKLE_ARRIVALS: usize = 4;
 
 /// How sure a conclusion has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +60,16 @@ struct MessageTimes {
 struct SenderLog {
     /// Its broadcasts, in order.
     sent: Vec<Sent>,
-    /// How many broadcasts the log was seen to lag behind the sends; `None` if no delivery shows that.
-    lag: Option<usize>,
+    lag: Lag,
+}
+
+/// How far a sender's log was seen to lag behind its sends.
+#[derive(Clone, Copy, Default)]
+struct Lag {
+    /// Compared with the other logs, in broadcasts; `None` if no delivery shows that.
+    lines: Option<usize>,
+    /// Together with the other logs, ns.
+    shared_ns: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -92,10 +104,11 @@ impl SendTimes {
             }
         }
 
+        let shared_ns = shared_lag_ns(logs, &delivered);
         let mut senders = Vec::new();
         for (_, events) in events.iter() {
             let sent = broadcasts(events, &mut existed_by);
-            senders.push(SenderLog { lag: lag(&sent, &delivered), sent });
+            senders.push(SenderLog { lag: Lag { lines: lag(&sent, &delivered), shared_ns }, sent });
         }
         let anonymous = (messages - logs.anonymous..messages).map(|at| Sent {
             id: Id(at as u32),
@@ -103,7 +116,7 @@ impl SendTimes {
             started: BEGINNING,
             existed_by: existed_by[at],
         });
-        senders.push(SenderLog { sent: anonymous.collect(), lag: None });
+        senders.push(SenderLog { sent: anonymous.collect(), lag: Lag::default() });
 
         let times = existed_by.into_iter().zip(requests);
         let mut times =
@@ -145,7 +158,7 @@ impl SendTimes {
 
     /// Whether a node was seen to log its broadcasts late.
     pub fn logs_late(&self, node: Node) -> bool {
-        self.senders.get(node.at()).is_some_and(|sender| sender.lag > Some(0))
+        self.senders.get(node.at()).is_some_and(|sender| sender.lag.lines > Some(0))
     }
 
     /// Whether a node provably sent a message after this moment, and logged it before that line.
@@ -205,22 +218,59 @@ fn lag(sent: &[Sent], delivered: &[u64]) -> Option<usize> {
     longest
 }
 
+/// The longest time for which the broadcasts that a kill cut off went on trickling into other logs. `delivered` has the
+/// arrival of each message's first delivery.
+fn shared_lag_ns(logs: &Logs, delivered: &[u64]) -> u64 {
+    // By the time of a cut: when the messages whose lines it lost showed up.
+    let mut arrivals: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
+    for (_, events) in logs.events.iter() {
+        for (position, cut) in events.iter().enumerate().filter(|(_, event)| event.kind == EventKind::SenderCut) {
+            // A lost broadcast whose number shows its place is put just before the cut.
+            let added = events[..position].iter().rev().take_while(|event| event.at.time == cut.at.time);
+            let of_cut = arrivals.entry(cut.at.time).or_default();
+            for event in added {
+                if let EventKind::Broadcast(id) = event.kind {
+                    of_cut.push(delivered[id.at()]);
+                }
+            }
+        }
+    }
+    // The others are known from their deliveries alone, and count for the latest cut.
+    for &arrival in &delivered[delivered.len() - logs.anonymous..] {
+        if let Some((_, of_cut)) = arrivals.range_mut(..=arrival).next_back() {
+            of_cut.push(arrival);
+        }
+    }
+
+    let mut longest = 0;
+    for (cut_ns, mut times) in arrivals {
+        times.retain(|time| (cut_ns..u64::MAX).contains(time));
+        times.sort_unstable();
+        times.dedup_by(|later, earlier| *later - *earlier < BLOCK_NS);
+        if times.len() >= TRICKLE_ARRIVALS {
+            longest = longest.max(times[times.len() - 1] - times[0]);
+        }
+    }
+    longest
+}
+
 /// The cut of an unseen restart has a later time than its line, so both are compared.
 fn is_after(moment: Moment, other: Moment) -> bool {
     moment.index > other.index && moment.time >= other.time
 }
 
 /// The position from which on these broadcasts of one sender were sent after a moment.
-fn first_sent_after(sent: &[Sent], lag: Option<usize>, moment: Moment, certainty: Certainty) -> usize {
+fn first_sent_after(sent: &[Sent], lag: Lag, moment: Moment, certainty: Certainty) -> usize {
     let of_later_life = sent.partition_point(|broadcast| !is_after(broadcast.started, moment));
 
     // Receivers may show that this log lags. Its lines are old for as long as their messages had been seen before.
     let old = sent.partition_point(|broadcast| broadcast.existed_by <= moment.time);
     let caught_up = sent[..old].last().map_or(moment.time, |last| last.logged.time.max(moment.time));
+    let caught_up = caught_up.max(moment.time.saturating_add(lag.shared_ns));
     let unless_late = skip_pending(sent, |broadcast| broadcast.logged.time, caught_up, PENDING_LINES);
 
     // Buffered receivers only show samples of the lag, so it counts double.
-    let proven = lag.map_or(sent.len(), |lag| unless_late + 2 * lag).min(of_later_life);
+    let proven = lag.lines.map_or(sent.len(), |lines| unless_late + 2 * lines).min(of_later_life);
     if certainty == Certainty::Proven {
         return proven;
     }
@@ -255,7 +305,7 @@ fn skip_pending(sent: &[Sent], arrival: fn(&Sent) -> u64, since_ns: u64, pending
 
 #[cfg(test)]
 mod tests {
-    use super::{BEGINNING, Certainty, Id, Moment, Sent, first_sent_after, lag};
+    use super::{BEGINNING, Certainty, Id, Lag, Moment, Sent, first_sent_after, lag};
 
     /// How many messages may have been sent before 1000 ms. Each has the times of its line and of its first delivery, in ms.
     fn possibly_earlier(times: impl IntoIterator<Item = (u64, u64)>) -> usize {
@@ -266,7 +316,8 @@ mod tests {
             sent.push(Sent { id, logged, started: BEGINNING, existed_by: line_ms.min(delivery_ms) * 1_000_000 });
             delivered.push(delivery_ms * 1_000_000);
         }
-        first_sent_after(&sent, lag(&sent, &delivered), Moment { index: 1, time: 1_000_000_000 }, Certainty::Proven)
+        let lag = Lag { lines: lag(&sent, &delivered), shared_ns: 0 };
+        first_sent_after(&sent, lag, Moment { index: 1, time: 1_000_000_000 }, Certainty::Proven)
     }
 
     #[test]

@@ -1,0 +1,120 @@
+//! The receivers that lack too many messages from after the heal for all of these to be on their way.
+//!
+//! Such a *late* message is not due by the end of the run, so its absence proves nothing. But a receiver that lacks most
+//! of them may have gone deaf at about the time of the heal, to all senders or to a single one. Or the messages only look
+//! late, because their lines were buffered. Either way, the run has not shown that they arrive.
+
+use std::collections::BTreeMap;
+
+use crate::ledger::Ledger;
+use crate::ledger::bits::Bits;
+use crate::op::Node;
+
+/// So many late messages may all be on their way in the end.
+const IN_FLIGHT_MIN: usize = 4;
+
+/// The backlogs that are too large.
+#[derive(Default)]
+pub struct Backlogs {
+    /// The receivers that lack most of all late messages.
+    overall: Bits,
+    /// By receiver and sender: the receiver lacks most of that sender's late messages.
+    by_sender: BTreeMap<(Node, Node), Backlog>,
+}
+
+/// How many of some late messages are missing.
+#[derive(Clone, Copy, Default)]
+pub struct Backlog {
+    pub missing: usize,
+    pub late: usize,
+}
+
+impl Backlogs {
+    /// The backlogs if each receiver must get every message.
+    pub fn of_each_receiver(ledger: &Ledger) -> Self {
+        let mut backlogs = Self::default();
+        for (node, _) in ledger.nodes.iter() {
+            backlogs.add(&[node], ledger);
+        }
+        backlogs
+    }
+
+    /// The backlogs of receivers that may share a queue. They can only be behind together.
+    pub fn of_workers(ledger: &Ledger) -> Self {
+        let nodes = Vec::from_iter(ledger.nodes.iter().map(|(node, _)| node).filter(|node| ledger.is_receiver(*node)));
+        let mut backlogs = Self::default();
+        backlogs.add(&nodes, ledger);
+        backlogs
+    }
+
+    /// Whether the late messages of this sender that this receiver lacks can't all be on their way.
+    pub fn is_behind(&self, receiver: Node, sender: Node) -> bool {
+        self.overall.contains(receiver.at()) || self.by_sender.contains_key(&(receiver, sender))
+    }
+
+    /// The receiver, the sender and the counts of the largest backlog that one of these receivers has from another node.
+    pub fn largest(&self, receivers: &[Node]) -> Option<(Node, Node, Backlog)> {
+        let between_two =
+            self.by_sender.iter().filter(|((receiver, sender), _)| receivers.contains(receiver) && receiver != sender);
+        let (&(receiver, sender), &backlog) = between_two.max_by_key(|(_, backlog)| backlog.missing)?;
+        Some((receiver, sender, backlog))
+    }
+
+    /// Adds the backlogs of a whole history to those of one of its groups.
+    pub fn absorb(&mut self, whole: &Backlogs) {
+        self.overall.absorb(&mut whole.overall.clone());
+        self.by_sender.extend(&whole.by_sender);
+    }
+
+    /// Records what these nodes lack together.
+    fn add(&mut self, nodes: &[Node], ledger: &Ledger) {
+        let mut overall = Backlog::default();
+        for (sender, backlog) in count_by_sender(nodes, ledger) {
+            overall.missing += backlog.missing;
+            overall.late += backlog.late;
+            if backlog.is_too_large() {
+                self.by_sender.extend(nodes.iter().map(|node| ((*node, sender), backlog)));
+            }
+        }
+
+        if overall.is_too_large() {
+            for node in nodes {
+                self.overall.insert(node.at());
+            }
+        }
+    }
+}
+
+impl Backlog {
+    /// Whether the missing messages can't all be on their way.
+    pub fn is_too_large(self) -> bool {
+        self.missing > IN_FLIGHT_MIN.max(self.late / 2)
+    }
+}
+
+/// Counts the late messages of each correct sender, and those that none of these nodes delivered. Empty if a log may
+/// lack its last lines.
+fn count_by_sender(nodes: &[Node], ledger: &Ledger) -> BTreeMap<Node, Backlog> {
+    let logs = &ledger.logs;
+    let mut backlogs: BTreeMap<Node, Backlog> = BTreeMap::new();
+    if logs.due.is_none() || nodes.iter().any(|node| logs.get(*node).is_some_and(|log| log.is_unflushed)) {
+        return backlogs;
+    }
+
+    let mut delivered = Bits::default();
+    for (_, id) in nodes.iter().flat_map(|node| logs.events.deliveries(*node)) {
+        delivered.insert(id.at());
+    }
+
+    for (id, message) in ledger.messages.iter() {
+        if logs.is_due(id) || ledger.faulty(message.sender) {
+            continue;
+        }
+        let backlog = backlogs.entry(message.sender).or_default();
+        backlog.late += 1;
+        if !delivered.contains(id.at()) {
+            backlog.missing += 1;
+        }
+    }
+    backlogs
+}

@@ -1,0 +1,132 @@
+//! What the arrival of log lines excuses: messages from after the heal, and lines of a logger that lags.
+
+use serde_json::{Value, json};
+use temblor_checkers::header::{Crashes, Header};
+use temblor_checkers::options::Options;
+use temblor_checkers::verdict::{Judgement, PropertyVerdict};
+
+use crate::judge::script::header;
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+/// Lines of a script, each with its time in ms.
+type Lines = Vec<(u64, String)>;
+
+/// The verdict on one property of a run whose broadcasts and deliveries come from logs.
+fn judged(property: &str, messaging: &Value, mut lines: Lines) -> PropertyVerdict {
+    lines.sort_by_key(|(ms, _)| *ms);
+    let end_ms = lines[lines.len() - 1].0;
+    lines.push((end_ms, "nemesis info logs-read {}".to_owned()));
+    lines.push((end_ms, "nemesis ok drained".to_owned()));
+
+    let header = Header { crashes: Crashes::Recover, ..header(3, &[property]) };
+    let mut first = json!(header);
+    first["guarantees"] = json!({ "logs": { "broadcast": NODES, "deliver": NODES }, "messaging": messaging });
+    let mut history = json!({ "index": 0, "time": 0, "process": "nemesis", "type": "info", "f": "run", "value": first })
+        .to_string() + "\n";
+    for (index, (ms, line)) in (1..).zip(lines) {
+        let words: Vec<&str> = line.splitn(4, ' ').collect();
+        let value: Value = words.get(3).map_or(json!({}), |value| serde_json::from_str(value).unwrap());
+        let op = json!({
+            "index": index, "time": ms * 1_000_000, "process": words[0], "type": words[1], "f": words[2], "value": value,
+        });
+        history += &format!("{op}\n");
+    }
+
+    let verdict = temblor_checkers::check::check(|| Ok(history.as_bytes()), &Options::default()).unwrap();
+    verdict.properties.into_iter().find(|judged| judged.property == property).unwrap()
+}
+
+/// Each node sends a message every 100 ms, for 3 s. `arrives` gets a receiver, a sender and the time of the send.
+fn broadcasts(arrives: impl Fn(&str, &str, u64) -> bool) -> Lines {
+    let mut lines = Vec::from_iter(NODES.map(|node| (0, format!(r#"{node} info start {{"incarnation":1}}"#))));
+    for ms in (100..=3_000).step_by(100) {
+        for (number, sender) in (ms..).zip(NODES) {
+            lines.push((ms, format!("{sender} info broadcast {number}")));
+            for receiver in NODES.into_iter().filter(|receiver| arrives(receiver, sender, ms)) {
+                lines.push((ms + 1, format!("{receiver} info deliver {number}")));
+            }
+        }
+    }
+    lines
+}
+
+/// A run that heals before the last 20 messages of each node. n1 lacks so many of the last ones from n2.
+fn deaf_in_the_end(missing: u64) -> Lines {
+    let mut lines =
+        broadcasts(|receiver, sender, ms| (receiver, sender) != ("n1", "n2") || ms <= 3_000 - 100 * missing);
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    lines
+}
+
+#[test]
+fn a_receiver_may_lack_only_half_of_one_senders_messages_from_after_the_heal() {
+    let agreement = |missing| judged("agreement", &json!({}), deaf_in_the_end(missing));
+    assert_eq!(agreement(10).judgement, Judgement::Valid);
+
+    let deaf = agreement(11);
+    assert_eq!(deaf.judgement, Judgement::Unknown);
+    assert!(deaf.reason.as_ref().unwrap().starts_with("n1 lacks 11 of the 20 messages of n2"), "{deaf:?}");
+    assert_eq!(agreement(21).judgement, Judgement::Invalid, "one of these was due");
+}
+
+#[test]
+fn so_may_an_open_session() {
+    let fifo = |missing| judged("fifo-order", &json!({ "subscriptions": "from-now" }), deaf_in_the_end(missing));
+    assert_eq!(fifo(10).judgement, Judgement::Valid);
+
+    let deaf = fifo(11);
+    assert_eq!(deaf.judgement, Judgement::Unknown);
+    assert!(deaf.reason.as_ref().unwrap().contains("n1 lacks 11 of the 20 messages of n2"), "{deaf:?}");
+}
+
+#[test]
+fn a_session_that_begins_late_owes_nothing_for_the_time_before() {
+    // The last message of each sender is still on its way.
+    let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms < 500 || (2_600..3_000).contains(&ms));
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    lines.push((2_550, "n1 info session".to_owned()));
+    assert_eq!(judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines).judgement, Judgement::Valid);
+}
+
+#[test]
+fn workers_are_behind_only_if_none_of_them_hears_a_sender() {
+    let validity = |is_lost: fn(&str) -> bool| {
+        let mut lines = broadcasts(|receiver, sender, ms| sender != "n2" || ms < 1_050 || !is_lost(receiver));
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        judged("validity", &json!({}), lines).judgement
+    };
+    assert_eq!(validity(|receiver| receiver == "n1"), Judgement::Valid);
+    assert_eq!(validity(|_| true), Judgement::Unknown);
+}
+
+/// n2 is killed at 1,050 ms, and its log lacks the messages of n1 that show up in the next second. So many of its own
+/// broadcasts were cut off, and their deliveries show up `apart_ms` from each other.
+fn killed(lost_broadcasts: u64, apart_ms: u64) -> Judgement {
+    let mut lines = broadcasts(|receiver, sender, ms| match (receiver, sender) {
+        (_, "n2" | "n3") => false,
+        ("n2", _) => !(1_050..2_050).contains(&ms),
+        _ => true,
+    });
+    lines.retain(|(_, line)| !line.starts_with("n2 info broadcast") && !line.starts_with("n3 info broadcast"));
+
+    lines.push((1_040, r#"nemesis invoke kill {"id":1,"class":"kill","node":"n2"}"#.to_owned()));
+    for number in 1..=lost_broadcasts {
+        lines.push((1_050, format!("n2 info broadcast {number}")));
+        lines.push((1_060 + apart_ms * number, format!("n1 info deliver {number}")));
+    }
+    lines.push((1_050, "n2 info log-cut".to_owned()));
+    lines.push((1_050, r#"n2 info exit {"status":"signal 9"}"#.to_owned()));
+    lines.push((1_050, r#"nemesis ok kill {"id":1,"class":"kill","node":"n2"}"#.to_owned()));
+    lines.push((1_090, r#"n2 info start {"incarnation":2}"#.to_owned()));
+    judged("fifo-order", &json!({}), lines).judgement
+}
+
+#[test]
+fn a_kill_can_show_that_all_logs_lag() {
+    assert_eq!(killed(0, 0), Judgement::Invalid, "nothing suggests a lag");
+    assert_eq!(killed(10, 100), Judgement::Unknown);
+    assert_eq!(killed(10, 0), Judgement::Invalid, "one flush is no lag");
+    assert_eq!(killed(3, 300), Judgement::Invalid, "nor are a few");
+    assert_eq!(killed(4, 10), Judgement::Invalid, "this lag is too short to hide a second");
+}
