@@ -26,8 +26,11 @@ impl Inversion {
     pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
         let cause = end.ledger.messages.get(self.cause.0);
         let effect = end.ledger.messages.get(self.effect.0);
+
+        // Messages without a known sender have the highest ids. The ledger files them under their first receiver.
+        let has_known_sender = self.cause.0.at() < end.ledger.messages.len() - end.ledger.logs.anonymous;
         // `may_be_direct` is false if the checker has ruled out that the sender delivered the cause before sending.
-        let dependency = if cause.sender == effect.sender {
+        let dependency = if has_known_sender && cause.sender == effect.sender {
             Dependency::SameSender
         } else if self.may_be_direct && end.ledger.nodes.get(effect.sender).ever(self.cause.0) {
             Dependency::Delivered
