@@ -260,6 +260,10 @@ fn print_returns(returns: &Returns<'_>, exit: Exit, output: &Output) -> Result<(
     if let Some(path) = &alike.first {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
+    // Without a violation, the caveat has said so.
+    if returns.without_verdict > 0 && exit == Exit::Violation {
+        output.text(&format!("{} of {runs} had no verdict\n", returns.without_verdict))?;
+    }
     if other.count > 0 && failure.is_some() {
         output.text(&format!("another property was violated first in {} of {runs}\n", other.count))?;
     }

@@ -376,14 +376,18 @@ impl ProcessExecutor<'_> {
                 }
             }
 
-            let advice = if has_events { ", and check that the program flushes its lines" } else { "" };
             let matches = self.matches_of(at);
             for (key, hint) in matches.unmatched() {
                 // If only claims to lead are collected, one matching pattern for the key is enough: a description may
                 // have one for each version of its program.
-                if has_events || !matches.has(key) {
-                    notes.push(format!("{hint}; compare it with nodes/*.{files}{advice}"));
+                if matches.has(key) {
+                    if has_events {
+                        notes.push(format!("{hint}; other patterns of `{}` matched", key.name()));
+                    }
+                    continue;
                 }
+                let advice = if has_events { ", and check that the program flushes its lines" } else { "" };
+                notes.push(format!("{hint}; compare it with nodes/*.{files}{advice}"));
             }
         }
         notes

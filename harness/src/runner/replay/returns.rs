@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use temblor_checkers::verdict::Outcome;
 
 use super::PastRun;
 use crate::config::search::ExpectedFailure;
@@ -28,6 +29,8 @@ pub(crate) struct Returns<'a> {
     pub alike: Runs,
     /// The replays that violated another property first.
     pub other: Runs,
+    /// How many replays had neither a violation nor an OK.
+    pub without_verdict: u64,
     /// For each aimed fault that hit its step in the past run, in words: the replays that passed without it.
     pub missed: BTreeMap<String, u64>,
 }
@@ -55,6 +58,7 @@ impl<'a> Returns<'a> {
             same: Runs::default(),
             alike: Runs::default(),
             other: Runs::default(),
+            without_verdict: 0,
             missed: BTreeMap::new(),
         }
     }
@@ -62,6 +66,10 @@ impl<'a> Returns<'a> {
     /// Counts a replay.
     pub fn add(&mut self, replay: &RunRecord) {
         self.runs += 1;
+        if matches!(replay.verdict().outcome, Outcome::Inconclusive(_) | Outcome::Nothing(_)) {
+            self.without_verdict += 1;
+        }
+
         let unexpected = sort(&self.expected, &replay.judged, replay.path()).others;
         let closest = self.failure.as_ref().and_then(|then| then.find_in(&unexpected, replay));
         match (first_failure(replay.verdict()), &self.failure) {

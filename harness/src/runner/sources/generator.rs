@@ -161,7 +161,8 @@ pub(crate) fn length_us(system: &System, nodes: Vec<String>, options: &Wishes, c
         // With `interval_us`, the interval sets the length of the scenes, so `needed_us` does not apply.
         Some(length_us) if length_us < needed_us && options.interval_us.is_none() => {
             let text = format!(
-                "this run is too short for scenes on this system; they need a time limit of {} s",
+                "this run is too short for scenes, which wait for the system to recover between faults; they need a \
+                 time limit of {} s",
                 seconds(needed_us)
             );
             WARNED.call_once(|| note(&wrap(&text, 0)));
