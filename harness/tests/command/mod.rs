@@ -125,9 +125,16 @@ impl Temblor {
     }
 
     /// Runs a command that has to end with this exit code. See [`Temblor::in_time`].
+    ///
+    /// A run that has to fail gets `--verbose`, because timing decides which of its witnesses comes first.
     #[track_caller]
     pub fn run_in_time(&self, words: &str, code: i32) -> Ended {
-        self.in_time(|| self.run(words), code)
+        let is_search = words.contains(" --for") || words.contains(" --resume");
+        let words = match words.split_once(' ') {
+            Some((verb @ ("run" | "test"), rest)) if code == 1 && !is_search => format!("{verb} --verbose {rest}"),
+            _ => words.to_owned(),
+        };
+        self.in_time(|| self.run(&words), code)
     }
 
     /// Runs a command, given as words, below a shell that did something first, such as lowering a limit.

@@ -78,7 +78,7 @@ fn a_correct_store() {
 
 fn a_lossy_store() {
     let temblor = planned("one-copy", &[("replace", "n2", None)]);
-    assert_says(&temblor.run_in_time(&format!("{RUN} --verbose"), 1), "acknowledged-survives: n2 acknowledged");
+    assert_says(&temblor.run_in_time(RUN, 1), "acknowledged-survives: n2 acknowledged");
 }
 
 /// The first `remove` acts and hangs, and the other commands act and fail. Each succeeds only when it finds its work done.

@@ -31,8 +31,10 @@ fn up_keeps_the_promises_that_need_no_workload() {
 
     let unpromised = with_leaders("1", "");
     assert_says(&unpromised.run_in_time(up, 0), "not promised, did not hold: one-leader-per-term");
-    let verbose = unpromised.run_in_time("run my.toml -w logs --nemesis none --time-limit 1s --verbose", 0);
-    assert_says(&verbose, r#"under [promises]: logs = ["one-leader-per-term"]"#);
+    // Its adapter forgets every message, so a run fails, and is verbose.
+    let verbose = unpromised.run_in_time("run my.toml --nemesis none --time-limit 1s --seed 1", 1);
+    assert_says(&verbose, r#"under [promises]: broadcast = ["fifo-order", "reads-complete","#);
+    assert_says(&verbose, r#""one-leader-per-term"]"#);
 }
 
 #[apply(trial!)]

@@ -214,6 +214,8 @@ pub struct FinishedRun {
     promising: Option<String>,
     /// The promises that its system is known to break.
     breaks: Vec<String>,
+    /// Whether the user expects some of its violations.
+    has_expected_failure: bool,
 }
 
 /// Runs plans as the command line says.
@@ -252,7 +254,7 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     let own = system.real().filter(|real| real.is_own() && args.judge.require.is_none());
     let promising =
         own.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
-    Ok(FinishedRun { record, exit, notes, cost, reached, promising, breaks })
+    Ok(FinishedRun { record, exit, notes, cost, reached, promising, breaks, has_expected_failure: false })
 }
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.

@@ -71,8 +71,9 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         let verdict = &summary::with_named_faults(verdict, &record.judged.effects);
         let outages = record.facts().outages.as_deref();
         let summary = match detail {
-            Detail::Brief => summary::in_brief(verdict, outages),
-            Detail::Full => summary::in_full(verdict, outages, run.promising.as_deref()),
+            // If the first violation is an expected one, a brief summary would hide the new one.
+            Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, outages),
+            Detail::Brief | Detail::Full => summary::in_full(verdict, outages, run.promising.as_deref()),
         };
         answer(&format!("{nodes}{summary}"))?;
     }
