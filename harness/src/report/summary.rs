@@ -348,3 +348,19 @@ fn push_line(text: &mut String, line: &str) {
     text.push_str(line.trim_end());
     text.push('\n');
 }
+
+#[cfg(test)]
+mod tests {
+    use temblor_checkers::verdict::{Counts, Recoveries};
+
+    #[test]
+    fn a_single_recovery_is_not_called_a_median() {
+        let line = |seen, longest_us| {
+            let kill = Recoveries { seen, unseen: 0, median_us: 20_000, longest_us };
+            let counts = Counts { invoked: 100, recoveries: [("kill".to_owned(), kill)].into(), ..Counts::default() };
+            super::recoveries(&counts).unwrap()
+        };
+        assert_eq!(line(1, 20_000), "back in service after: kill 20 ms");
+        assert_eq!(line(3, 50_000), "back in service after: kill 20 ms (medians; at most 50 ms)");
+    }
+}

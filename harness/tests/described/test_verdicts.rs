@@ -27,6 +27,7 @@ pub fn trials() -> Vec<Trial> {
         trial("test verdicts: commands clean up, and say when the system has settled", helpers),
         trial("test verdicts: Antithesis commands keep their files in the run", own_files),
         trial("test verdicts: only the same cause is a return", returns),
+        trial("test verdicts: replays without a verdict are counted", replays_without_verdict),
     ]
 }
 
@@ -223,4 +224,16 @@ fn returns() {
         temblor.write("why", why);
         assert_says(&temblor.run("replay failed --times 1").expect(1), said);
     }
+}
+
+fn replays_without_verdict() {
+    // The check fails twice, and from then on writes a report that can't be read.
+    let fails = junit("<testcase name='a'><failure message='gone'/></testcase>");
+    let check = format!("if mkdir first || mkdir second; then {fails}; else {}; fi", junit("<testcase"));
+    let temblor = idle(&tests(&[("before", &junit(PASSED), ""), ("after", &check, "")]));
+    temblor.run(QUIET).expect(1);
+
+    let replayed = temblor.run("replay --times 3").expect(1);
+    assert_says(&replayed, "returned in 1 of 3 runs");
+    assert_says(&replayed, "2 of 3 runs had no verdict");
 }

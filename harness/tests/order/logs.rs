@@ -59,6 +59,18 @@ fn a_file_that_is_written_at_sigterm_is_judged() {
 
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
+fn a_spare_pattern_is_noted_without_blaming_the_program() {
+    let temblor = chat("", "");
+    let description = temblor.read("my.toml").replace("['sent <number>']", "['sent <number>', 'posted <number>']");
+    temblor.write("my.toml", description);
+
+    let ended = temblor.run_in_time(QUIET, 0);
+    assert_says(&ended, "other patterns of `broadcast` matched");
+    assert!(!ended.said().contains("flushes its lines"), "{}", ended.said());
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
 fn lines_that_never_leave_their_buffer_prove_nothing() {
     assert_says(&chat("buffered", "").run_in_time(QUIET, 3), "no log line matched the `deliver` pattern");
     assert_says(&chat("stderr endless loses", "").run_in_time(QUIET, 1), "VIOLATION of agreement.");

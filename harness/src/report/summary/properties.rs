@@ -19,25 +19,25 @@ pub(super) fn all(verdict: &Verdict) -> String {
 }
 
 /// The promised properties, the broken ones first, and one line for the others that did not hold. Beside a violation,
-/// the promises that held share a line too.
+/// the promises that held share a line too, and so do those that had nothing to check.
 pub(super) fn promised(verdict: &Verdict) -> String {
-    // One bug often breaks many promises, and the closing line names them all.
     let mut own_lines = broken(verdict);
     let mut unlisted = 0;
+    // One bug often breaks many promises, and the closing line names them all.
     if own_lines.len() > BROKEN_MAX {
         unlisted = own_lines.split_off(1).len();
     }
 
     let mut held = Vec::new();
-    for property in &verdict.properties {
-        let is_asked_for = property.standing != Standing::NotPromised;
-        if is_broken(property) || !is_asked_for || !is_worth_a_line(property, &verdict.counts) {
-            continue;
-        }
-        if verdict.outcome == Outcome::Violation && held_without_remark(property) {
+    let mut unexercised = Vec::new();
+    for property in unbroken_promises(verdict) {
+        let has_remark = property.judgement != Judgement::Valid || property.reason.is_some();
+        if verdict.outcome != Outcome::Violation || has_remark {
+            own_lines.push(property);
+        } else if property.exercised > 0 {
             held.push(property.property.as_str());
         } else {
-            own_lines.push(property);
+            unexercised.push(property.property.as_str());
         }
     }
 
@@ -46,17 +46,28 @@ pub(super) fn promised(verdict: &Verdict) -> String {
         let after_first = text.find('\n').map_or(0, |end| end + 1);
         text.insert_str(after_first, &format!("FAIL  {unlisted} more properties, which are named below\n"));
     }
-    if !held.is_empty() {
-        push_line(&mut text, &format!("  ok  {}", wrap(&held.join(", "), NAME_COLUMN)));
-    }
+    push_names(&mut text, "  ok  ", "", &held);
+    push_names(&mut text, "  -   ", "nothing to check: ", &unexercised);
     if let Some(line) = unpromised_line(&unpromised(verdict)) {
         push_line(&mut text, &line);
     }
     text
 }
 
-fn held_without_remark(property: &PropertyVerdict) -> bool {
-    property.judgement == Judgement::Valid && property.exercised > 0 && property.reason.is_none()
+/// The properties that were asked for and are worth showing, apart from the violated ones.
+fn unbroken_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdict> {
+    verdict.properties.iter().filter(|property| {
+        let is_asked_for = property.standing != Standing::NotPromised;
+        is_asked_for && !is_broken(property) && is_worth_a_line(property, &verdict.counts)
+    })
+}
+
+/// Adds a line that several properties share, unless there are none.
+fn push_names(text: &mut String, mark: &str, label: &str, names: &[&str]) {
+    if !names.is_empty() {
+        let list = format!("{label}{}", names.join(", "));
+        push_line(text, &format!("{mark}{}", wrap(&list, NAME_COLUMN)));
+    }
 }
 
 /// One line with as many of these names as fit, and the count of the rest. `None` if there are no names.
