@@ -40,6 +40,19 @@ impl Command {
     pub fn into_order(self) -> Option<Order> {
         if let Self::Order(order, _) = self { Some(order) } else { None }
     }
+
+    /// The node at whose disk this command begins a fault.
+    fn armed_disk(&self) -> Option<usize> {
+        match self {
+            Self::Order(Order::AwaitIo { node, .. }, _) => Some(*node),
+            Self::Order(Order::Degrade { node, kind, .. }, _) if kind.needs_disk() => Some(*node),
+            _ => None,
+        }
+    }
+
+    fn starts(&self, node: usize) -> bool {
+        matches!(self, Self::Order(Order::Start { node: started, .. }, _) if *started == node)
+    }
 }
 
 impl Outbox {
@@ -79,6 +92,18 @@ impl Conductor<'_> {
                 *aim = self.planned(*fault).and_then(|fault| fault.on.clone()).map(Box::new);
             }
         }
+        arm_disks_first(&mut commands);
         commands
+    }
+}
+
+/// Moves each order that arms a node's disk ahead of that node's start. A fault that the start triggers is ordered
+/// after it, and would miss the calls that the node makes while the other nodes are being started.
+fn arm_disks_first(commands: &mut [Command]) {
+    for at in 0..commands.len() {
+        let Some(node) = commands[at].armed_disk() else { continue };
+        if let Some(start) = commands[..at].iter().rposition(|command| command.starts(node)) {
+            commands[start..=at].rotate_right(1);
+        }
     }
 }

@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 use super::{assert_says, link, plan, run, store, value};
 use crate::command::Temblor;
 
-pub const CASES: [(&str, fn()); 12] = [
+pub const CASES: [(&str, fn()); 13] = [
     ("a wiped first node joins the others, unless it is a fixed primary", rejoins),
     ("the end of a slow disk ends its delays", lifted),
     ("a node that is down loses its power too", crashed_first),
     ("a crash comes before or after its call, which the evidence names", crash_points),
     ("a call that never comes is no evidence", missing_call),
+    ("a fault that waits for a start meets the node's first call", first_call),
     ("a stalled call goes on, and a slow disk counts its calls", stalled),
     ("a node that stops on a full disk is restarted", full),
     ("a node that stops on a read error is restarted", unreadable),
@@ -33,6 +34,32 @@ fn crash_points() {
         // Only a rename that has happened can be lost.
         let undone = evidence["files"].as_array().unwrap().iter().any(|file| file["name"] == "older");
         assert_eq!(undone, after, "{evidence}");
+    }
+}
+
+fn first_call() {
+    // n1 makes its call long before the last of these nodes has been started.
+    let temblor = Temblor::new();
+    temblor.write(
+        "early.toml",
+        "format = 1\nabout = 'a daemon that writes at once'\nnodes = 12\nsurvives = ['disk']\nmodel.settle = '1s'\n\
+         process = [{ name = 'd', command = ['sh', '-c', 'mkdir -p {data}/first; exec sleep 600'] }]\n\
+         test = [{ name = 't', when = 'after', command = ['true'] }]",
+    );
+    let start = json!({ "event": "process:start", "node": "n1", "from_us": 0, "within_us": 60_000_000 });
+    let when = json!({ "after": { "seen": { "next": start } } });
+    let until_it_is_over = json!([{ "at_us": 1_000, "wait_us": 10_000_000, "until": [{ "fault": 1 }] }]);
+    let mkdir = json!({ "call": "mkdir", "file": "first" });
+    let crash = json!({ "node": "n1", "at": mkdir });
+    let stall = json!({ "node": "n1", "at": mkdir, "stall_us": 50_000 });
+
+    for (name, settings) in [("crash-at-io", crash), ("stall-at-io", stall)] {
+        let fault = json!({ "id": 1, "when": when, "fault": { name: settings } });
+        let keys =
+            json!({ "surroundings": { "from_first_start": true }, "faults": [fault], "scenes": until_it_is_over });
+        temblor.write_plan("early.toml --time-limit 3s", &keys);
+        temblor.run("run early.toml --plan plan.json");
+        assert_eq!(value(&temblor, "ok", name)["at"]["file"], "first");
     }
 }
 
