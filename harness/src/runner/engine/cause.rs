@@ -20,8 +20,8 @@ use temblor_checkers::copies;
 use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::steps::Details;
 
-use self::masking::without_data;
 pub(crate) use self::masking::wording;
+use self::masking::{differ_only_in_numbers, without_data};
 use crate::runner::expected::{OF_SERVICE, sort};
 use crate::runner::trial::Failure;
 use crate::store::crashes::{Crash, crash_behind, is_crash};
@@ -171,7 +171,7 @@ impl Cause {
         }
 
         // A missing error matches any: earlier releases saved none, and runs in memory have no logs to read one from.
-        let has_other_error = self.error.is_some() && now.error.is_some() && self.error != now.error;
+        let has_other_error = self.error.is_some() && now.error.is_some() && !self.has_error_of(now);
         if has_other_error || is_crash(&self.property, &self.shape) != is_crash(&now.property, &now.shape) {
             return Likeness::Different;
         }
@@ -183,6 +183,17 @@ impl Cause {
             return Likeness::Different;
         }
         if shapes_match && self.has_signature_of(now) { Likeness::Same } else { Likeness::Similar }
+    }
+
+    /// Whether both have the same error apart from its place, or both have none.
+    fn has_error_of(&self, other: &Self) -> bool {
+        match (&self.error, &other.error) {
+            // The names of fields are no numbers.
+            (Some(error), Some(other)) if self.property != copies::PROPERTY => {
+                differ_only_in_numbers(split_place(error).0, split_place(other).0)
+            }
+            (error, other) => error == other,
+        }
     }
 
     /// Whether two failures of replicas have a differing field in common.
@@ -211,8 +222,7 @@ impl Cause {
     /// matches a missing one.
     pub(crate) fn is(&self, other: &Self) -> bool {
         let unsigned = Self { signature: None, ..self.clone() };
-        let errors = [self, other].map(|cause| cause.error.as_deref().map(|error| split_place(error).0));
-        errors[0] == errors[1] && unsigned.compare(other) == Likeness::Same
+        self.has_error_of(other) && unsigned.compare(other) == Likeness::Same
     }
 }
 
@@ -239,7 +249,7 @@ fn compare_crashes(known: &str, new: &str) -> Likeness {
 /// Compares the errors of two crashes that differ, perhaps only in their places.
 fn compare_places(error: &str, other: &str) -> Likeness {
     match (split_place(error), split_place(other)) {
-        ((message, _), (other, _)) if message != other => Likeness::Different,
+        ((message, _), (other, _)) if !differ_only_in_numbers(message, other) => Likeness::Different,
         // Two places in one Rust file are similar, because lines move as a file is edited.
         ((_, Some(place)), (_, Some(other))) => match (place.split_once(".rs:"), other.split_once(".rs:")) {
             (Some((file, _)), Some((other, _))) if file == other => Likeness::Similar,

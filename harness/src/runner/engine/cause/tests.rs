@@ -23,6 +23,26 @@ fn long_numbers_and_ids_make_no_other_crash() {
 }
 
 #[test]
+fn a_hexadecimal_number_without_a_digit_makes_no_other_crash() {
+    let crash = |message: &str| plain("survives", "exit", Some(&without_data(message, "[", "]")));
+    let epoch = |epoch: &str| crash(&format!("The current epoch, {epoch}, is older than the last zxid, 38654705672"));
+    for (then, now) in [("8", "b"), ("b", "8"), ("b", "c"), ("1f", "ff")] {
+        assert_eq!(epoch(then).compare(&epoch(now)), Same, "{then} and {now}");
+        assert!(epoch(then).is(&epoch(now)), "{then} and {now}");
+    }
+
+    for (then, now) in [
+        ("failed to close db", "failed to close fd"),
+        ("failed to close 3", "failed to close log"),
+        ("failed to close b", "failed to close b twice"),
+    ] {
+        assert_eq!(crash(then).compare(&crash(now)), Different, "{then} and {now}");
+    }
+    let field = |name| plain("replicas-agree", "diverged", Some(name));
+    assert_eq!(field("a").compare(&field("b")), Different);
+}
+
+#[test]
 fn a_failed_test_differs_by_its_message_and_signal_but_not_by_its_data() {
     let then = cause(&Example::of_failed_test("code 1", LOST));
     for (now, likeness) in [
