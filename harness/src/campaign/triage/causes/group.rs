@@ -144,6 +144,34 @@ impl<'g> Group<'g> {
         notes
     }
 
+    /// A clause for the outliers that the search had no time to try. Without it, they would pass for the example's bug.
+    fn untried_outliers_note(&self, example: &Case<'_>) -> String {
+        // Until it is isolated, the example may need no fault at all. Crashes are told apart by their errors.
+        let has_faults = !example.run.bites.is_empty() && example.triage.is_some_and(|triage| triage.size.1 > 0);
+        if !example.is_isolated() || !has_faults || example.cause.crash().is_some() {
+            return String::new();
+        }
+
+        let has_proof = self.proofs().next().is_some();
+        let mut outliers = Vec::new();
+        for case in self.cases.iter().filter(|case| !case.is_isolated()) {
+            let shares_a_class = example.run.bites.keys().any(|class| case.run.bites.contains_key(class));
+            let is_outlier = if has_proof { self.lacks_needed_fault(case) } else { !shares_a_class };
+            if is_outlier {
+                outliers.push(case);
+            }
+        }
+
+        let Some(first) = outliers.iter().min_by_key(|case| (case.is_dropped, case.run.k)) else {
+            return String::new();
+        };
+        let runs = match outliers.iter().map(|case| case.count).sum::<u64>() {
+            1 => format!("run {}", first.run.k),
+            count => format!("run {} and {} more", first.run.k, count - 1),
+        };
+        format!("; {runs} failed without these faults, and may show another bug")
+    }
+
     /// Puts the best example first.
     pub(super) fn sort_cases(&mut self) {
         self.cases.sort_cold_by_key(ExampleRank::new);
@@ -263,7 +291,7 @@ impl<'g> Group<'g> {
         let (Some(triage), Some(state)) = (example.triage, example.state) else { return String::new() };
         // `unshrunk` says why no smaller plan was tried. Cut off its situation, which the reports list separately.
         let note = triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk);
-        note.to_owned() + &self.outlier_notes()
+        note.to_owned() + &self.outlier_notes() + &self.untried_outliers_note(example)
     }
 
     /// The regression that this failure is: one whose plan still fails, or else a matching one that is not fixed.

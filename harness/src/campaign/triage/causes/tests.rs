@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::campaign::records::entry::Entry;
 use crate::campaign::reports::report::news;
 use crate::store::crashes::FIRST_START;
 
@@ -130,6 +131,40 @@ fn each_wording_of_a_failure_has_a_witness() {
     let found = distinct_failures(&each_once(&runs[..1]), &migration::entries(&[Line::Triage(shrunk)]), &[]);
     assert_eq!(found.failures[0].sentence, sentence);
     assert!(found.wordings.is_empty(), "{:?}", found.wordings);
+}
+
+/// The note on a failure whose example is run 0, with this many faults left. Each run is given by its classes of fault.
+fn note_on(classes: &[&[&str]], faults: usize, state: &TriageState) -> String {
+    let runs = Vec::from_iter((0..).zip(classes).map(|(k, classes)| {
+        let cause = json!({ "property": "replicas-agree", "shape": "stuck", "sentence": "" });
+        let bites = BTreeMap::from_iter(classes.iter().map(|class| (class, 1)));
+        let run = json!({ "k": k, "system": "store", "under": "all", "nodes": 3, "executor": "processes", "workload": "",
+            "seed": k, "plan": "", "mark": "violation", "why": "", "ops": 1, "exercised": {}, "bites": bites, "took_ms": 1,
+            "at_ms": 1, "failure": cause, "reached": { "causes": [cause] } });
+        serde_json::from_value::<RunLine>(run).expect("a run")
+    }));
+    let line = TriageLine { k: 0, shape: "stuck".to_owned(), size: (1, faults), ..TriageLine::default() };
+    let mut entries = Entries::default();
+    entries.add(Entry::triage(line, TriageState { is_replayed: true, ..state.clone() }));
+
+    let found = distinct_failures(&each_once(&runs), &entries, &[]).failures;
+    assert_eq!(found.len(), 1);
+    found[0].unshrunk.clone()
+}
+
+#[test]
+fn runs_that_failed_without_the_faults_of_the_example_are_named() {
+    let runs: &[&[&str]] = &[&["io", "pause"], &["io"], &["partition"], &["pause", "link"]];
+    let isolated = TriageState { is_isolated: true, ..TriageState::default() };
+    let proven = TriageState { needed_faults: vec!["io".to_owned()], ..isolated.clone() };
+
+    assert_eq!(note_on(runs, 1, &isolated), "; run 2 failed without these faults, and may show another bug");
+    assert_eq!(note_on(runs, 1, &proven), "; run 2 and 1 more failed without these faults, and may show another bug");
+    assert_eq!(note_on(&runs[..2], 1, &proven), "");
+
+    // Such a failure may need no fault, and then every run can have it.
+    assert_eq!(note_on(runs, 1, &TriageState::default()), "");
+    assert_eq!(note_on(runs, 0, &isolated), "");
 }
 
 #[test]
