@@ -16,7 +16,9 @@ measurements=(
   "ground-truth ground_truth"
   "diagnosis ground_truth diagnosis 140 2000"
   "isolation ground_truth shrink 30 1000"
-  "search-pace search"
+  "search-pace-etcd search 5 etcd"
+  "search-pace-zookeeper search 5 zookeeper"
+  "search-pace-nats search 4 nats"
   "shards shards"
   "scheduler scheduler"
   "executors lockstep"
@@ -24,6 +26,7 @@ measurements=(
   "long-campaigns campaigns growth"
   "search-cpu campaigns cpu"
   "check-broadcast judge 2000000"
+  "check-groups judge command 1500000"
   "check-logs log_files"
   "check-transactions judge transactions"
   "crash-states-sqlite crash_states sqlite 45"
@@ -44,7 +47,7 @@ for bug in postgresql-not-serializable mariadb-lost-update etcd-stale-read etcd-
   etcd-revoked-leases etcd-revision-used-twice etcd-torn-join nats-one-power-failure; do
   measurements+=("$bug known_bugs $bug 1 10")
 done
-measurements+=("etcd-snapshot-rename known_bugs etcd-snapshot-rename 3 20")
+measurements+=("etcd-snapshot-rename known_bugs etcd-snapshot-rename 2 20")
 
 if [ "${1:-}" = --list ]; then
   printf '%s\n' "${measurements[@]%% *}"
