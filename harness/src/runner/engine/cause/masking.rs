@@ -41,8 +41,8 @@ pub(super) fn without_data(message: &str, opening: &str, closing: &str) -> Strin
     template(&String::from_iter(masked))
 }
 
-/// Whether two masked messages differ at most in hexadecimal numbers. One without a digit, such as `b`, looks like a
-/// word and is not masked. Stored regressions have such messages, so the masking itself can't change.
+/// Whether two masked messages differ at most in hexadecimal numbers. Those from `a` to `f` look like words, and
+/// are not masked. Stored regressions have such messages, so the masking itself can't change.
 pub(super) fn differ_only_in_numbers(message: &str, other: &str) -> bool {
     let is_separator = |c: char| !c.is_alphanumeric() && c != '*';
     // With the same separators, the messages also have the same number of words.
@@ -50,11 +50,8 @@ pub(super) fn differ_only_in_numbers(message: &str, other: &str) -> bool {
         return false;
     }
 
-    let is_hexadecimal = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_hexdigit());
-    message.split(is_separator).zip(other.split(is_separator)).all(|words| match words {
-        (word, other) if word == other => true,
-        ("*", word) | (word, "*") => is_hexadecimal(word),
-        // Two longer ones are more often words, such as `db` and `fd`.
-        (word, other) => word.len() == 1 && other.len() == 1 && is_hexadecimal(word) && is_hexadecimal(other),
-    })
+    // Longer ones are more often words, such as `db` or `dead`, and capitals are more often names.
+    let is_number = |word: &str| matches!(word, "*" | "a" | "b" | "c" | "d" | "e" | "f");
+    let mut words = message.split(is_separator).zip(other.split(is_separator));
+    words.all(|(word, other)| word == other || is_number(word) && is_number(other))
 }

@@ -26,14 +26,15 @@ fn long_numbers_and_ids_make_no_other_crash() {
 fn a_hexadecimal_number_without_a_digit_makes_no_other_crash() {
     let crash = |message: &str| plain("survives", "exit", Some(&without_data(message, "[", "]")));
     let epoch = |epoch: &str| crash(&format!("The current epoch, {epoch}, is older than the last zxid, 38654705672"));
-    for (then, now) in [("8", "b"), ("b", "8"), ("b", "c"), ("1f", "ff")] {
+    for (then, now) in [("8", "b"), ("b", "8"), ("b", "c")] {
         assert_eq!(epoch(then).compare(&epoch(now)), Same, "{then} and {now}");
         assert!(epoch(then).is(&epoch(now)), "{then} and {now}");
     }
 
     for (then, now) in [
         ("failed to close db", "failed to close fd"),
-        ("failed to close 3", "failed to close log"),
+        ("corrupt file /data/segment-17", "corrupt file /data/db"),
+        ("invariant A violated", "invariant B violated"),
         ("failed to close b", "failed to close b twice"),
     ] {
         assert_eq!(crash(then).compare(&crash(now)), Different, "{then} and {now}");
