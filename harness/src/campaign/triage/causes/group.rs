@@ -169,7 +169,7 @@ impl<'g> Group<'g> {
             1 => format!("run {}", first.run.k),
             count => format!("run {} and {} more", first.run.k, count - 1),
         };
-        format!("; {runs} failed without these faults, and may show another bug")
+        format!("; {runs} lacked one of its faults, and may show another bug")
     }
 
     /// Puts the best example first.

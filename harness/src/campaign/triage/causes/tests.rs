@@ -158,8 +158,8 @@ fn runs_that_failed_without_the_faults_of_the_example_are_named() {
     let isolated = TriageState { is_isolated: true, ..TriageState::default() };
     let proven = TriageState { needed_faults: vec!["io".to_owned()], ..isolated.clone() };
 
-    assert_eq!(note_on(runs, 1, &isolated), "; run 2 failed without these faults, and may show another bug");
-    assert_eq!(note_on(runs, 1, &proven), "; run 2 and 1 more failed without these faults, and may show another bug");
+    assert_eq!(note_on(runs, 1, &isolated), "; run 2 lacked one of its faults, and may show another bug");
+    assert_eq!(note_on(runs, 1, &proven), "; run 2 and 1 more lacked one of its faults, and may show another bug");
     assert_eq!(note_on(&runs[..2], 1, &proven), "");
 
     // Such a failure may need no fault, and then every run can have it.
