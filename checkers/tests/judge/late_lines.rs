@@ -13,13 +13,18 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 type Lines = Vec<(u64, String)>;
 
 /// The verdict on one property of a run whose broadcasts and deliveries come from logs.
-fn judged(property: &str, messaging: &Value, mut lines: Lines) -> PropertyVerdict {
+fn judged(property: &str, messaging: &Value, lines: Lines) -> PropertyVerdict {
+    judged_among(&[property], messaging, &json!({}), lines)
+}
+
+/// The same for the first of several promises. `summary` is what the reader of the logs reports.
+fn judged_among(promises: &[&str], messaging: &Value, summary: &Value, mut lines: Lines) -> PropertyVerdict {
     lines.sort_by_key(|(ms, _)| *ms);
     let end_ms = lines[lines.len() - 1].0;
-    lines.push((end_ms, "nemesis info logs-read {}".to_owned()));
+    lines.push((end_ms, format!("nemesis info logs-read {summary}")));
     lines.push((end_ms, "nemesis ok drained".to_owned()));
 
-    let header = Header { crashes: Crashes::Recover, ..header(3, &[property]) };
+    let header = Header { crashes: Crashes::Recover, ..header(3, promises) };
     let mut first = json!(header);
     first["guarantees"] = json!({ "logs": { "broadcast": NODES, "deliver": NODES }, "messaging": messaging });
     let mut history = json!({ "index": 0, "time": 0, "process": "nemesis", "type": "info", "f": "run", "value": first })
@@ -34,7 +39,7 @@ fn judged(property: &str, messaging: &Value, mut lines: Lines) -> PropertyVerdic
     }
 
     let verdict = temblor_checkers::check::check(|| Ok(history.as_bytes()), &Options::default()).unwrap();
-    verdict.properties.into_iter().find(|judged| judged.property == property).unwrap()
+    verdict.properties.into_iter().find(|judged| judged.property == promises[0]).unwrap()
 }
 
 /// Each node sends a message every 100 ms, for 3 s. `arrives` gets a receiver, a sender and the time of the send.
@@ -90,6 +95,48 @@ fn a_session_that_begins_late_owes_nothing_for_the_time_before() {
 }
 
 #[test]
+fn a_log_that_may_be_unflushed_has_the_same_bound() {
+    for (property, messaging) in [("agreement", json!({})), ("fifo-order", json!({ "subscriptions": "from-now" }))] {
+        let judgement = |missing| {
+            let mut lines = deaf_in_the_end(missing);
+            lines.push((3_002, r#"n1 info log-cut {"final":true}"#.to_owned()));
+            judged(property, &messaging, lines).judgement
+        };
+        assert_eq!([judgement(10), judgement(11)], [Judgement::Valid, Judgement::Unknown], "{property}");
+    }
+}
+
+/// n1 begins a session at 2,050 ms, and then gets only so many of the last ten messages of n2.
+fn late_session(heard: u64, has_heard_before: bool) -> PropertyVerdict {
+    let mut lines = broadcasts(|receiver, sender, ms| match (receiver, sender) {
+        ("n1", "n2") if ms < 2_050 => has_heard_before,
+        ("n1", "n2") => ms <= 2_000 + 100 * heard,
+        _ => true,
+    });
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    lines.push((2_050, "n1 info session".to_owned()));
+    judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines)
+}
+
+#[test]
+fn a_session_that_begins_late_may_lack_only_half_of_the_messages_since() {
+    assert_eq!(late_session(5, true).judgement, Judgement::Valid);
+
+    let deaf = late_session(4, true);
+    assert_eq!(deaf.judgement, Judgement::Unknown);
+    assert!(deaf.reason.as_ref().unwrap().contains("n1 lacks 6 of the 10 messages of n2"), "{deaf:?}");
+}
+
+#[test]
+fn a_new_session_has_to_hear_the_senders_of_earlier_ones() {
+    let deaf = late_session(0, true);
+    assert_eq!(deaf.judgement, Judgement::Unknown);
+    assert!(deaf.reason.as_ref().unwrap().contains("n1 got none of the 10 messages of n2"), "{deaf:?}");
+
+    assert_eq!(late_session(0, false).judgement, Judgement::Valid, "it may not subscribe to what n2 sends");
+}
+
+#[test]
 fn workers_are_behind_only_if_none_of_them_hears_a_sender() {
     let validity = |is_lost: fn(&str) -> bool| {
         let mut lines = broadcasts(|receiver, sender, ms| sender != "n2" || ms < 1_050 || !is_lost(receiver));
@@ -100,9 +147,23 @@ fn workers_are_behind_only_if_none_of_them_hears_a_sender() {
     assert_eq!(validity(|_| true), Judgement::Unknown);
 }
 
-/// n2 is killed at 1,050 ms, and its log lacks the messages of n1 that show up in the next second. So many of its own
-/// broadcasts were cut off, and their deliveries show up `apart_ms` from each other.
-fn killed(lost_broadcasts: u64, apart_ms: u64) -> Judgement {
+/// Kills and restarts n2. So many of its broadcasts are cut off, and their deliveries show up `apart_ms` from each
+/// other, after `silent_ms`.
+fn kill(at_ms: u64, lost_broadcasts: u64, silent_ms: u64, apart_ms: u64) -> Lines {
+    let mut lines = vec![(at_ms - 10, r#"nemesis invoke kill {"id":1,"class":"kill","node":"n2"}"#.to_owned())];
+    for number in 1..=lost_broadcasts {
+        lines.push((at_ms, format!("n2 info broadcast {number}")));
+        lines.push((at_ms + silent_ms + apart_ms * number, format!("n1 info deliver {number}")));
+    }
+    lines.push((at_ms, "n2 info log-cut".to_owned()));
+    lines.push((at_ms, r#"n2 info exit {"status":"signal 9"}"#.to_owned()));
+    lines.push((at_ms, r#"nemesis ok kill {"id":1,"class":"kill","node":"n2"}"#.to_owned()));
+    lines.push((at_ms + 40, r#"n2 info start {"incarnation":2}"#.to_owned()));
+    lines
+}
+
+/// n2 is killed at 1,050 ms, and its log lacks the messages of n1 that show up in the next second.
+fn killed(lost_broadcasts: u64, silent_ms: u64, apart_ms: u64) -> Judgement {
     let mut lines = broadcasts(|receiver, sender, ms| match (receiver, sender) {
         (_, "n2" | "n3") => false,
         ("n2", _) => !(1_050..2_050).contains(&ms),
@@ -110,23 +171,30 @@ fn killed(lost_broadcasts: u64, apart_ms: u64) -> Judgement {
     });
     lines.retain(|(_, line)| !line.starts_with("n2 info broadcast") && !line.starts_with("n3 info broadcast"));
 
-    lines.push((1_040, r#"nemesis invoke kill {"id":1,"class":"kill","node":"n2"}"#.to_owned()));
-    for number in 1..=lost_broadcasts {
-        lines.push((1_050, format!("n2 info broadcast {number}")));
-        lines.push((1_060 + apart_ms * number, format!("n1 info deliver {number}")));
-    }
-    lines.push((1_050, "n2 info log-cut".to_owned()));
-    lines.push((1_050, r#"n2 info exit {"status":"signal 9"}"#.to_owned()));
-    lines.push((1_050, r#"nemesis ok kill {"id":1,"class":"kill","node":"n2"}"#.to_owned()));
-    lines.push((1_090, r#"n2 info start {"incarnation":2}"#.to_owned()));
+    lines.extend(kill(1_050, lost_broadcasts, silent_ms, apart_ms));
     judged("fifo-order", &json!({}), lines).judgement
 }
 
 #[test]
 fn a_kill_can_show_that_all_logs_lag() {
-    assert_eq!(killed(0, 0), Judgement::Invalid, "nothing suggests a lag");
-    assert_eq!(killed(10, 100), Judgement::Unknown);
-    assert_eq!(killed(10, 0), Judgement::Invalid, "one flush is no lag");
-    assert_eq!(killed(3, 300), Judgement::Invalid, "nor are a few");
-    assert_eq!(killed(4, 10), Judgement::Invalid, "this lag is too short to hide a second");
+    assert_eq!(killed(0, 10, 0), Judgement::Invalid, "nothing suggests a lag");
+    assert_eq!(killed(10, 10, 100), Judgement::Unknown);
+    assert_eq!(killed(10, 900, 10), Judgement::Unknown, "it began to send just before the kill");
+    assert_eq!(killed(10, 900, 0), Judgement::Invalid, "one flush is no lag");
+    assert_eq!(killed(3, 10, 300), Judgement::Invalid, "nor are a few");
+    assert_eq!(killed(4, 10, 10), Judgement::Invalid, "this lag is too short to hide a second");
+}
+
+#[test]
+fn a_lag_that_all_logs_share_excuses_no_invented_message() {
+    let no_creation = |invented_ms| {
+        let mut lines = broadcasts(|_, _, _| true);
+        lines.push((invented_ms, "n3 info deliver 77777".to_owned()));
+        lines.extend(kill(3_020, 4, 10, 450));
+        lines.push((6_000, "nemesis ok heal".to_owned()));
+        let summary = json!({ "anonymous": true, "unlogged": 1 });
+        judged_among(&["no-creation", "fifo-order"], &json!({}), &summary, lines).judgement
+    };
+    assert_eq!(no_creation(1_901), Judgement::Invalid, "n2 logged many broadcasts after it");
+    assert_eq!(no_creation(2_901), Judgement::Valid, "the kill can have cut off its line");
 }

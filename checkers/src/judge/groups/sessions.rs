@@ -3,7 +3,7 @@
 //! If a node delivers a and c in one session, and their sender broadcast b between them, the node has delivered b. A session that
 //! is still open at the end also owes that sender's later messages. Otherwise a node that goes deaf would pass.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::recording::message_of;
 use crate::applied;
@@ -42,8 +42,8 @@ pub(super) struct Session {
     /// Whether an earlier incarnation may have delivered something.
     pub follows_restart: bool,
     pub deliveries: Vec<(Message, Moment)>,
-    /// How many messages were broadcast during it, after the heal.
-    calm_broadcasts: usize,
+    /// By sender: how many messages were broadcast during it, after the heal.
+    calm_broadcasts: BTreeMap<Node, usize>,
 }
 
 /// A delivery of a message that has a place in its sender's order.
@@ -81,8 +81,9 @@ impl Sessions {
 
         match &op.event {
             Event::Broadcast(_) if self.is_healed => {
+                let sender = members.current(node);
                 for session in self.by_node.values_mut().filter_map(|sessions| sessions.last_mut()) {
-                    session.calm_broadcasts += 1;
+                    *session.calm_broadcasts.entry(sender).or_default() += 1;
                 }
             }
             Event::Broadcast(_) => {}
@@ -130,25 +131,19 @@ impl Sessions {
         let mut holes = Holes::new();
         let mut silence = None;
         for node in end.correct_receivers() {
-            let Some(open) = self.by_node.get(&node).and_then(|sessions| open_session(sessions, &ledger.logs)) else {
-                continue;
-            };
+            let Some(sessions) = self.by_node.get(&node) else { continue };
+            let Some(open) = open_session(sessions, &ledger.logs) else { continue };
 
             // A session owes nothing before its first delivery, so one that is deaf from its start has no hole.
-            if open.deliveries.is_empty() && open.calm_broadcasts >= UNHEARD_MIN && !ledger.logs.summary.may_be_buffered
-            {
-                let name = end.name(node);
-                silence = Some(format!(
-                    "the last session of {name} got none of the {} messages after the heal",
-                    open.calm_broadcasts
-                ));
+            if !ledger.logs.summary.may_be_buffered {
+                silence = deafness_from_start(node, open, sessions, end).or(silence);
             }
 
             for delivered in open.by_sender(ledger) {
                 let sender = delivered[0].place.sender;
                 let mut missing = missing_after(&delivered, node, ledger);
                 missing.retain(|hole| !ledger.faulty(sender) && !ledger.is_open(hole.id));
-                silence = silence.or(deafness(&missing, end));
+                silence = silence.or(deafness(delivered[0], &missing, end));
                 for hole in missing {
                     holes.add(hole, end);
                 }
@@ -182,6 +177,12 @@ fn open_session<'a>(sessions: &'a [Session], logs: &Logs) -> Option<&'a Session>
 }
 
 impl Session {
+    /// The senders from which it has a delivery.
+    fn senders(&self, ledger: &Ledger) -> BTreeSet<Node> {
+        let ids = self.deliveries.iter().filter_map(|(message, _)| ledger.messages.lookup(*message));
+        ids.filter_map(|id| Some(ledger.place(id)?.sender)).collect()
+    }
+
     /// Its deliveries from each sender, in that sender's order.
     fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<Placed>> {
         let mut senders: BTreeMap<Node, Vec<Placed>> = BTreeMap::new();
@@ -228,18 +229,39 @@ fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole>
         .collect()
 }
 
+/// Why the open session of a node may have been deaf from its start: to all senders, or to one that the node has heard
+/// in another of its `sessions`.
+fn deafness_from_start(node: Node, open: &Session, sessions: &[Session], end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let name = end.name(node);
+    let all: usize = open.calm_broadcasts.values().sum();
+    if open.deliveries.is_empty() && all >= UNHEARD_MIN {
+        return Some(format!("the last session of {name} got none of the {all} messages after the heal"));
+    }
+
+    let heard = open.senders(ledger);
+    let heard_ever = BTreeSet::from_iter(sessions.iter().flat_map(|session| session.senders(ledger)));
+    for sender in heard_ever.difference(&heard).filter(|sender| !ledger.faulty(**sender)) {
+        if let Some(count) = open.calm_broadcasts.get(sender).filter(|count| **count >= UNHEARD_MIN) {
+            let sender = end.name(*sender);
+            return Some(format!(
+                "the last session of {name} got none of the {count} messages of {sender} after the heal"
+            ));
+        }
+    }
+    None
+}
+
 /// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.
-fn deafness(missing: &[Hole], end: &Ending<'_>) -> Option<String> {
+/// `first` is the session's first delivery from that sender.
+fn deafness(first: Placed, missing: &[Hole], end: &Ending<'_>) -> Option<String> {
     let ledger = end.ledger;
     let Hole { node, earlier, .. } = missing.first()?;
-    if ledger.logs.get(*node).is_some_and(|log| log.is_unflushed) {
-        return None;
-    }
 
     let stream = ledger.stream(earlier.place.sender);
     let backlog = Backlog {
         missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
-        late: (0..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
+        late: (first.place.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
     };
     if !backlog.is_too_large() {
         return None;

@@ -1,8 +1,8 @@
 //! The receivers that lack too many messages from after the heal for all of these to be on their way.
 //!
 //! Such a *late* message is not due by the end of the run, so its absence proves nothing. But a receiver that lacks most
-//! of them may have gone deaf at about the time of the heal, to all senders or to a single one. Or the messages only look
-//! late, because their lines were buffered. Either way, the run has not shown that they arrive.
+//! of them may have gone deaf at about the time of the heal, to all senders or to a single one. Or the lines of the broadcasts or
+//! the deliveries were buffered. Either way, the run has not shown that they arrive.
 
 use std::collections::BTreeMap;
 
@@ -92,12 +92,11 @@ impl Backlog {
     }
 }
 
-/// Counts the late messages of each correct sender, and those that none of these nodes delivered. Empty if a log may
-/// lack its last lines.
+/// Counts the late messages of each correct sender, and those that none of these nodes delivered.
 fn count_by_sender(nodes: &[Node], ledger: &Ledger) -> BTreeMap<Node, Backlog> {
     let logs = &ledger.logs;
     let mut backlogs: BTreeMap<Node, Backlog> = BTreeMap::new();
-    if logs.due.is_none() || nodes.iter().any(|node| logs.get(*node).is_some_and(|log| log.is_unflushed)) {
+    if logs.due.is_none() {
         return backlogs;
     }
 

@@ -161,10 +161,11 @@ impl SendTimes {
         self.senders.get(node.at()).is_some_and(|sender| sender.lag.lines > Some(0))
     }
 
-    /// Whether a node provably sent a message after this moment, and logged it before that line.
+    /// Whether a node provably sent a message after the event whose line arrived at this moment, and logged it before that line.
     pub fn has_sent_between(&self, node: Node, moment: Moment, line: u64) -> bool {
         let Some(SenderLog { sent, lag }) = self.senders.get(node.at()) else { return false };
-        let first = first_sent_after(sent, *lag, moment, Certainty::Proven);
+        // The moment is the arrival of a line too, so a lag that all logs share cancels out.
+        let first = first_sent_after(sent, Lag { shared_ns: 0, ..*lag }, moment, Certainty::Proven);
         sent.get(first).is_some_and(|first| first.logged.index < line)
     }
 }
@@ -218,7 +219,7 @@ fn lag(sent: &[Sent], delivered: &[u64]) -> Option<usize> {
     longest
 }
 
-/// The longest time for which the broadcasts that a kill cut off went on trickling into other logs. `delivered` has the
+/// The longest time after a kill for which the broadcasts that it cut off went on trickling into other logs. `delivered` has the
 /// arrival of each message's first delivery.
 fn shared_lag_ns(logs: &Logs, delivered: &[u64]) -> u64 {
     // By the time of a cut: when the messages whose lines it lost showed up.
@@ -248,7 +249,7 @@ fn shared_lag_ns(logs: &Logs, delivered: &[u64]) -> u64 {
         times.sort_unstable();
         times.dedup_by(|later, earlier| *later - *earlier < BLOCK_NS);
         if times.len() >= TRICKLE_ARRIVALS {
-            longest = longest.max(times[times.len() - 1] - times[0]);
+            longest = longest.max(times[times.len() - 1] - cut_ns);
         }
     }
     longest
