@@ -8,12 +8,14 @@ mod projection;
 mod recording;
 mod redeliveries;
 mod sessions;
+mod silences;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::projection::Projection;
 pub(super) use self::recording::Recording;
+use self::silences::Silences;
 use super::Judge;
 use super::evidence::Evidence;
 use super::findings::{weigh_finding, weighed};
@@ -24,6 +26,7 @@ use crate::proof::Proof;
 use crate::property::{Finding, Property, Remark};
 use crate::steps::Details;
 use crate::table::Checker;
+use crate::tally::Tally;
 use crate::text::{quoted, shortened};
 
 /// The findings of all groups together, by property. Empty for a history without groups.
@@ -71,11 +74,13 @@ impl Judge {
         }
 
         let mut possible_repeats = 0;
+        let mut silences = Silences::default();
         for (name, ops) in recording.groups() {
             let projection =
                 Projection { whole: self, recording: &recording, messaging: &messaging, name, ops, processes, names };
             let result = projection.judge();
             possible_repeats += result.possible_repeats;
+            silences.merge(result.silences);
 
             let group = Arc::new(result.group);
             for (property, mut finding) in result.findings {
@@ -84,6 +89,9 @@ impl Judge {
                 }
                 findings.add(property, finding);
             }
+        }
+        if let Some(deafness) = silences.deafness(names) {
+            findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).or_unknown(Some(deafness)));
         }
         self.ledger.logs.lost.possible_repeats = possible_repeats;
         findings.with_mistakes(&recording, &messaging)

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::Judge;
 use super::hold_back::WaitingLine;
+use crate::guarantees::Guarantees;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::backlogs::Backlogs;
@@ -85,9 +86,7 @@ impl Judge {
         self.ledger.logs.inherit_times(&whole.logs, &ids);
 
         self.find_backlogs();
-        if whole.guarantees.as_ref().is_none_or(|guarantees| guarantees.messaging.subscribes.is_empty()) {
-            self.ledger.logs.backlogs.absorb(&whole.logs.backlogs);
-        }
+        self.ledger.logs.backlogs.absorb(&whole.logs.backlogs);
 
         self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises);
         if whole.comparison.is_none() && ids.len() < whole.messages.len() {
@@ -97,8 +96,16 @@ impl Judge {
 
     fn find_backlogs(&mut self) {
         let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
-        self.ledger.logs.backlogs =
-            if must_agree { Backlogs::of_each_receiver(&self.ledger) } else { Backlogs::of_workers(&self.ledger) };
+        let find = if must_agree { Backlogs::of_each_receiver } else { Backlogs::of_workers };
+
+        let ledger = &self.ledger;
+        let backlogs = match (&self.recording, &ledger.guarantees) {
+            (Some(recording), Some(Guarantees { messaging, .. })) if !messaging.subscribes.is_empty() => {
+                find(ledger, &recording.subscriptions(messaging))
+            }
+            _ => find(ledger, &|_, _| true),
+        };
+        self.ledger.logs.backlogs = backlogs;
     }
 
     /// Names the delivered messages whose broadcasts may be among lost lines, so that their deliveries can still be compared.
@@ -107,14 +114,14 @@ impl Judge {
         deliveries.sort_by_key(|(.., at)| at.index);
         let times = match whole {
             Some(whole) => whole.logs.times.clone(),
-            None => self.ledger.logs.send_times(self.ledger.messages.len()),
+            None => self.times_before_naming(&deliveries),
         };
         let ends = self.lost_ends();
 
         let mut invented = BTreeSet::new();
         for (node, message, at) in deliveries {
             if self.ledger.messages.find(message).is_none() {
-                if invented.contains(&message) || !self.may_lack_broadcast(at, &ends, times.as_ref()) {
+                if invented.contains(&message) || !self.may_lack_broadcast(node, at, &ends, times.as_ref()) {
                     invented.insert(message);
                     continue;
                 }
@@ -124,6 +131,15 @@ impl Judge {
             self.ledger.logs.record(node, at, EventKind::Deliver(id));
         }
         self.ledger.logs.summary.has_invention |= !invented.is_empty();
+    }
+
+    /// The send times, with the lag that these deliveries of unlogged messages reveal.
+    fn times_before_naming(&self, deliveries: &[(Node, Message, Moment)]) -> Option<SendTimes> {
+        let logs = &self.ledger.logs;
+        let mut seen = BTreeSet::new();
+        let firsts = deliveries.iter().filter(|(_, message, _)| seen.insert(*message));
+        let unnamed = Vec::from_iter(firsts.map(|(.., at)| *at));
+        (!logs.summary.of_files).then(|| SendTimes::new(logs, self.ledger.messages.len(), &unnamed))
     }
 
     fn lost_ends(&self) -> Vec<LostEnd> {
@@ -145,8 +161,8 @@ impl Judge {
         ends
     }
 
-    /// Whether missing lines can hold the broadcast of a message whose first delivery arrived at this moment.
-    fn may_lack_broadcast(&self, seen: Moment, ends: &[LostEnd], times: Option<&SendTimes>) -> bool {
+    /// Whether missing lines can hold the broadcast of a message whose first delivery, by `receiver`, arrived at this moment.
+    fn may_lack_broadcast(&self, receiver: Node, seen: Moment, ends: &[LostEnd], times: Option<&SendTimes>) -> bool {
         let logs = &self.ledger.logs;
         let has_other_holes = !logs.gaps.is_empty() || !logs.summary.unknown_names.is_empty() || logs.summary.truncated;
         if !logs.declares(BROADCAST) || has_other_holes {
@@ -160,6 +176,6 @@ impl Judge {
         // Without such a promise, one thread of a sender may stall before it logs, while the others go on.
         let logs_in_order = self.promises.contains_key("fifo-order") || self.promises.contains_key("causal-order");
         let mut begun = ends.iter().filter(|end| end.start < seen.index);
-        is_at_end || begun.any(|end| !logs_in_order || !times.has_sent_between(end.sender, seen, end.cut))
+        is_at_end || begun.any(|end| !logs_in_order || !times.has_sent_between(end.sender, receiver, seen, end.cut))
     }
 }

@@ -18,6 +18,7 @@ pub mod gaps;
 pub mod lost_lines;
 pub mod neighbours;
 pub mod send_times;
+mod shared_lag;
 
 use std::collections::BTreeMap;
 
@@ -164,7 +165,7 @@ impl Logs {
         if self.summary.of_files {
             return None;
         }
-        Some(self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages)))
+        Some(self.times.clone().unwrap_or_else(|| SendTimes::new(self, messages, &[])))
     }
 
     /// Copies the send times and due messages of the whole history to a group. `ids` maps the group's message ids to

@@ -137,6 +137,85 @@ fn a_new_session_has_to_hear_the_senders_of_earlier_ones() {
 }
 
 #[test]
+fn a_buffered_log_hides_no_deaf_session() {
+    let fifo = |lines| {
+        let summary = json!({ "may_be_buffered": true });
+        judged_among(&["fifo-order"], &json!({ "subscriptions": "from-now" }), &summary, lines).judgement
+    };
+    let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms < 2_050);
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    lines.push((2_050, "n1 info session".to_owned()));
+    assert_eq!(fifo(lines.clone()), Judgement::Unknown);
+
+    // The session begins after all sends, and only their lines come later.
+    for (ms, line) in &mut lines {
+        if line.contains("session") {
+            *ms = 3_500;
+        } else if line.contains("broadcast") && *ms > 2_050 {
+            *ms = 4_000;
+        }
+    }
+    assert_eq!(fifo(lines), Judgement::Valid);
+}
+
+#[test]
+fn reconnecting_excuses_no_deafness() {
+    let fifo = |is_deaf: fn(&str, u64) -> bool| {
+        let mut lines = broadcasts(|receiver, sender, ms| receiver != "n1" || !is_deaf(sender, ms));
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        lines.extend((1_050..3_000).step_by(200).map(|ms| (ms, "n1 info session".to_owned())));
+        judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines).judgement
+    };
+    assert_eq!(fifo(|_, ms| ms > 1_050), Judgement::Unknown);
+    assert_eq!(fifo(|sender, ms| sender == "n2" && ms > 2_050), Judgement::Unknown);
+    assert_eq!(fifo(|sender, ms| sender == "n2" && ms > 2_250), Judgement::Valid, "eight are too few");
+    assert_eq!(fifo(|_, ms| (1_050..2_850).contains(&ms)), Judgement::Valid, "its last session hears");
+}
+
+/// Spreads the messages of each sender over the groups `g0` to `g9`, in turn.
+fn in_groups(mut lines: Lines) -> Lines {
+    for (ms, line) in &mut lines {
+        if let Some((sender, number)) = line.split_once(" info broadcast ") {
+            *line = format!(r#"{sender} info broadcast {{"message":{number},"group":"g{}"}}"#, *ms / 100 % 10);
+        }
+    }
+    lines
+}
+
+#[test]
+fn the_bound_holds_for_all_groups_together() {
+    let from_now = json!({ "subscriptions": "from-now" });
+    let by_pattern = json!({ "subscribes": { "n1": ["g*"] } });
+    for (property, messaging) in [("fifo-order", from_now), ("agreement", json!({})), ("agreement", by_pattern)] {
+        let judgement = |missing| judged(property, &messaging, in_groups(deaf_in_the_end(missing))).judgement;
+        assert_eq!([judgement(10), judgement(11)], [Judgement::Valid, Judgement::Unknown], "{property} {messaging}");
+    }
+}
+
+#[test]
+fn a_new_session_has_to_hear_some_group() {
+    let fifo = |heard_from_ms| {
+        let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms >= heard_from_ms);
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        judged("fifo-order", &json!({ "subscriptions": "from-now" }), in_groups(lines)).judgement
+    };
+    assert_eq!(fifo(3_100), Judgement::Unknown);
+    assert_eq!(fifo(3_000), Judgement::Valid, "it only subscribed late");
+}
+
+#[test]
+fn other_groups_are_no_backlog_of_a_subscriber() {
+    // The last message of its group is still on its way.
+    let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms == 1_000 || ms == 2_000);
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    let subscribes = json!({ "n1": ["g0"] });
+    let from_now = json!({ "subscribes": subscribes, "subscriptions": "from-now" });
+    for (property, messaging) in [("fifo-order", from_now), ("agreement", json!({ "subscribes": subscribes }))] {
+        assert_eq!(judged(property, &messaging, in_groups(lines.clone())).judgement, Judgement::Valid, "{property}");
+    }
+}
+
+#[test]
 fn workers_are_behind_only_if_none_of_them_hears_a_sender() {
     let validity = |is_lost: fn(&str) -> bool| {
         let mut lines = broadcasts(|receiver, sender, ms| sender != "n2" || ms < 1_050 || !is_lost(receiver));
@@ -164,6 +243,10 @@ fn kill(at_ms: u64, lost_broadcasts: u64, silent_ms: u64, apart_ms: u64) -> Line
 
 /// n2 is killed at 1,050 ms, and its log lacks the messages of n1 that show up in the next second.
 fn killed(lost_broadcasts: u64, silent_ms: u64, apart_ms: u64) -> Judgement {
+    judged("fifo-order", &json!({}), lines_of_killed(lost_broadcasts, silent_ms, apart_ms)).judgement
+}
+
+fn lines_of_killed(lost_broadcasts: u64, silent_ms: u64, apart_ms: u64) -> Lines {
     let mut lines = broadcasts(|receiver, sender, ms| match (receiver, sender) {
         (_, "n2" | "n3") => false,
         ("n2", _) => !(1_050..2_050).contains(&ms),
@@ -172,7 +255,7 @@ fn killed(lost_broadcasts: u64, silent_ms: u64, apart_ms: u64) -> Judgement {
     lines.retain(|(_, line)| !line.starts_with("n2 info broadcast") && !line.starts_with("n3 info broadcast"));
 
     lines.extend(kill(1_050, lost_broadcasts, silent_ms, apart_ms));
-    judged("fifo-order", &json!({}), lines).judgement
+    lines
 }
 
 #[test]
@@ -183,6 +266,34 @@ fn a_kill_can_show_that_all_logs_lag() {
     assert_eq!(killed(10, 900, 0), Judgement::Invalid, "one flush is no lag");
     assert_eq!(killed(3, 10, 300), Judgement::Invalid, "nor are a few");
     assert_eq!(killed(4, 10, 10), Judgement::Invalid, "this lag is too short to hide a second");
+}
+
+#[test]
+fn a_lag_shows_before_the_killed_sender_logs_again() {
+    let fifo = |resumed_ms| {
+        let mut lines = lines_of_killed(10, 900, 10);
+        lines.push((resumed_ms, "n2 info broadcast 77".to_owned()));
+        judged("fifo-order", &json!({}), lines).judgement
+    };
+    assert_eq!(fifo(2_000), Judgement::Unknown);
+    assert_eq!(fifo(1_900), Judgement::Invalid, "something else held those messages back");
+}
+
+#[test]
+fn a_receiver_may_log_earlier_than_all_others() {
+    // The lines of n2 and n1 are 2 s late, so the kill cuts off those from 4,100 ms on. n3 gets just one of these messages.
+    let no_creation = |delivered_ms| {
+        let mut lines = Vec::from_iter(NODES.map(|node| (0, format!(r#"{node} info start {{"incarnation":1}}"#))));
+        lines.extend((100..=4_000).step_by(100).map(|ms| (ms + 2_000, format!("n2 info broadcast {ms}"))));
+        lines.extend((100..6_000).step_by(100).map(|ms| (ms + 2_001, format!("n1 info deliver {ms}"))));
+        lines.push((delivered_ms, "n3 info deliver 4301".to_owned()));
+        lines.extend(kill(6_050, 0, 0, 0));
+        lines.push((9_000, "nemesis ok heal".to_owned()));
+        let summary = json!({ "anonymous": true, "unlogged": 20 });
+        judged_among(&["no-creation", "fifo-order"], &json!({}), &summary, lines).judgement
+    };
+    assert_eq!(no_creation(4_302), Judgement::Valid);
+    assert_eq!(no_creation(3_000), Judgement::Invalid, "n2 logged what it sent a second later");
 }
 
 #[test]

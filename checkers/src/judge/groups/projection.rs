@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::recording::{Recording, message_of};
 use super::sessions::Sessions;
+use super::silences::Silences;
 use super::{Severity, redeliveries, severity, worst};
 use crate::guarantees::Guarantees;
 use crate::judge::Judge;
@@ -37,6 +38,7 @@ pub(super) struct GroupResult {
     pub group: Group,
     /// How many deliveries are out of order, unless they repeat lost lines.
     pub possible_repeats: u64,
+    pub silences: Silences,
 }
 
 impl Projection<'_> {
@@ -47,6 +49,7 @@ impl Projection<'_> {
         let sessions = self.replay(&mut judge);
         let mut findings = self.finish(&mut judge, self.names);
 
+        let mut silences = Silences::default();
         if has_sessions
             && self.whole.fifo_gaps == FifoGaps::Forbidden
             && let Some(swaps) = findings.remove("fifo-order")
@@ -54,7 +57,11 @@ impl Projection<'_> {
             let is_settled = self.whole.limits.unsettled.is_none();
             let found = judge.with_evidence(self.processes, self.names, |evidence| {
                 let found = worst(swaps, sessions.holes(evidence.end));
-                if is_settled { worst(found, sessions.missing_ends(evidence.end)) } else { found }
+                if !is_settled {
+                    return found;
+                }
+                silences = sessions.silences(evidence.end);
+                worst(found, sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
             });
             findings.insert("fifo-order", found);
         }
@@ -73,6 +80,7 @@ impl Projection<'_> {
             findings,
             group: self.describe(&judge),
             possible_repeats: judge.ledger.logs.lost.possible_repeats,
+            silences,
         }
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::applied;
 use crate::logs;
-use crate::messaging::{self, SESSION};
-use crate::op::{Event, Message, Names, Op, Process};
+use crate::messaging::{self, Messaging, SESSION};
+use crate::op::{Event, Message, Names, Node, Op, Process};
 
 /// The reports of nodes that matter in every group.
 const SHARED_REPORTS: [&str; 8] =
@@ -95,6 +95,19 @@ impl Recording {
     /// Whether a pattern matches any group.
     pub(super) fn has_group(&self, pattern: &str) -> bool {
         self.numbers.keys().any(|name| messaging::matches(pattern, name))
+    }
+
+    /// Tells whether a node subscribes to the group of a message. A message without a group is only for the nodes that
+    /// subscribe to all.
+    pub fn subscriptions<'a>(&'a self, messaging: &'a Messaging) -> impl Fn(Node, Message) -> bool + 'a {
+        let groups = BTreeMap::from_iter(self.numbers.iter().map(|(name, number)| (*number, name.as_str())));
+        move |node, message| {
+            let name = self.names.name(node);
+            match self.of_messages.get(&message) {
+                Some(assignment) => messaging.is_subscribed(name, groups[&assignment.group]),
+                None => !messaging.subscribes.contains_key(name),
+            }
+        }
     }
 
     /// Each group that has ops: its name, if it has one, and the history restricted to it.

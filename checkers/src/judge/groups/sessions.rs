@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::recording::message_of;
+use super::silences::{Receiver, Reception, Silences, UNHEARD_MIN};
 use crate::applied;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
@@ -21,8 +22,6 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
-/// If so many messages of a group reach nobody, then late subscriptions are an unlikely explanation.
-const UNHEARD_MIN: usize = 10;
 /// How many deliveries before a hole are searched for one that proves it.
 const CANDIDATES: usize = 1_000;
 
@@ -30,20 +29,23 @@ const CANDIDATES: usize = 1_000;
 #[derive(Default)]
 pub(super) struct Sessions {
     pub by_node: BTreeMap<Node, Vec<Session>>,
-    is_healed: bool,
+    /// The time of the heal, ns.
+    healed_ns: Option<u64>,
+    /// By sender: the broadcasts after the heal, each with its line.
+    calm_broadcasts: BTreeMap<Node, Vec<(u64, Message)>>,
 }
 
 #[derive(Default)]
 pub(super) struct Session {
     /// The line at which it began.
     pub line: u64,
+    /// The time of that line, ns.
+    began_ns: u64,
     /// Whether it began within an incarnation.
     pub continues_life: bool,
     /// Whether an earlier incarnation may have delivered something.
     pub follows_restart: bool,
     pub deliveries: Vec<(Message, Moment)>,
-    /// By sender: how many messages were broadcast during it, after the heal.
-    calm_broadcasts: BTreeMap<Node, usize>,
 }
 
 /// A delivery of a message that has a place in its sender's order.
@@ -73,27 +75,24 @@ struct Holes {
 
 impl Sessions {
     pub fn observe(&mut self, op: &Op, members: &Members) {
-        if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
-            self.is_healed |= other.f == "heal";
+        if op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "heal") {
+            self.healed_ns.get_or_insert(op.time);
         }
         let Process::Node(node) = op.process else { return };
         let sessions = self.by_node.entry(members.current(node)).or_insert_with(|| vec![Session::default()]);
 
         match &op.event {
-            Event::Broadcast(_) if self.is_healed => {
-                let sender = members.current(node);
-                for session in self.by_node.values_mut().filter_map(|sessions| sessions.last_mut()) {
-                    *session.calm_broadcasts.entry(sender).or_default() += 1;
-                }
+            Event::Broadcast(message) if self.healed_ns.is_some() => {
+                self.calm_broadcasts.entry(members.current(node)).or_default().push((op.index, *message));
             }
             Event::Broadcast(_) => {}
             Event::Other(other) if other.f == SESSION => {
-                sessions.push(Session { line: op.index, continues_life: true, ..Session::default() });
+                sessions.push(Session { continues_life: true, ..Session::beginning_with(op) });
             }
             event if separates_lives(event) => {
                 let is_cut = matches!(event, Event::Other(other) if other.f == logs::CUT);
                 let follows_restart = is_cut || sessions.len() > 1 || !sessions[0].deliveries.is_empty();
-                sessions.push(Session { line: op.index, follows_restart, ..Session::default() });
+                sessions.push(Session { follows_restart, ..Session::beginning_with(op) });
             }
             _ => {
                 let current = sessions.last_mut().expect("each node begins with one");
@@ -132,12 +131,7 @@ impl Sessions {
         let mut silence = None;
         for node in end.correct_receivers() {
             let Some(sessions) = self.by_node.get(&node) else { continue };
-            let Some(open) = open_session(sessions, &ledger.logs) else { continue };
-
-            // A session owes nothing before its first delivery, so one that is deaf from its start has no hole.
-            if !ledger.logs.summary.may_be_buffered {
-                silence = deafness_from_start(node, open, sessions, end).or(silence);
-            }
+            let Some(open) = until_drain(sessions, &ledger.logs).last() else { continue };
 
             for delivered in open.by_sender(ledger) {
                 let sender = delivered[0].place.sender;
@@ -151,6 +145,61 @@ impl Sessions {
         }
 
         holes.into_finding(end).or_unknown(silence).or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
+    }
+
+    /// What the last sessions of each correct receiver got after the heal.
+    pub fn silences(&self, end: &Ending<'_>) -> Silences {
+        let mut silences = Silences::default();
+        for node in end.correct_receivers() {
+            let sessions = self.by_node.get(&node).map_or(&[][..], |all| until_drain(all, &end.ledger.logs));
+            if !sessions.is_empty() {
+                silences.by_receiver.insert(node, self.receiver(node, sessions, end.ledger));
+            }
+        }
+        silences
+    }
+
+    fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> Receiver {
+        let has_delivery = |at: usize| !sessions[at].deliveries.is_empty();
+        let since = first_of_last_sessions(sessions, has_delivery);
+        let mut receiver = Receiver { has_delivery: has_delivery(sessions.len() - 1), ..Receiver::default() };
+
+        let heard = Vec::from_iter(sessions.iter().map(|session| session.senders(ledger)));
+        for &sender in heard.iter().flatten() {
+            receiver.by_sender.insert(sender, Reception { is_subscribed: true, ..Reception::default() });
+        }
+
+        for &sender in self.calm_broadcasts.keys() {
+            receiver.offered += self.broadcast_since(since, sender, ledger).count();
+            if ledger.faulty(sender) {
+                continue;
+            }
+
+            let reception = receiver.by_sender.entry(sender).or_default();
+            let since = first_of_last_sessions(sessions, |at| heard[at].contains(&sender));
+            for (line, id) in self.broadcast_since(since, sender, ledger) {
+                if ledger.nodes.get(node).ever(id) {
+                    reception.delivered.push(line);
+                } else if !ledger.is_open(id) {
+                    reception.missing.push(line);
+                }
+            }
+        }
+        receiver
+    }
+
+    /// The broadcasts of a sender that follow both the heal and the beginning of a session, each with its line.
+    fn broadcast_since(&self, session: &Session, sender: Node, ledger: &Ledger) -> impl Iterator<Item = (u64, Id)> {
+        let logs = &ledger.logs;
+        let since_ns = session.began_ns.max(self.healed_ns.unwrap_or(0));
+        // A buffered line may be much younger than its message, which another log may have shown before.
+        let is_new = move |id: Id| {
+            !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > since_ns)
+        };
+
+        let later = self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > session.line);
+        let known = later.filter_map(|(line, message)| Some((*line, ledger.messages.lookup(*message)?)));
+        known.filter(move |(_, id)| is_new(*id))
     }
 }
 
@@ -168,15 +217,32 @@ fn separates_lives(event: &Event) -> bool {
     }
 }
 
-/// The session that was open after the drain. The final SIGTERM may have caused later ones.
-fn open_session<'a>(sessions: &'a [Session], logs: &Logs) -> Option<&'a Session> {
+/// The sessions up to the one that was open after the drain. The final SIGTERM may have caused later ones.
+fn until_drain<'a>(sessions: &'a [Session], logs: &Logs) -> &'a [Session] {
     match logs.stopped {
-        Some(stopped) if !logs.summary.may_be_buffered => sessions.iter().rfind(|session| session.line < stopped),
-        _ => sessions.last(),
+        Some(stopped) if !logs.summary.may_be_buffered => {
+            &sessions[..sessions.partition_point(|session| session.line < stopped)]
+        }
+        _ => sessions,
     }
 }
 
+/// The first of a node's *last sessions*: the open one, and all those of its life that follow the last one that heard
+/// something. A node that keeps reconnecting has many, and `has_heard` gets the position of each.
+fn first_of_last_sessions(sessions: &[Session], has_heard: impl Fn(usize) -> bool) -> &Session {
+    let mut first = sessions.len() - 1;
+    while sessions[first].continues_life && !has_heard(first) && !has_heard(first - 1) {
+        first -= 1;
+    }
+    &sessions[first]
+}
+
 impl Session {
+    /// The session that begins with this op.
+    fn beginning_with(op: &Op) -> Self {
+        Self { line: op.index, began_ns: op.time, ..Self::default() }
+    }
+
     /// The senders from which it has a delivery.
     fn senders(&self, ledger: &Ledger) -> BTreeSet<Node> {
         let ids = self.deliveries.iter().filter_map(|(message, _)| ledger.messages.lookup(*message));
@@ -227,29 +293,6 @@ fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole>
     missing
         .filter_map(|id| Some(Hole { node, id, earlier: last_sent_before(id, delivered, ledger)?, later: None }))
         .collect()
-}
-
-/// Why the open session of a node may have been deaf from its start: to all senders, or to one that the node has heard
-/// in another of its `sessions`.
-fn deafness_from_start(node: Node, open: &Session, sessions: &[Session], end: &Ending<'_>) -> Option<String> {
-    let ledger = end.ledger;
-    let name = end.name(node);
-    let all: usize = open.calm_broadcasts.values().sum();
-    if open.deliveries.is_empty() && all >= UNHEARD_MIN {
-        return Some(format!("the last session of {name} got none of the {all} messages after the heal"));
-    }
-
-    let heard = open.senders(ledger);
-    let heard_ever = BTreeSet::from_iter(sessions.iter().flat_map(|session| session.senders(ledger)));
-    for sender in heard_ever.difference(&heard).filter(|sender| !ledger.faulty(**sender)) {
-        if let Some(count) = open.calm_broadcasts.get(sender).filter(|count| **count >= UNHEARD_MIN) {
-            let sender = end.name(*sender);
-            return Some(format!(
-                "the last session of {name} got none of the {count} messages of {sender} after the heal"
-            ));
-        }
-    }
-    None
 }
 
 /// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.

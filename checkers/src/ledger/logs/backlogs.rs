@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
-use crate::op::Node;
+use crate::op::{Message, Node};
 
 /// So many late messages may all be on their way in the end.
 const IN_FLIGHT_MIN: usize = 4;
+
+/// Whether a node subscribes to the group of a message.
+pub type IsSubscribed<'a> = &'a dyn Fn(Node, Message) -> bool;
 
 /// The backlogs that are too large.
 #[derive(Default)]
@@ -31,19 +34,19 @@ pub struct Backlog {
 
 impl Backlogs {
     /// The backlogs if each receiver must get every message.
-    pub fn of_each_receiver(ledger: &Ledger) -> Self {
+    pub fn of_each_receiver(ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> Self {
         let mut backlogs = Self::default();
         for (node, _) in ledger.nodes.iter() {
-            backlogs.add(&[node], ledger);
+            backlogs.add(&[node], ledger, is_subscribed);
         }
         backlogs
     }
 
     /// The backlogs of receivers that may share a queue. They can only be behind together.
-    pub fn of_workers(ledger: &Ledger) -> Self {
+    pub fn of_workers(ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> Self {
         let nodes = Vec::from_iter(ledger.nodes.iter().map(|(node, _)| node).filter(|node| ledger.is_receiver(*node)));
         let mut backlogs = Self::default();
-        backlogs.add(&nodes, ledger);
+        backlogs.add(&nodes, ledger, is_subscribed);
         backlogs
     }
 
@@ -67,9 +70,9 @@ impl Backlogs {
     }
 
     /// Records what these nodes lack together.
-    fn add(&mut self, nodes: &[Node], ledger: &Ledger) {
+    fn add(&mut self, nodes: &[Node], ledger: &Ledger, is_subscribed: IsSubscribed<'_>) {
         let mut overall = Backlog::default();
-        for (sender, backlog) in count_by_sender(nodes, ledger) {
+        for (sender, backlog) in count_by_sender(nodes, ledger, is_subscribed) {
             overall.missing += backlog.missing;
             overall.late += backlog.late;
             if backlog.is_too_large() {
@@ -92,8 +95,8 @@ impl Backlog {
     }
 }
 
-/// Counts the late messages of each correct sender, and those that none of these nodes delivered.
-fn count_by_sender(nodes: &[Node], ledger: &Ledger) -> BTreeMap<Node, Backlog> {
+/// Counts the late messages that each correct sender has for these nodes, and those that none of them delivered.
+fn count_by_sender(nodes: &[Node], ledger: &Ledger, is_subscribed: IsSubscribed<'_>) -> BTreeMap<Node, Backlog> {
     let logs = &ledger.logs;
     let mut backlogs: BTreeMap<Node, Backlog> = BTreeMap::new();
     if logs.due.is_none() {
@@ -107,6 +110,9 @@ fn count_by_sender(nodes: &[Node], ledger: &Ledger) -> BTreeMap<Node, Backlog> {
 
     for (id, message) in ledger.messages.iter() {
         if logs.is_due(id) || ledger.faulty(message.sender) {
+            continue;
+        }
+        if !nodes.iter().any(|node| is_subscribed(*node, message.number)) {
             continue;
         }
         let backlog = backlogs.entry(message.sender).or_default();

@@ -6,13 +6,14 @@
 //!
 //! That fails for a sender which always logs late, such as one that waits for confirmations. Deliveries that arrive before their
 //! broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything. It also fails if all logs lag
-//! alike. Only a kill reveals that: the deliveries of the broadcasts that it cut off go on arriving one by one.
+//! alike, unless [a kill reveals that](super::shared_lag).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Logs;
 use super::events::{EventKind, LogEvent};
+use super::shared_lag::{leads_ns, shared_lag_ns};
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::op::Node;
@@ -27,9 +28,7 @@ const PENDING_BURSTS: usize = 3;
 const PENDING_LINES: usize = 2;
 /// So many broadcasts within this time, in ns, have come out of a block buffer together.
 const BLOCK_LINES: usize = 3;
-const BLOCK_NS: u64 = 5_000_000;
-/// So many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.
-const TRICKLE_ARRIVALS: usize = 4;
+pub(super) const BLOCK_NS: u64 = 5_000_000;
 
 /// How sure a conclusion has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +45,8 @@ pub struct SendTimes {
     messages: Arc<[MessageTimes]>,
     /// By node. The last one stands for the messages that are known from their deliveries alone, in the order in which they showed up.
     senders: Arc<[SenderLog]>,
+    /// By receiver: how far its log was seen to be ahead of the senders' logs, ns. Empty if these share no lag.
+    leads: Arc<BTreeMap<Node, u64>>,
 }
 
 #[derive(Clone, Copy)]
@@ -85,7 +86,8 @@ struct Sent {
 const BEGINNING: Moment = Moment { index: 0, time: 0 };
 
 impl SendTimes {
-    pub fn new(logs: &Logs, messages: usize) -> Self {
+    /// `unnamed` has the first delivery of each message that has neither a `broadcast` line nor an id yet.
+    pub fn new(logs: &Logs, messages: usize, unnamed: &[Moment]) -> Self {
         let events = &logs.events;
         let mut delivered = vec![u64::MAX; messages];
         let mut existed_by = vec![u64::MAX; messages];
@@ -96,15 +98,18 @@ impl SendTimes {
             }
             match event.kind {
                 EventKind::Request(id) => requests[id.at()] = Some(event.at),
-                // The lines after the final SIGTERM all have the same time.
-                EventKind::Deliver(id) if logs.stopped.is_none_or(|line| event.at.index < line) => {
+                EventKind::Deliver(id) if has_own_time(event.at, logs) => {
                     delivered[id.at()] = delivered[id.at()].min(event.at.time);
                 }
                 _ => {}
             }
         }
 
-        let shared_ns = shared_lag_ns(logs, &delivered);
+        let mut unlogged = delivered[messages - logs.anonymous..].to_vec();
+        unlogged.extend(unnamed.iter().filter(|at| has_own_time(**at, logs)).map(|at| at.time));
+        let shared_ns = shared_lag_ns(logs, &delivered, &unlogged);
+        let leads = if shared_ns > 0 { leads_ns(logs, messages) } else { BTreeMap::new() };
+
         let mut senders = Vec::new();
         for (_, events) in events.iter() {
             let sent = broadcasts(events, &mut existed_by);
@@ -126,14 +131,14 @@ impl SendTimes {
                 times[id.at()].logged = Some((sender, position));
             }
         }
-        Self { messages: times.into(), senders: senders.into() }
+        Self { messages: times.into(), senders: senders.into(), leads: leads.into() }
     }
 
     /// The times of only these messages, which get new ids in this order.
     pub fn of_messages(&self, ids: &[Option<Id>]) -> Self {
         let unknown = MessageTimes { existed_by: 0, requested: None, logged: None };
         let messages = ids.iter().map(|id| id.map_or(unknown, |id| self.messages[id.at()])).collect();
-        Self { messages, senders: Arc::clone(&self.senders) }
+        Self { messages, senders: Arc::clone(&self.senders), leads: Arc::clone(&self.leads) }
     }
 
     pub fn existed_by(&self, id: Id) -> u64 {
@@ -161,11 +166,13 @@ impl SendTimes {
         self.senders.get(node.at()).is_some_and(|sender| sender.lag.lines > Some(0))
     }
 
-    /// Whether a node provably sent a message after the event whose line arrived at this moment, and logged it before that line.
-    pub fn has_sent_between(&self, node: Node, moment: Moment, line: u64) -> bool {
+    /// Whether a node provably sent a message after an event that the log of `receiver` showed at this moment, and logged it
+    /// before that line.
+    pub fn has_sent_between(&self, node: Node, receiver: Node, moment: Moment, line: u64) -> bool {
         let Some(SenderLog { sent, lag }) = self.senders.get(node.at()) else { return false };
-        // The moment is the arrival of a line too, so a lag that all logs share cancels out.
-        let first = first_sent_after(sent, Lag { shared_ns: 0, ..*lag }, moment, Certainty::Proven);
+        // The moment is the arrival of a line too, so the lag cancels out as far as the receiver was seen to share it.
+        let shared_ns = self.leads.get(&receiver).map_or(lag.shared_ns, |lead| lag.shared_ns.min(*lead));
+        let first = first_sent_after(sent, Lag { shared_ns, ..*lag }, moment, Certainty::Proven);
         sent.get(first).is_some_and(|first| first.logged.index < line)
     }
 }
@@ -219,40 +226,9 @@ fn lag(sent: &[Sent], delivered: &[u64]) -> Option<usize> {
     longest
 }
 
-/// The longest time after a kill for which the broadcasts that it cut off went on trickling into other logs. `delivered` has the
-/// arrival of each message's first delivery.
-fn shared_lag_ns(logs: &Logs, delivered: &[u64]) -> u64 {
-    // By the time of a cut: when the messages whose lines it lost showed up.
-    let mut arrivals: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
-    for (_, events) in logs.events.iter() {
-        for (position, cut) in events.iter().enumerate().filter(|(_, event)| event.kind == EventKind::SenderCut) {
-            // A lost broadcast whose number shows its place is put just before the cut.
-            let added = events[..position].iter().rev().take_while(|event| event.at.time == cut.at.time);
-            let of_cut = arrivals.entry(cut.at.time).or_default();
-            for event in added {
-                if let EventKind::Broadcast(id) = event.kind {
-                    of_cut.push(delivered[id.at()]);
-                }
-            }
-        }
-    }
-    // The others are known from their deliveries alone, and count for the latest cut.
-    for &arrival in &delivered[delivered.len() - logs.anonymous..] {
-        if let Some((_, of_cut)) = arrivals.range_mut(..=arrival).next_back() {
-            of_cut.push(arrival);
-        }
-    }
-
-    let mut longest = 0;
-    for (cut_ns, mut times) in arrivals {
-        times.retain(|time| (cut_ns..u64::MAX).contains(time));
-        times.sort_unstable();
-        times.dedup_by(|later, earlier| *later - *earlier < BLOCK_NS);
-        if times.len() >= TRICKLE_ARRIVALS {
-            longest = longest.max(times[times.len() - 1] - cut_ns);
-        }
-    }
-    longest
+/// Whether a line arrived before the final SIGTERM. The later ones all have the same time.
+pub(super) fn has_own_time(at: Moment, logs: &Logs) -> bool {
+    logs.stopped.is_none_or(|line| at.index < line)
 }
 
 /// The cut of an unseen restart has a later time than its line, so both are compared.

@@ -1,0 +1,93 @@
+//! Finds the subscribers that may have been deaf since the heal.
+//!
+//! A session owes nothing before its first delivery, so a deaf one has no hole. Its silence proves no violation, but the
+//! run has not shown that messages arrive. The silences of all groups are added up too, because each may be short.
+
+use std::collections::BTreeMap;
+
+use crate::ledger::logs::backlogs::Backlog;
+use crate::op::{Names, Node};
+
+/// If so many messages don't arrive, then a late subscription is an unlikely explanation.
+pub(super) const UNHEARD_MIN: usize = 10;
+
+/// What each receiver got after the heal, in one group or in several.
+#[derive(Default)]
+pub(super) struct Silences {
+    pub by_receiver: BTreeMap<Node, Receiver>,
+}
+
+#[derive(Default)]
+pub(super) struct Receiver {
+    /// Whether its open session has a delivery.
+    pub has_delivery: bool,
+    /// How many messages all senders broadcast during its last sessions.
+    pub offered: usize,
+    pub by_sender: BTreeMap<Node, Reception>,
+}
+
+/// The messages that a correct sender broadcast during a receiver's last sessions, as the lines of those broadcasts.
+#[derive(Default)]
+pub(super) struct Reception {
+    pub delivered: Vec<u64>,
+    pub missing: Vec<u64>,
+    /// Whether the receiver has ever heard this sender. If not, it may not subscribe to what that sends.
+    pub is_subscribed: bool,
+}
+
+impl Silences {
+    /// Adds those of another group.
+    pub fn merge(&mut self, other: Silences) {
+        for (node, added) in other.by_receiver {
+            let receiver = self.by_receiver.entry(node).or_default();
+            receiver.has_delivery |= added.has_delivery;
+            receiver.offered += added.offered;
+            for (sender, added) in added.by_sender {
+                let reception = receiver.by_sender.entry(sender).or_default();
+                reception.delivered.extend(added.delivered);
+                reception.missing.extend(added.missing);
+                reception.is_subscribed |= added.is_subscribed;
+            }
+        }
+    }
+
+    /// Why a receiver may be deaf, to all senders or to one.
+    pub fn deafness(&self, names: &Names) -> Option<String> {
+        let (node, what) =
+            self.by_receiver.iter().find_map(|(node, receiver)| Some((node, receiver.deafness(names)?)))?;
+        Some(format!("the last session of {} {what}", names.name(*node)))
+    }
+}
+
+impl Receiver {
+    fn deafness(&self, names: &Names) -> Option<String> {
+        if !self.has_delivery && self.offered >= UNHEARD_MIN {
+            return Some(format!("got none of the {} messages after the heal", self.offered));
+        }
+
+        self.by_sender.iter().find_map(|(sender, reception)| {
+            let backlog = reception.backlog();
+            if !reception.is_subscribed || backlog.missing < UNHEARD_MIN || !backlog.is_too_large() {
+                return None;
+            }
+            let Backlog { missing, late } = backlog;
+            let sender = names.name(*sender);
+            Some(if missing == late {
+                format!("got none of the {late} messages of {sender} after the heal")
+            } else {
+                format!("lacks {missing} of the {late} messages of {sender} from after the heal")
+            })
+        })
+    }
+}
+
+impl Reception {
+    /// The messages that are missing after the last delivered one, among those from the first delivered one on.
+    fn backlog(&self) -> Backlog {
+        let missing_after = |line: Option<&u64>| self.missing.iter().filter(|other| Some(*other) > line).count();
+        Backlog {
+            missing: missing_after(self.delivered.iter().max()),
+            late: self.delivered.len() + missing_after(self.delivered.iter().min()),
+        }
+    }
+}
