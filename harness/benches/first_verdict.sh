@@ -23,10 +23,12 @@ for revision in "${@:-HEAD}"; do
   [[ $revision != *:plain ]] || export RUSTC_WORKSPACE_WRAPPER=
   cargo fetch --quiet --locked
   verdict=$(seconds cargo run -- run fifo --nemesis partition,kill,pause --seed 7)
+  build=$(seconds cargo test --workspace --no-run)
   tests=$(seconds cargo test --workspace)
-  both=$((verdict + tests))
-  : "${first_verdict:=$verdict}" "${first_both:=$both}"
-  echo "$revision: first verdict $verdict s ($((100 * verdict / first_verdict)) %), both commands $both s ($((100 * both / first_both)) %)"
+  both=$((verdict + build + tests))
+  : "${first_verdict:=$verdict}" "${first_tests:=$tests}" "${first_both:=$both}"
+  echo "$revision: first verdict $verdict s ($((100 * verdict / first_verdict)) %), building the tests $build s," \
+    "running them $tests s ($((100 * tests / first_tests)) %), both commands $both s ($((100 * both / first_both)) %)"
   cd "$scratch"
   rm -rf clone
 done
