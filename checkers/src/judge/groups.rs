@@ -80,7 +80,10 @@ impl Judge {
                 Projection { whole: self, recording: &recording, messaging: &messaging, name, ops, processes, names };
             let result = projection.judge();
             possible_repeats += result.possible_repeats;
-            silences.merge(result.silences);
+            // Among named groups, nothing shows who subscribes to the messages without one.
+            if name.is_some() {
+                silences.merge(result.silences);
+            }
 
             let group = Arc::new(result.group);
             for (property, mut finding) in result.findings {

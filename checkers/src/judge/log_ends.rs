@@ -101,7 +101,8 @@ impl Judge {
         let ledger = &self.ledger;
         let backlogs = match (&self.recording, &ledger.guarantees) {
             (Some(recording), Some(Guarantees { messaging, .. })) if !messaging.subscribes.is_empty() => {
-                find(ledger, &recording.subscriptions(messaging))
+                let is_subscribed = recording.subscriptions(messaging);
+                find(ledger, &|node, message| is_subscribed(ledger.members.first(node), message))
             }
             _ => find(ledger, &|_, _| true),
         };

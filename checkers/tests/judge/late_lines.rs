@@ -172,6 +172,20 @@ fn reconnecting_excuses_no_deafness() {
     assert_eq!(fifo(|_, ms| (1_050..2_850).contains(&ms)), Judgement::Valid, "its last session hears");
 }
 
+#[test]
+fn a_node_may_take_a_while_to_connect() {
+    // n2 has finished when n1 connects, and n1 gets all that follows.
+    for first_session in ["n1 info session", r#"n1 info start {"incarnation":2}"#] {
+        let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || !(1_000..2_550).contains(&ms));
+        lines.retain(|(ms, line)| *ms < 2_550 || !line.ends_with("01"));
+        lines.push((1_040, first_session.to_owned()));
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        lines.push((2_550, "n1 info session".to_owned()));
+        let fifo = judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines);
+        assert_eq!(fifo.judgement, Judgement::Valid, "{first_session}: {fifo:?}");
+    }
+}
+
 /// Spreads the messages of each sender over the groups `g0` to `g9`, in turn.
 fn in_groups(mut lines: Lines) -> Lines {
     for (ms, line) in &mut lines {
@@ -213,6 +227,30 @@ fn other_groups_are_no_backlog_of_a_subscriber() {
     for (property, messaging) in [("fifo-order", from_now), ("agreement", json!({ "subscribes": subscribes }))] {
         assert_eq!(judged(property, &messaging, in_groups(lines.clone())).judgement, Judgement::Valid, "{property}");
     }
+}
+
+#[test]
+fn nor_are_messages_without_a_group() {
+    let mut early = broadcasts(|receiver, _, ms| receiver != "n1" || ms < 1_550);
+    let late = Vec::from_iter(early.extract_if(.., |(ms, _)| *ms > 1_550));
+    let mut lines = [in_groups(early), late].concat();
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    let messaging = json!({ "subscribes": { "n1": ["g*"] }, "subscriptions": "from-now" });
+    assert_eq!(judged("fifo-order", &messaging, lines).judgement, Judgement::Valid);
+}
+
+#[test]
+fn a_member_that_joins_again_keeps_its_subscriptions() {
+    let mut lines = broadcasts(|_, _, _| true);
+    for (ms, change) in [(20, "leave"), (60, "join")] {
+        let value = r#"{"id":1,"class":"membership","node":"n3"}"#;
+        lines.push((ms, format!("nemesis invoke {change} {value}")));
+        lines.push((ms + 10, format!("nemesis ok {change} {value}")));
+    }
+    lines.push((65, r#"n3 info start {"incarnation":1}"#.to_owned()));
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    let agreement = judged("agreement", &json!({ "subscribes": { "n1": ["g0"] } }), in_groups(lines));
+    assert_eq!(agreement.judgement, Judgement::Valid, "{agreement:?}");
 }
 
 #[test]
@@ -269,14 +307,10 @@ fn a_kill_can_show_that_all_logs_lag() {
 }
 
 #[test]
-fn a_lag_shows_before_the_killed_sender_logs_again() {
-    let fifo = |resumed_ms| {
-        let mut lines = lines_of_killed(10, 900, 10);
-        lines.push((resumed_ms, "n2 info broadcast 77".to_owned()));
-        judged("fifo-order", &json!({}), lines).judgement
-    };
-    assert_eq!(fifo(2_000), Judgement::Unknown);
-    assert_eq!(fifo(1_900), Judgement::Invalid, "something else held those messages back");
+fn a_restarted_logger_need_not_lag_like_its_last_life() {
+    let mut lines = lines_of_killed(10, 900, 10);
+    lines.push((1_200, "n2 info broadcast 77".to_owned()));
+    assert_eq!(judged("fifo-order", &json!({}), lines).judgement, Judgement::Unknown);
 }
 
 #[test]

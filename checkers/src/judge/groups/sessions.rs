@@ -29,8 +29,8 @@ const CANDIDATES: usize = 1_000;
 #[derive(Default)]
 pub(super) struct Sessions {
     pub by_node: BTreeMap<Node, Vec<Session>>,
-    /// The time of the heal, ns.
-    healed_ns: Option<u64>,
+    /// When the run lifted its faults.
+    heal: Option<Moment>,
     /// By sender: the broadcasts after the heal, each with its line.
     calm_broadcasts: BTreeMap<Node, Vec<(u64, Message)>>,
 }
@@ -76,13 +76,13 @@ struct Holes {
 impl Sessions {
     pub fn observe(&mut self, op: &Op, members: &Members) {
         if op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "heal") {
-            self.healed_ns.get_or_insert(op.time);
+            self.heal.get_or_insert(Moment::of(op));
         }
         let Process::Node(node) = op.process else { return };
         let sessions = self.by_node.entry(members.current(node)).or_insert_with(|| vec![Session::default()]);
 
         match &op.event {
-            Event::Broadcast(message) if self.healed_ns.is_some() => {
+            Event::Broadcast(message) if self.heal.is_some() => {
                 self.calm_broadcasts.entry(members.current(node)).or_default().push((op.index, *message));
             }
             Event::Broadcast(_) => {}
@@ -149,7 +149,7 @@ impl Sessions {
 
     /// What the last sessions of each correct receiver got after the heal.
     pub fn silences(&self, end: &Ending<'_>) -> Silences {
-        let mut silences = Silences::default();
+        let mut silences = Silences { may_be_buffered: end.ledger.logs.summary.may_be_buffered, ..Silences::default() };
         for node in end.correct_receivers() {
             let sessions = self.by_node.get(&node).map_or(&[][..], |all| until_drain(all, &end.ledger.logs));
             if !sessions.is_empty() {
@@ -161,7 +161,7 @@ impl Sessions {
 
     fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> Receiver {
         let has_delivery = |at: usize| !sessions[at].deliveries.is_empty();
-        let since = first_of_last_sessions(sessions, has_delivery);
+        let since = self.first_of_last_sessions(sessions, has_delivery);
         let mut receiver = Receiver { has_delivery: has_delivery(sessions.len() - 1), ..Receiver::default() };
 
         let heard = Vec::from_iter(sessions.iter().map(|session| session.senders(ledger)));
@@ -176,7 +176,7 @@ impl Sessions {
             }
 
             let reception = receiver.by_sender.entry(sender).or_default();
-            let since = first_of_last_sessions(sessions, |at| heard[at].contains(&sender));
+            let since = self.first_of_last_sessions(sessions, |at| heard[at].contains(&sender));
             for (line, id) in self.broadcast_since(since, sender, ledger) {
                 if ledger.nodes.get(node).ever(id) {
                     reception.delivered.push(line);
@@ -188,10 +188,25 @@ impl Sessions {
         receiver
     }
 
+    /// The first of a node's *last sessions*. These are the open one and, if that heard nothing, the reconnections just
+    /// before it that followed the heal and heard nothing either. `has_heard` gets the position of a session.
+    fn first_of_last_sessions<'a>(&self, sessions: &'a [Session], has_heard: impl Fn(usize) -> bool) -> &'a Session {
+        let is_silent_reconnection = |at: usize| {
+            let session = &sessions[at];
+            session.continues_life && self.heal.is_some_and(|heal| heal.index < session.line) && !has_heard(at)
+        };
+
+        let mut first = sessions.len() - 1;
+        while is_silent_reconnection(first) && is_silent_reconnection(first - 1) {
+            first -= 1;
+        }
+        &sessions[first]
+    }
+
     /// The broadcasts of a sender that follow both the heal and the beginning of a session, each with its line.
     fn broadcast_since(&self, session: &Session, sender: Node, ledger: &Ledger) -> impl Iterator<Item = (u64, Id)> {
         let logs = &ledger.logs;
-        let since_ns = session.began_ns.max(self.healed_ns.unwrap_or(0));
+        let since_ns = session.began_ns.max(self.heal.map_or(0, |heal| heal.time));
         // A buffered line may be much younger than its message, which another log may have shown before.
         let is_new = move |id: Id| {
             !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > since_ns)
@@ -225,16 +240,6 @@ fn until_drain<'a>(sessions: &'a [Session], logs: &Logs) -> &'a [Session] {
         }
         _ => sessions,
     }
-}
-
-/// The first of a node's *last sessions*: the open one, and all those of its life that follow the last one that heard
-/// something. A node that keeps reconnecting has many, and `has_heard` gets the position of each.
-fn first_of_last_sessions(sessions: &[Session], has_heard: impl Fn(usize) -> bool) -> &Session {
-    let mut first = sessions.len() - 1;
-    while sessions[first].continues_life && !has_heard(first) && !has_heard(first - 1) {
-        first -= 1;
-    }
-    &sessions[first]
 }
 
 impl Session {

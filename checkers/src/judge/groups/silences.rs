@@ -15,6 +15,8 @@ pub(super) const UNHEARD_MIN: usize = 10;
 #[derive(Default)]
 pub(super) struct Silences {
     pub by_receiver: BTreeMap<Node, Receiver>,
+    /// Whether messages may only seem to follow the heal.
+    pub may_be_buffered: bool,
 }
 
 #[derive(Default)]
@@ -38,6 +40,7 @@ pub(super) struct Reception {
 impl Silences {
     /// Adds those of another group.
     pub fn merge(&mut self, other: Silences) {
+        self.may_be_buffered |= other.may_be_buffered;
         for (node, added) in other.by_receiver {
             let receiver = self.by_receiver.entry(node).or_default();
             receiver.has_delivery |= added.has_delivery;
@@ -55,7 +58,8 @@ impl Silences {
     pub fn deafness(&self, names: &Names) -> Option<String> {
         let (node, what) =
             self.by_receiver.iter().find_map(|(node, receiver)| Some((node, receiver.deafness(names)?)))?;
-        Some(format!("the last session of {} {what}", names.name(*node)))
+        let hint = if self.may_be_buffered { "; buffering can cause that, so flush each line" } else { "" };
+        Some(format!("the last session of {} {what}{hint}", names.name(*node)))
     }
 }
 

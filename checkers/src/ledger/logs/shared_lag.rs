@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::events::{EventKind, LogEvent};
+use super::events::EventKind;
 use super::send_times::{BLOCK_NS, has_own_time};
 use super::{BROADCAST, Logs};
 use crate::op::Node;
@@ -13,54 +13,40 @@ use crate::op::Node;
 /// So many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.
 const TRICKLE_ARRIVALS: usize = 4;
 
-/// What followed the cuts of one moment.
-#[derive(Default)]
-struct Trickle {
-    /// When the messages whose lines they lost showed up, ns.
-    arrivals: Vec<u64>,
-    /// When the killed senders logged broadcasts again, ns. Those lines lag too, so a lag shows before them.
-    resumed_ns: u64,
-}
-
 /// The longest trickle after a kill. `delivered` has the arrival of each message's first delivery, and `unlogged` has
 /// that of the messages which are known from their deliveries alone.
 pub(super) fn shared_lag_ns(logs: &Logs, delivered: &[u64], unlogged: &[u64]) -> u64 {
-    let mut by_cut: BTreeMap<u64, Trickle> = BTreeMap::new();
+    // By the time of a cut: when the messages whose lines it lost showed up.
+    let mut by_cut: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (_, events) in logs.events.iter().filter(|(node, _)| logs.declares_at(BROADCAST, *node)) {
         for (position, cut) in events.iter().enumerate().filter(|(_, event)| event.kind == EventKind::SenderCut) {
-            let trickle = by_cut.entry(cut.at.time).or_default();
-            trickle.resumed_ns = trickle.resumed_ns.max(first_broadcast_ns(&events[position..]));
+            let arrivals = by_cut.entry(cut.at.time).or_default();
 
             // A lost broadcast whose number shows its place is put just before the cut.
             for event in events[..position].iter().rev().take_while(|event| event.at.time == cut.at.time) {
                 if let EventKind::Broadcast(id) = event.kind {
-                    trickle.arrivals.push(delivered[id.at()]);
+                    arrivals.push(delivered[id.at()]);
                 }
             }
         }
     }
     // The others have no known sender, and count for the latest cut.
     for &arrival in unlogged {
-        if let Some((_, trickle)) = by_cut.range_mut(..=arrival).next_back() {
-            trickle.arrivals.push(arrival);
+        if let Some((_, arrivals)) = by_cut.range_mut(..=arrival).next_back() {
+            arrivals.push(arrival);
         }
     }
 
     let mut longest = 0;
-    for (cut_ns, Trickle { mut arrivals, resumed_ns }) in by_cut {
+    for (cut_ns, mut arrivals) in by_cut {
         arrivals.retain(|time| (cut_ns..u64::MAX).contains(time));
         arrivals.sort_unstable();
         arrivals.dedup_by(|later, earlier| *later - *earlier < BLOCK_NS);
-        if arrivals.len() >= TRICKLE_ARRIVALS && arrivals[0] < resumed_ns {
+        if arrivals.len() >= TRICKLE_ARRIVALS {
             longest = longest.max(arrivals[arrivals.len() - 1] - cut_ns);
         }
     }
     longest
-}
-
-fn first_broadcast_ns(events: &[LogEvent]) -> u64 {
-    let first = events.iter().find(|event| matches!(event.kind, EventKind::Broadcast(_)));
-    first.map_or(u64::MAX, |event| event.at.time)
 }
 
 /// By receiver: the longest time by which its log showed a delivery before the sender's log showed the broadcast. A
