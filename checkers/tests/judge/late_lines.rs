@@ -140,12 +140,14 @@ fn a_new_session_has_to_hear_the_senders_of_earlier_ones() {
 fn a_buffered_log_hides_no_deaf_session() {
     let fifo = |lines| {
         let summary = json!({ "may_be_buffered": true });
-        judged_among(&["fifo-order"], &json!({ "subscriptions": "from-now" }), &summary, lines).judgement
+        judged_among(&["fifo-order"], &json!({ "subscriptions": "from-now" }), &summary, lines)
     };
     let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms < 2_050);
     lines.push((1_050, "nemesis ok heal".to_owned()));
     lines.push((2_050, "n1 info session".to_owned()));
-    assert_eq!(fifo(lines.clone()), Judgement::Unknown);
+    let deaf = fifo(lines.clone());
+    assert_eq!(deaf.judgement, Judgement::Unknown);
+    assert!(deaf.reason.as_ref().unwrap().ends_with("so flush each line"), "{deaf:?}");
 
     // The session begins after all sends, and only their lines come later.
     for (ms, line) in &mut lines {
@@ -155,7 +157,7 @@ fn a_buffered_log_hides_no_deaf_session() {
             *ms = 4_000;
         }
     }
-    assert_eq!(fifo(lines), Judgement::Valid);
+    assert_eq!(fifo(lines).judgement, Judgement::Valid);
 }
 
 #[test]

@@ -166,7 +166,7 @@ impl Sessions {
 
         let heard = Vec::from_iter(sessions.iter().map(|session| session.senders(ledger)));
         for &sender in heard.iter().flatten() {
-            receiver.by_sender.insert(sender, Reception { is_subscribed: true, ..Reception::default() });
+            receiver.by_sender.insert(sender, Reception { has_heard: true, ..Reception::default() });
         }
 
         for &sender in self.calm_broadcasts.keys() {

@@ -33,8 +33,8 @@ pub(super) struct Receiver {
 pub(super) struct Reception {
     pub delivered: Vec<u64>,
     pub missing: Vec<u64>,
-    /// Whether the receiver has ever heard this sender. If not, it may not subscribe to what that sends.
-    pub is_subscribed: bool,
+    /// Whether the receiver has ever heard this sender. If not, it may not subscribe to this sender's messages.
+    pub has_heard: bool,
 }
 
 impl Silences {
@@ -49,7 +49,7 @@ impl Silences {
                 let reception = receiver.by_sender.entry(sender).or_default();
                 reception.delivered.extend(added.delivered);
                 reception.missing.extend(added.missing);
-                reception.is_subscribed |= added.is_subscribed;
+                reception.has_heard |= added.has_heard;
             }
         }
     }
@@ -71,7 +71,7 @@ impl Receiver {
 
         self.by_sender.iter().find_map(|(sender, reception)| {
             let backlog = reception.backlog();
-            if !reception.is_subscribed || backlog.missing < UNHEARD_MIN || !backlog.is_too_large() {
+            if !reception.has_heard || backlog.missing < UNHEARD_MIN || !backlog.is_too_large() {
                 return None;
             }
             let Backlog { missing, late } = backlog;
@@ -88,10 +88,13 @@ impl Receiver {
 impl Reception {
     /// The messages that are missing after the last delivered one, among those from the first delivered one on.
     fn backlog(&self) -> Backlog {
-        let missing_after = |line: Option<&u64>| self.missing.iter().filter(|other| Some(*other) > line).count();
-        Backlog {
-            missing: missing_after(self.delivered.iter().max()),
-            late: self.delivered.len() + missing_after(self.delivered.iter().min()),
-        }
+        let (Some(&first), Some(&last)) = (self.delivered.iter().min(), self.delivered.iter().max()) else {
+            return Backlog { missing: self.missing.len(), late: self.missing.len() };
+        };
+        Backlog { missing: self.missing_after(last), late: self.delivered.len() + self.missing_after(first) }
+    }
+
+    fn missing_after(&self, line: u64) -> usize {
+        self.missing.iter().filter(|other| **other > line).count()
     }
 }
