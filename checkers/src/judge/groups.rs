@@ -78,12 +78,13 @@ impl Judge {
         for (name, ops) in recording.groups() {
             let projection =
                 Projection { whole: self, recording: &recording, messaging: &messaging, name, ops, processes, names };
-            let result = projection.judge();
+            let mut result = projection.judge();
             possible_repeats += result.possible_repeats;
-            // Among named groups, nothing shows who subscribes to the messages without one.
-            if name.is_some() {
-                silences.merge(result.silences);
+            // The messages without a group are only for the nodes that subscribe to all.
+            if name.is_none() {
+                result.silences.by_receiver.retain(|node, _| !messaging.subscribes.contains_key(names.name(*node)));
             }
+            silences.merge(result.silences);
 
             let group = Arc::new(result.group);
             for (property, mut finding) in result.findings {

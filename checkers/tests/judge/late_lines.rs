@@ -18,7 +18,12 @@ fn judged(property: &str, messaging: &Value, lines: Lines) -> PropertyVerdict {
 }
 
 /// The same for the first of several promises. `summary` is what the reader of the logs reports.
-fn judged_among(promises: &[&str], messaging: &Value, summary: &Value, mut lines: Lines) -> PropertyVerdict {
+fn judged_among(promises: &[&str], messaging: &Value, summary: &Value, lines: Lines) -> PropertyVerdict {
+    let guarantees = json!({ "logs": { "broadcast": NODES, "deliver": NODES }, "messaging": messaging });
+    judged_under(guarantees, promises, summary, lines)
+}
+
+fn judged_under(guarantees: Value, promises: &[&str], summary: &Value, mut lines: Lines) -> PropertyVerdict {
     lines.sort_by_key(|(ms, _)| *ms);
     let end_ms = lines[lines.len() - 1].0;
     lines.push((end_ms, format!("nemesis info logs-read {summary}")));
@@ -26,7 +31,7 @@ fn judged_among(promises: &[&str], messaging: &Value, summary: &Value, mut lines
 
     let header = Header { crashes: Crashes::Recover, ..header(3, promises) };
     let mut first = json!(header);
-    first["guarantees"] = json!({ "logs": { "broadcast": NODES, "deliver": NODES }, "messaging": messaging });
+    first["guarantees"] = guarantees;
     let mut history = json!({ "index": 0, "time": 0, "process": "nemesis", "type": "info", "f": "run", "value": first })
         .to_string() + "\n";
     for (index, (ms, line)) in (1..).zip(lines) {
@@ -220,6 +225,42 @@ fn a_new_session_has_to_hear_some_group() {
 }
 
 #[test]
+fn a_silent_session_that_spans_the_heal_counts_if_nothing_arrives_later() {
+    // Only six messages follow n1's last reconnection.
+    let lines = |heard_from_ms| {
+        let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms < 500 || ms >= heard_from_ms);
+        lines.extend([1_040, 2_850].map(|ms| (ms, "n1 info session".to_owned())));
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        lines
+    };
+    for arrange in [|lines| lines, in_groups] {
+        let fifo = |ms| judged("fifo-order", &json!({ "subscriptions": "from-now" }), arrange(lines(ms)));
+        let deaf = fifo(3_100);
+        assert_eq!(deaf.judgement, Judgement::Unknown);
+        assert!(deaf.reason.as_ref().unwrap().contains("n1 got none of the 60 messages"), "{deaf:?}");
+        assert_eq!(fifo(3_000).judgement, Judgement::Valid);
+    }
+}
+
+#[test]
+fn a_session_that_delivered_in_one_group_is_not_silent_in_the_others() {
+    // Each message has its own group. n1 is away for the last 15 messages of each sender.
+    let fifo = |heard_until_ms| {
+        let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms <= heard_until_ms);
+        for (_, line) in &mut lines {
+            if let Some((sender, number)) = line.split_once(" info broadcast ") {
+                *line = format!(r#"{sender} info broadcast {{"message":{number},"group":"key{number}"}}"#);
+            }
+        }
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        lines.extend([1_060, 3_500].map(|ms| (ms, "n1 info session".to_owned())));
+        judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines).judgement
+    };
+    assert_eq!(fifo(1_500), Judgement::Valid);
+    assert_eq!(fifo(1_000), Judgement::Unknown, "neither session delivered");
+}
+
+#[test]
 fn other_groups_are_no_backlog_of_a_subscriber() {
     // The last message of its group is still on its way.
     let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms == 1_000 || ms == 2_000);
@@ -238,7 +279,10 @@ fn nor_are_messages_without_a_group() {
     let mut lines = [in_groups(early), late].concat();
     lines.push((1_050, "nemesis ok heal".to_owned()));
     let messaging = json!({ "subscribes": { "n1": ["g*"] }, "subscriptions": "from-now" });
-    assert_eq!(judged("fifo-order", &messaging, lines).judgement, Judgement::Valid);
+    assert_eq!(judged("fifo-order", &messaging, lines.clone()).judgement, Judgement::Valid);
+
+    let to_all = json!({ "subscriptions": "from-now" });
+    assert_eq!(judged("fifo-order", &to_all, lines).judgement, Judgement::Unknown, "n1 subscribes to these too");
 }
 
 #[test]
@@ -313,6 +357,27 @@ fn a_restarted_logger_need_not_lag_like_its_last_life() {
     let mut lines = lines_of_killed(10, 900, 10);
     lines.push((1_200, "n2 info broadcast 77".to_owned()));
     assert_eq!(judged("fifo-order", &json!({}), lines).judgement, Judgement::Unknown);
+}
+
+#[test]
+fn killing_a_pure_receiver_does_not_hide_a_senders_lag() {
+    // Messages without a `broadcast` line trickle in for a second after n2's kill. n3 is killed three times meanwhile.
+    let fifo = |unlogged: u64| {
+        let mut lines =
+            broadcasts(|receiver, sender, ms| sender == "n1" && (receiver != "n2" || !(1_050..2_050).contains(&ms)));
+        lines.retain(|(_, line)| !line.starts_with("n2 info broadcast") && !line.starts_with("n3 info broadcast"));
+        lines.extend(kill(1_050, 0, 0, 0));
+        lines.extend((1..=unlogged).map(|number| (1_060 + 100 * number, format!("n1 info deliver {number}"))));
+        for at_ms in [1_400, 1_700, 2_000] {
+            lines.extend(kill(at_ms, 0, 0, 0).into_iter().map(|(ms, line)| (ms, line.replace("n2", "n3"))));
+        }
+
+        let guarantees = json!({ "logs": { "broadcast": ["n1", "n2"], "deliver": NODES } });
+        let summary = json!({ "anonymous": true, "unlogged": unlogged });
+        judged_under(guarantees, &["fifo-order"], &summary, lines).judgement
+    };
+    assert_eq!(fifo(10), Judgement::Unknown);
+    assert_eq!(fifo(0), Judgement::Invalid, "nothing suggests a lag");
 }
 
 #[test]

@@ -3,10 +3,10 @@
 //! If a node delivers a and c in one session, and their sender broadcast b between them, the node has delivered b. A session that
 //! is still open at the end also owes that sender's later messages. Otherwise a node that goes deaf would pass.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::recording::message_of;
-use super::silences::{Receiver, Reception, Silences, UNHEARD_MIN};
+use super::silences::{Offer, Receiver, Silences, UNHEARD_MIN};
 use crate::applied;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
@@ -160,62 +160,74 @@ impl Sessions {
     }
 
     fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> Receiver {
-        let has_delivery = |at: usize| !sessions[at].deliveries.is_empty();
-        let since = self.first_of_last_sessions(sessions, has_delivery);
-        let mut receiver = Receiver { has_delivery: has_delivery(sessions.len() - 1), ..Receiver::default() };
+        let is_silent = |at: usize| sessions[at].deliveries.is_empty();
+        let follows_heal = |at: usize| self.heal.is_some_and(|heal| heal.index < sessions[at].line);
+        let last_delivery = sessions.iter().rev().find_map(|session| session.deliveries.last());
+        let mut receiver = Receiver {
+            has_delivery: !is_silent(sessions.len() - 1),
+            last_delivery: last_delivery.map(|(_, at)| at.index),
+            ..Receiver::default()
+        };
 
-        let heard = Vec::from_iter(sessions.iter().map(|session| session.senders(ledger)));
-        for &sender in heard.iter().flatten() {
-            receiver.by_sender.insert(sender, Reception { has_heard: true, ..Reception::default() });
+        if !receiver.has_delivery {
+            receiver.offered = self.all_offers(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
+            receiver.offered_since_heal = self.all_offers(last_sessions(sessions, is_silent), ledger);
         }
 
-        for &sender in self.calm_broadcasts.keys() {
-            receiver.offered += self.broadcast_since(since, sender, ledger).count();
-            if ledger.faulty(sender) {
-                continue;
-            }
+        let heard = Vec::from_iter(sessions.iter().map(|session| session.last_deliveries(ledger)));
+        for (&sender, &line) in heard.iter().flatten() {
+            receiver.by_sender.entry(sender).or_default().last_delivery = Some(line);
+        }
 
+        for &sender in self.calm_broadcasts.keys().filter(|sender| !ledger.faulty(**sender)) {
             let reception = receiver.by_sender.entry(sender).or_default();
-            let since = self.first_of_last_sessions(sessions, |at| heard[at].contains(&sender));
-            for (line, id) in self.broadcast_since(since, sender, ledger) {
+            let last = last_sessions(sessions, |at| !heard[at].contains_key(&sender) && follows_heal(at));
+            for (offer, id) in self.offers(last, sender, ledger) {
                 if ledger.nodes.get(node).ever(id) {
-                    reception.delivered.push(line);
+                    reception.delivered.push(offer.line);
                 } else if !ledger.is_open(id) {
-                    reception.missing.push(line);
+                    reception.missing.push(offer);
                 }
             }
         }
         receiver
     }
 
-    /// The first of a node's *last sessions*. These are the open one and, if that heard nothing, the reconnections just
-    /// before it that followed the heal and heard nothing either. `has_heard` gets the position of a session.
-    fn first_of_last_sessions<'a>(&self, sessions: &'a [Session], has_heard: impl Fn(usize) -> bool) -> &'a Session {
-        let is_silent_reconnection = |at: usize| {
-            let session = &sessions[at];
-            session.continues_life && self.heal.is_some_and(|heal| heal.index < session.line) && !has_heard(at)
-        };
-
-        let mut first = sessions.len() - 1;
-        while is_silent_reconnection(first) && is_silent_reconnection(first - 1) {
-            first -= 1;
-        }
-        &sessions[first]
+    fn all_offers(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Offer> {
+        let offers = self.calm_broadcasts.keys().flat_map(|sender| self.offers(sessions, *sender, ledger));
+        offers.map(|(offer, _)| offer).collect()
     }
 
-    /// The broadcasts of a sender that follow both the heal and the beginning of a session, each with its line.
-    fn broadcast_since(&self, session: &Session, sender: Node, ledger: &Ledger) -> impl Iterator<Item = (u64, Id)> {
+    /// The broadcasts of a sender that follow the heal, during these last sessions.
+    fn offers(&self, sessions: &[Session], sender: Node, ledger: &Ledger) -> Vec<(Offer, Id)> {
         let logs = &ledger.logs;
-        let since_ns = session.began_ns.max(self.heal.map_or(0, |heal| heal.time));
+        let since_ns = sessions[0].began_ns.max(self.heal.map_or(0, |heal| heal.time));
         // A buffered line may be much younger than its message, which another log may have shown before.
-        let is_new = move |id: Id| {
+        let is_new = |id: Id| {
             !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > since_ns)
         };
 
-        let later = self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > session.line);
-        let known = later.filter_map(|(line, message)| Some((*line, ledger.messages.lookup(*message)?)));
-        known.filter(move |(_, id)| is_new(*id))
+        let mut offers = Vec::new();
+        for &(line, message) in self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > sessions[0].line) {
+            let Some(id) = ledger.messages.lookup(message).filter(|id| is_new(*id)) else { continue };
+            let begun = sessions.partition_point(|session| session.line < line);
+            let closed_session = (begun < sessions.len()).then(|| sessions[begun - 1].line);
+            offers.push((Offer { line, closed_session }, id));
+        }
+        offers
     }
+}
+
+/// A node's *last sessions*: the open one and, if that is a silent reconnection, the silent reconnections just before
+/// it. `is_silent` gets the position of a session.
+fn last_sessions(sessions: &[Session], is_silent: impl Fn(usize) -> bool) -> &[Session] {
+    let is_silent_reconnection = |at: usize| sessions[at].continues_life && is_silent(at);
+
+    let mut first = sessions.len() - 1;
+    while is_silent_reconnection(first) && is_silent_reconnection(first - 1) {
+        first -= 1;
+    }
+    &sessions[first..]
 }
 
 /// Whether the program that delivers has ended or started with this event.
@@ -248,10 +260,15 @@ impl Session {
         Self { line: op.index, began_ns: op.time, ..Self::default() }
     }
 
-    /// The senders from which it has a delivery.
-    fn senders(&self, ledger: &Ledger) -> BTreeSet<Node> {
-        let ids = self.deliveries.iter().filter_map(|(message, _)| ledger.messages.lookup(*message));
-        ids.filter_map(|id| Some(ledger.place(id)?.sender)).collect()
+    /// The line of its last delivery from each sender.
+    fn last_deliveries(&self, ledger: &Ledger) -> BTreeMap<Node, u64> {
+        let mut lines = BTreeMap::new();
+        for (message, at) in &self.deliveries {
+            if let Some(place) = ledger.messages.lookup(*message).and_then(|id| ledger.place(id)) {
+                lines.insert(place.sender, at.index);
+            }
+        }
+        lines
     }
 
     /// Its deliveries from each sender, in that sender's order.

@@ -23,8 +23,13 @@ pub(super) struct Silences {
 pub(super) struct Receiver {
     /// Whether its open session has a delivery.
     pub has_delivery: bool,
-    /// How many messages all senders broadcast during its last sessions.
-    pub offered: usize,
+    /// The line of its last delivery.
+    pub last_delivery: Option<u64>,
+    /// What all senders broadcast during its last sessions, if the open one has no delivery.
+    pub offered: Vec<Offer>,
+    /// The same, including a silent reconnection that was open at the heal. A fault may have broken that one, so it
+    /// counts only for all groups together.
+    pub offered_since_heal: Vec<Offer>,
     pub by_sender: BTreeMap<Node, Reception>,
 }
 
@@ -32,9 +37,24 @@ pub(super) struct Receiver {
 #[derive(Default)]
 pub(super) struct Reception {
     pub delivered: Vec<u64>,
-    pub missing: Vec<u64>,
-    /// Whether the receiver has ever heard this sender. If not, it may not subscribe to this sender's messages.
-    pub has_heard: bool,
+    pub missing: Vec<Offer>,
+    /// The line of the last delivery from this sender. Without one, the receiver may not subscribe to its messages.
+    pub last_delivery: Option<u64>,
+}
+
+/// A broadcast during one of a receiver's last sessions.
+#[derive(Clone, Copy)]
+pub(super) struct Offer {
+    pub line: u64,
+    /// The line at which that session began, unless it is still open.
+    pub closed_session: Option<u64>,
+}
+
+impl Offer {
+    /// Whether its session is open, or was silent. One that is silent in this group may have delivered in another.
+    fn counts_after(&self, last_delivery: Option<u64>) -> bool {
+        self.closed_session.is_none_or(|began| Some(began) > last_delivery)
+    }
 }
 
 impl Silences {
@@ -44,12 +64,13 @@ impl Silences {
         for (node, added) in other.by_receiver {
             let receiver = self.by_receiver.entry(node).or_default();
             receiver.has_delivery |= added.has_delivery;
-            receiver.offered += added.offered;
+            receiver.last_delivery = receiver.last_delivery.max(added.last_delivery);
+            receiver.offered.extend(added.offered_since_heal);
             for (sender, added) in added.by_sender {
                 let reception = receiver.by_sender.entry(sender).or_default();
                 reception.delivered.extend(added.delivered);
                 reception.missing.extend(added.missing);
-                reception.has_heard |= added.has_heard;
+                reception.last_delivery = reception.last_delivery.max(added.last_delivery);
             }
         }
     }
@@ -65,13 +86,14 @@ impl Silences {
 
 impl Receiver {
     fn deafness(&self, names: &Names) -> Option<String> {
-        if !self.has_delivery && self.offered >= UNHEARD_MIN {
-            return Some(format!("got none of the {} messages after the heal", self.offered));
+        let offered = self.offered.iter().filter(|offer| offer.counts_after(self.last_delivery)).count();
+        if !self.has_delivery && offered >= UNHEARD_MIN {
+            return Some(format!("got none of the {offered} messages after the heal"));
         }
 
         self.by_sender.iter().find_map(|(sender, reception)| {
             let backlog = reception.backlog();
-            if !reception.has_heard || backlog.missing < UNHEARD_MIN || !backlog.is_too_large() {
+            if reception.last_delivery.is_none() || backlog.missing < UNHEARD_MIN || !backlog.is_too_large() {
                 return None;
             }
             let Backlog { missing, late } = backlog;
@@ -89,12 +111,13 @@ impl Reception {
     /// The messages that are missing after the last delivered one, among those from the first delivered one on.
     fn backlog(&self) -> Backlog {
         let (Some(&first), Some(&last)) = (self.delivered.iter().min(), self.delivered.iter().max()) else {
-            return Backlog { missing: self.missing.len(), late: self.missing.len() };
+            let missing = self.missing_after(0);
+            return Backlog { missing, late: missing };
         };
         Backlog { missing: self.missing_after(last), late: self.delivered.len() + self.missing_after(first) }
     }
 
     fn missing_after(&self, line: u64) -> usize {
-        self.missing.iter().filter(|other| **other > line).count()
+        self.missing.iter().filter(|offer| offer.line > line && offer.counts_after(self.last_delivery)).count()
     }
 }
