@@ -75,16 +75,18 @@ impl Judge {
 
         let mut possible_repeats = 0;
         let mut silences = Silences::default();
+        let mut ungrouped = Silences::default();
         for (name, ops) in recording.groups() {
             let projection =
                 Projection { whole: self, recording: &recording, messaging: &messaging, name, ops, processes, names };
-            let mut result = projection.judge();
+            let result = projection.judge();
             possible_repeats += result.possible_repeats;
-            // The messages without a group are only for the nodes that subscribe to all.
-            if name.is_none() {
-                result.silences.by_receiver.retain(|node, _| !messaging.subscribes.contains_key(names.name(*node)));
+            match name {
+                Some(_) => silences.merge(result.silences),
+                // A `session` op for some groups doesn't end the session of the messages without one.
+                None if recording.has_group_sessions() => {}
+                None => ungrouped = result.silences,
             }
-            silences.merge(result.silences);
 
             let group = Arc::new(result.group);
             for (property, mut finding) in result.findings {
@@ -94,7 +96,12 @@ impl Judge {
                 findings.add(property, finding);
             }
         }
-        if let Some(deafness) = silences.deafness(names) {
+
+        // The messages without a group are only for the nodes that subscribe to all. Hearing them excuses no silence.
+        let in_groups = silences.deafness(names);
+        ungrouped.by_receiver.retain(|node, _| !messaging.subscribes.contains_key(names.name(*node)));
+        silences.merge(ungrouped);
+        if let Some(deafness) = in_groups.or_else(|| silences.deafness(names)) {
             findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).or_unknown(Some(deafness)));
         }
         self.ledger.logs.lost.possible_repeats = possible_repeats;

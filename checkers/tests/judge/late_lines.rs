@@ -242,16 +242,52 @@ fn a_silent_session_that_spans_the_heal_counts_if_nothing_arrives_later() {
     }
 }
 
+/// Puts each message into a group of its own.
+fn give_keys(lines: &mut Lines) {
+    for (_, line) in lines {
+        if let Some((sender, number)) = line.split_once(" info broadcast ") {
+            *line = format!(r#"{sender} info broadcast {{"message":{number},"group":"key{number}"}}"#);
+        }
+    }
+}
+
+#[test]
+fn hearing_messages_without_a_group_excuses_no_deafness() {
+    for (session, ungrouped_ms) in [(r#"n1 info session {"group":"key*"}"#, 50), ("n1 info session", 2_050)] {
+        let mut lines = broadcasts(|receiver, _, _| receiver != "n1");
+        give_keys(&mut lines);
+        lines.push((1_050, "nemesis ok heal".to_owned()));
+        lines.push((1_060, session.to_owned()));
+        lines.push((ungrouped_ms, "n2 info broadcast 7".to_owned()));
+        lines.extend(NODES.map(|node| (ungrouped_ms + 1, format!("{node} info deliver 7"))));
+        let fifo = judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines);
+        assert_eq!(fifo.judgement, Judgement::Unknown, "{session}");
+    }
+}
+
+#[test]
+fn a_late_flush_does_not_move_messages_into_the_last_session() {
+    // n1 is away from 1,500 ms on, and reconnects after the last send. The senders' last lines come after that.
+    let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms <= 1_500);
+    give_keys(&mut lines);
+    for (ms, line) in &mut lines {
+        if line.contains("broadcast") && *ms > 1_500 {
+            *ms = 4_000;
+        }
+    }
+    lines.push((1_050, "nemesis ok heal".to_owned()));
+    lines.extend([50, 3_500].map(|ms| (ms, "n1 info session".to_owned())));
+    let summary = json!({ "may_be_buffered": true });
+    let fifo = judged_among(&["fifo-order"], &json!({ "subscriptions": "from-now" }), &summary, lines);
+    assert_eq!(fifo.judgement, Judgement::Valid, "{fifo:?}");
+}
+
 #[test]
 fn a_session_that_delivered_in_one_group_is_not_silent_in_the_others() {
-    // Each message has its own group. n1 is away for the last 15 messages of each sender.
+    // n1 is away for the last 15 messages of each sender.
     let fifo = |heard_until_ms| {
         let mut lines = broadcasts(|receiver, _, ms| receiver != "n1" || ms <= heard_until_ms);
-        for (_, line) in &mut lines {
-            if let Some((sender, number)) = line.split_once(" info broadcast ") {
-                *line = format!(r#"{sender} info broadcast {{"message":{number},"group":"key{number}"}}"#);
-            }
-        }
+        give_keys(&mut lines);
         lines.push((1_050, "nemesis ok heal".to_owned()));
         lines.extend([1_060, 3_500].map(|ms| (ms, "n1 info session".to_owned())));
         judged("fifo-order", &json!({ "subscriptions": "from-now" }), lines).judgement

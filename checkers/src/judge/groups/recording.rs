@@ -92,6 +92,11 @@ impl Recording {
         !self.of_messages.is_empty()
     }
 
+    /// Whether any `session` op is only for some groups.
+    pub(super) fn has_group_sessions(&self) -> bool {
+        self.own.iter().chain(&self.shared).any(|op| session_group(op).is_some())
+    }
+
     /// Whether a pattern matches any group.
     pub(super) fn has_group(&self, pattern: &str) -> bool {
         self.numbers.keys().any(|name| messaging::matches(pattern, name))
@@ -136,8 +141,13 @@ impl Recording {
 
 /// The pattern of a `session` op that is for several groups.
 fn session_pattern(op: &Op) -> Option<&str> {
+    session_group(op).filter(|group| group.ends_with('*'))
+}
+
+/// The group or pattern that a `session` op names.
+fn session_group(op: &Op) -> Option<&str> {
     match &op.event {
-        Event::Other(other) if other.f == SESSION => other.value["group"].as_str().filter(|group| group.ends_with('*')),
+        Event::Other(other) if other.f == SESSION => other.value["group"].as_str(),
         _ => None,
     }
 }

@@ -203,15 +203,15 @@ impl Sessions {
         let logs = &ledger.logs;
         let since_ns = sessions[0].began_ns.max(self.heal.map_or(0, |heal| heal.time));
         // A buffered line may be much younger than its message, which another log may have shown before.
-        let is_new = |id: Id| {
-            !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > since_ns)
+        let is_newer = |id: Id, time_ns: u64| {
+            !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > time_ns)
         };
 
         let mut offers = Vec::new();
         for &(line, message) in self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > sessions[0].line) {
-            let Some(id) = ledger.messages.lookup(message).filter(|id| is_new(*id)) else { continue };
-            let begun = sessions.partition_point(|session| session.line < line);
-            let closed_session = (begun < sessions.len()).then(|| sessions[begun - 1].line);
+            let Some(id) = ledger.messages.lookup(message).filter(|id| is_newer(*id, since_ns)) else { continue };
+            let during = sessions[1..].partition_point(|next| next.line < line && is_newer(id, next.began_ns));
+            let closed_session = (during + 1 < sessions.len()).then(|| sessions[during].line);
             offers.push((Offer { line, closed_session }, id));
         }
         offers
