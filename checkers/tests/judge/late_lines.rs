@@ -318,7 +318,15 @@ fn nor_are_messages_without_a_group() {
     assert_eq!(judged("fifo-order", &messaging, lines.clone()).judgement, Judgement::Valid);
 
     let to_all = json!({ "subscriptions": "from-now" });
-    assert_eq!(judged("fifo-order", &to_all, lines).judgement, Judgement::Unknown, "n1 subscribes to these too");
+    assert_eq!(
+        judged("fifo-order", &to_all, lines.clone()).judgement,
+        Judgement::Unknown,
+        "n1 subscribes to these too"
+    );
+
+    // If sessions are by group, nothing shows whether n1 was connected for the messages without one.
+    lines.push((3_500, r#"n1 info session {"group":"g*"}"#.to_owned()));
+    assert_eq!(judged("fifo-order", &to_all, lines).judgement, Judgement::Valid);
 }
 
 #[test]
