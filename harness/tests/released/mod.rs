@@ -19,7 +19,8 @@ use clap::error::ErrorKind;
 use crate::command::Temblor;
 use crate::runner::Need;
 
-const RELEASES: [&str; 7] = ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef", "8d9be70c"];
+const RELEASES: [&str; 8] =
+    ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef", "8d9be70c", "b1e4b539"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
@@ -126,4 +127,12 @@ fn a_saved_plan_leaves_its_faulty_node_out_for_good() {
 
     let ended = temblor.run_in_time("run set.toml --plan runs/left-out/plan.json", 0);
     crate::described::assert_says(&ended, "n2 was left out of the heal, and was not checked");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_saved_crash_of_a_thread_is_still_the_same_failure() {
+    let temblor = copy_of("b1e4b539");
+    let ended = temblor.violate_in_time("campaign search.toml --out campaigns");
+    crate::described::assert_says(&ended, "1 known failure");
 }
