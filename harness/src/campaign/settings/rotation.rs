@@ -52,15 +52,24 @@ impl Rotation {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::{Definition, Rotation, Shard};
     use crate::campaign::settings::definition::Purpose;
 
     #[test]
     fn each_shard_of_a_search_has_all_workloads_equally_often() {
-        let text = "search = {}\n[[scenario]]\nsystems = ['etcd']\nworkloads = ['lin-kv', 'bank', 'watch', 'lock']";
-        let definition = Definition::with_purpose("night", text, Path::new("."), Purpose::Outline);
+        let folder = tempfile::tempdir().unwrap();
+        let promises = "promises = { lin-kv = ['linearizable'], echo = ['echoes-exact'], g-set = ['reads-complete'], \
+                        lock = ['mutual-exclusion'] }";
+        let adapter = "adapter = { command = ['sh'], asks = ['lin-kv', 'echo', 'g-set', 'lock'] }";
+        std::fs::write(
+            folder.path().join("store.toml"),
+            format!("format = 1\nabout = 'a store'\n{promises}\n{adapter}"),
+        )
+        .unwrap();
+
+        let text =
+            "search = {}\n[[scenario]]\nsystems = ['store.toml']\nworkloads = ['lin-kv', 'echo', 'g-set', 'lock']";
+        let definition = Definition::with_purpose("night", text, folder.path(), Purpose::Outline);
         let definition = definition.unwrap();
         assert_eq!(definition.cells.len(), 4);
 
