@@ -38,6 +38,7 @@ use super::scripts::Scripts;
 use super::triggers::Triggers;
 use crate::run::client_op::Asked;
 use crate::store::excused_exits::Stop;
+use crate::store::logged_errors::LoggedErrors;
 use crate::store::record::facts::Blame;
 use crate::systems::daemons::{Layout, MemberView};
 
@@ -82,6 +83,8 @@ pub struct Conductor<'a> {
     pub(super) sightings: Sightings,
     /// The exits and crashes that faults have excused.
     pub(super) stops: Vec<Stop>,
+    /// The programming errors in the logs, without the latest one of each node.
+    pub(super) logged_errors: LoggedErrors,
     /// The faults that the user's scripts request while the run is under way.
     pub(super) scripts: Scripts,
     /// The kinds of events (deliveries, leaders) that nodes announced they would report, and those they did report.
@@ -142,6 +145,7 @@ impl<'a> Conductor<'a> {
             reached: Reached::default(),
             sightings: Sightings::default(),
             stops: Vec::new(),
+            logged_errors: LoggedErrors::default(),
             scripts: Scripts::default(),
             offers: Offers::default(),
             job_timers: JobTimers::default(),

@@ -5,6 +5,7 @@ use temblor_workloads::plan::Call;
 use super::conductor::Conductor;
 use super::order::{Event, Order, Outcome};
 use super::schedule::ScheduleEntry;
+use crate::store::logged_errors::LoggedError;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::Hit;
 use crate::testbed::machines::calls::CallNotice;
@@ -74,6 +75,11 @@ pub(crate) enum Input {
     ForbiddenLine {
         node: usize,
         hit: Hit,
+    },
+    /// The stack trace of a programming error that is no crash.
+    LoggedError {
+        node: usize,
+        error: LoggedError,
     },
     /// The latest error in the logs of a node that is not ready.
     LastError {
@@ -226,6 +232,7 @@ impl Conductor<'_> {
             Input::SharedSocket => self.own_tests.note_bypass(),
             Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),
             Input::ForbiddenLine { node, hit } => self.logged(now_ns, node, hit),
+            Input::LoggedError { node, error } => self.take_logged_error(now_ns, node, error),
             Input::LastError { node, error } => self.set_error(node, error),
             Input::SdkLine { node, process, line } => self.sdk_wrote(now_ns, node, &process, &line),
             Input::DiskCalls { node, call, path, times } => self.called(now_ns, node, (call, &path), times),

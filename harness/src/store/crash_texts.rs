@@ -8,6 +8,7 @@ use temblor_checkers::status::ProcessStatus;
 
 use Meaning::{BusError, Crash, DeadThread, Exception, Message, Remark};
 use Position::{AfterFileAndLine, Anywhere, LineStart, WholeNumber};
+use Runtime::{Java, Python};
 
 /// A text in a log, and what it says.
 #[derive(Clone, Debug)]
@@ -19,6 +20,10 @@ pub(crate) struct CrashText {
     pub is_memory_error: bool,
     /// Whether its line is the runtime's own message, and so says why the program ended.
     pub is_message: bool,
+    /// Whether the value of a panic follows, which may be the error of a socket.
+    pub is_panic: bool,
+    /// A text that the runtime logs after this heading, and that programs with the same words don't.
+    pub followed_by: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +31,7 @@ pub(crate) enum Meaning {
     /// A process or a thread has crashed.
     Crash,
     /// An exception has ended a thread or a task, and its trace follows. That is a crash unless a connection broke.
-    DeadThread,
+    DeadThread(Runtime),
     /// An exception that programs also catch and log. It is a crash if it ends the program.
     Exception,
     /// Go has failed to read a mapped file. It first reports that like a dereference of nil.
@@ -35,6 +40,15 @@ pub(crate) enum Meaning {
     Message,
     /// A process of Erlang has crashed, which is routine there.
     Remark,
+}
+
+/// The form of a stack trace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Runtime {
+    Python,
+    /// Also Node.js and .NET.
+    Java,
+    Go,
 }
 
 /// Where in a line a text must occur.
@@ -50,28 +64,39 @@ pub(crate) enum Position {
 
 /// All texts. The first one that matches a line says what the line means.
 pub(crate) static CRASH_TEXTS: LazyLock<Vec<CrashText>> =
-    LazyLock::new(|| [dead_threads(), panics(), sanitizers(), signals(), uncertain()].concat());
+    LazyLock::new(|| [DEAD_THREADS.clone(), panics(), sanitizers(), signals(), uncertain()].concat());
 
-fn dead_threads() -> Vec<CrashText> {
+/// The headings above the trace of an exception that nobody caught.
+pub(crate) static DEAD_THREADS: LazyLock<Vec<CrashText>> = LazyLock::new(|| {
     vec![
-        text("Exception in thread ", LineStart, DeadThread),
-        // Python's multiprocessing and asyncio.
-        text("Process ", LineStart, DeadThread),
-        text("Task exception was never retrieved", Anywhere, DeadThread),
-        // ZooKeeper's threads have a handler of their own.
-        text("Exception occurred from thread ", Anywhere, DeadThread),
+        // Java has this one too.
+        text("Exception in thread ", LineStart, DeadThread(Python)),
+        // multiprocessing
+        text("Process ", LineStart, DeadThread(Python)),
+        // asyncio: a task, the handler of a stream since 3.12, a protocol, and a callback or a timer.
+        text("Task exception was never retrieved", Anywhere, DeadThread(Python)),
+        text("Unhandled exception in client_connected_cb", Anywhere, DeadThread(Python)),
+        text("Fatal error: protocol.", Anywhere, DeadThread(Python)),
+        CrashText { followed_by: Some("handle: <"), ..text("Exception in callback ", Anywhere, DeadThread(Python)) },
+        // socketserver, in its new and its old words.
+        text("Exception occurred during processing of request", Anywhere, DeadThread(Python)),
+        text("Exception happened during processing of request", Anywhere, DeadThread(Python)),
+        // ZooKeeper's ordinary and critical threads have handlers of their own.
+        text("Exception occurred from thread ", Anywhere, DeadThread(Java)),
+        text("Severe unrecoverable error, from thread", Anywhere, DeadThread(Java)),
     ]
-}
+});
 
 fn panics() -> Vec<CrashText> {
     let mut texts = vec![
-        text("' panicked at ", Anywhere, Crash).message(),
-        text(") panicked at ", Anywhere, Crash).message(),
+        text("' panicked at ", Anywhere, Crash).message().panic(),
+        text(") panicked at ", Anywhere, Crash).message().panic(),
         text("fatal runtime error: ", LineStart, Crash).message(),
-        text("panic: ", LineStart, Crash).message(),
+        text("panic: ", LineStart, Crash).message().panic(),
         text("panic: runtime error: ", Anywhere, Crash),
         text("fatal error: ", LineStart, Crash).message(),
-        text("http: panic serving ", Anywhere, Crash),
+        text("http: panic serving ", Anywhere, Crash).panic(),
+        text("http2: panic serving ", Anywhere, Crash).panic(),
         text(": Assertion `", Anywhere, Crash).message(),
         text("Assertion failed: ", LineStart, Crash).message(),
         text("terminate called", LineStart, Crash).message(),
@@ -97,11 +122,13 @@ fn panics() -> Vec<CrashText> {
         "malloc(): memory corruption",
         "malloc_consolidate(): ",
         "realloc(): invalid ",
+        "Fatal glibc error: malloc",
         "*** stack smashing detected ***",
         "*** buffer overflow detected ***",
     ];
     // Saved regressions know such an exit by the error that came before, so these are no messages.
     texts.extend(heap_checks.map(|check| text(check, Anywhere, Crash).memory()));
+    texts.push(text("Fatal glibc error: ", Anywhere, Crash));
     texts
 }
 
@@ -165,6 +192,7 @@ fn uncertain() -> Vec<CrashText> {
         text("null pointer dereference", Anywhere, Message).memory(),
         text("[signal SIGSEGV", Anywhere, Message).memory(),
         text("SIGSEGV: segmentation violation", Anywhere, Message).memory(),
+        text(": sysmalloc: Assertion `", Anywhere, Message).memory(),
         text("[signal SIGBUS", Anywhere, BusError),
         text("AssertionError", Anywhere, Exception),
         text("=CRASH REPORT====", Anywhere, Remark),
@@ -179,6 +207,8 @@ fn uncertain() -> Vec<CrashText> {
         "of type 'NoneType'",
         " properties of null",
         " properties of undefined",
+        "' of null",
+        "' of undefined",
         " as it is null",
         " as it is undefined",
     ];
@@ -191,7 +221,15 @@ fn uncertain() -> Vec<CrashText> {
 }
 
 fn text(text: &str, position: Position, meaning: Meaning) -> CrashText {
-    CrashText { text: text.to_owned(), position, meaning, is_memory_error: false, is_message: false }
+    CrashText {
+        text: text.to_owned(),
+        position,
+        meaning,
+        is_memory_error: false,
+        is_message: false,
+        is_panic: false,
+        followed_by: None,
+    }
 }
 
 /// The texts that a line has.
@@ -212,6 +250,10 @@ impl CrashText {
 
     fn message(self) -> Self {
         Self { is_message: true, ..self }
+    }
+
+    fn panic(self) -> Self {
+        Self { is_panic: true, ..self }
     }
 
     fn memory(self) -> Self {

@@ -7,6 +7,7 @@ mod calls;
 mod chains;
 mod comparisons;
 mod crashes;
+mod crashing;
 mod endings;
 mod evidence;
 mod idle_connections;
@@ -54,7 +55,7 @@ pub fn trials() -> Vec<Trial> {
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
-        .chain([mornings::trials(), starts::trials(), chains::trials(), shards::trials()])
+        .chain([mornings::trials(), starts::trials(), chains::trials(), shards::trials(), crashing::trials()])
         .flatten()
         .collect()
 }

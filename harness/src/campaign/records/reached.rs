@@ -14,6 +14,7 @@ use crate::runner::engine::undecided::UndecidedRuns;
 use crate::runner::sources::explore::{Explored, add_all};
 use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
+use crate::store::logged_errors::LoggedErrors;
 use crate::store::record::facts::{CopyFacts, ReachedFacts, RunFacts};
 
 /// Why runs with assertions prove nothing.
@@ -54,6 +55,8 @@ pub struct Reached {
     pub(crate) always_evaluated: Option<u64>,
     #[serde(skip_serializing_if = "LoadFailures::is_empty")]
     pub(crate) load_failures: LoadFailures,
+    #[serde(skip_serializing_if = "LoggedErrors::is_empty")]
+    pub(crate) logged_errors: LoggedErrors,
     #[serde(skip_serializing_if = "ExcusedExits::is_empty")]
     pub(crate) excused_exits: ExcusedExits,
     /// How often each kind of background requests succeeded.
@@ -200,6 +203,7 @@ impl Reached {
             assertions,
             always_evaluated,
             load_failures,
+            logged_errors,
             excused_exits,
             exits,
             elections,
@@ -215,6 +219,7 @@ impl Reached {
             assertions,
             always_evaluated,
             load_failures,
+            logged_errors,
             excused_exits,
             background,
             copies,
@@ -248,6 +253,7 @@ impl Reached {
             checked_parts: one.checked_parts.into_iter().chain(other.checked_parts).reduce(u64::saturating_add),
         });
         self.load_failures.add_all(&other.load_failures);
+        self.logged_errors.add_all(&other.logged_errors);
         self.excused_exits.add_all(&other.excused_exits);
         self.expected_causes.add_all(&other.expected_causes);
         self.versions.extend(other.versions.iter().cloned());

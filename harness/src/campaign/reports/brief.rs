@@ -51,7 +51,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     for line in lines {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
-    text += &coverage::load_failures(summary);
+    text += &coverage::unjudged_errors(summary);
     text += &coverage::kept_runs_in_brief(summary, folder);
     text += &next_steps(summary, folder);
     Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_in(summary, folder), 0)).trim_start().to_owned())

@@ -26,9 +26,10 @@ fn expected_in(summary: &Summary) -> Vec<String> {
     expected(Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).as_ref())
 }
 
-/// The failures of load in a campaign.
-pub(super) fn load_failures(summary: &Summary) -> String {
-    Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().load_failures.text()
+/// The failures of load in a campaign, and the programming errors in its logs. Neither decides a verdict.
+pub(super) fn unjudged_errors(summary: &Summary) -> String {
+    let all = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default();
+    all.load_failures.text() + &all.logged_errors.text()
 }
 
 /// The exits that faults have excused in a campaign.

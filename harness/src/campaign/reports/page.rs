@@ -189,7 +189,7 @@ fn coverage(summary: &Summary) -> Markup {
 
 fn asides(summary: &Summary) -> Markup {
     html! {
-        @if let Some(lines) = Some(coverage::load_failures(summary)).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
+        @if let Some(lines) = Some(coverage::unjudged_errors(summary)).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
         @if let Some(lines) = Some(coverage::kept_runs(summary, Path::new(""))).filter(|lines| !lines.is_empty()) { pre tabindex="0" { (lines) } }
         @for line in coverage::caveats(summary) { p class="faint" { (safe_text(&capitalised(&line))) "." } }
         @for canary in &summary.canaries {

@@ -58,7 +58,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
     text.push_str(&explored::text(summary));
-    let lists = [coverage::load_failures(summary), coverage::kept_runs(summary, folder)];
+    let lists = [coverage::unjudged_errors(summary), coverage::kept_runs(summary, folder)];
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
     text.extend(coverage::caveats(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
 

@@ -97,7 +97,8 @@ impl ProcessExecutor<'_> {
                 Sign::Line(line) => self.observe(Input::LogLine { node, line }),
                 // A hit is a forbidden text, or one that looks like a crash. It is ignored during a kill, because a
                 // process may have seen another one die first.
-                Sign::Hit(_) if self.node_handles[node].is_dying => {}
+                Sign::Hit(_) | Sign::Error(_) if self.node_handles[node].is_dying => {}
+                Sign::Error(error) => self.apply(Input::LoggedError { node, error }),
                 Sign::Hit(hit) => {
                     // An error of its disk may be the cause.
                     self.report_disk_notices();

@@ -258,7 +258,7 @@ impl Watch {
                 Sign::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
                 // A text that the system's description forbids in logs is a failure, unless it is about a connection:
                 // the peers are down.
-                Sign::Hit(hit) if hit.is_forbidden && !hit.is_of_connection => {
+                Sign::Hit(hit) if hit.is_forbidden && hit.excuse.is_none() => {
                     let line = hit.lines.first().unwrap_or(&hit.text);
                     let text = format!("logs \"{}\"", template(line));
                     self.recovery.failure.get_or_insert(RecoveryFailure::new(FailureKind::Crash, text));

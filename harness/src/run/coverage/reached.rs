@@ -77,6 +77,7 @@ impl Conductor<'_> {
             elections: (!self.leaders.is_empty()).then_some(*elections),
             background: self.background_successes(),
             copies: self.compares_replicas().then(|| self.phases.copy_facts()),
+            logged_errors: self.all_logged_errors(),
             ..ReachedFacts::default()
         };
         self.own_tests.add_reached(&mut reached);

@@ -8,7 +8,7 @@ use super::state::{MemberState, Stage};
 use crate::run::conductor::Conductor;
 use crate::store::backtrace::bare_exception;
 use crate::store::crash_texts::Meaning;
-use crate::systems::daemons::{Hit, MemoryReport};
+use crate::systems::daemons::{Excuse, Hit, MemoryReport};
 
 /// How many forbidden lines of one life are recorded whatever they say, and how many different ones at most.
 const LINES_MAX: usize = 10;
@@ -40,19 +40,22 @@ impl Conductor<'_> {
     pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, mut hit: Hit) {
         self.set_time(now_ns);
         let (is_memory_error, is_crash) = (self.take_memory_report(node, &hit), hit.is_crash());
-        let shows_crash = (is_crash || hit.memory == Some(MemoryReport::Error)) && !hit.is_of_connection;
+        let shows_crash = (is_crash || hit.memory == Some(MemoryReport::Error)) && hit.excuse.is_none();
         if let Some(fault) = self.disk_excuse(node).filter(|_| shows_crash && !is_memory_error) {
             self.list_crash(node, fault, &hit.lines);
         }
         let is_forbidden_crash = is_crash && hit.is_forbidden;
         hit.is_forbidden |= is_memory_error;
-        hit.is_of_connection &= !is_memory_error;
+        if is_memory_error {
+            hit.excuse = None;
+        }
         if !is_crash && !hit.is_forbidden {
             return self.take_uncertain_line(node, hit);
         }
-        if hit.is_of_connection || hit.is_of_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
+        if hit.excuse.is_some() || hit.is_of_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
             return self.note_dead_thread(node, &hit);
         }
+        let message = hit.message();
         let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
         let is_member = self.cluster().is_member(node);
         let may_exit = self.nodes[node].impaired_by.is_some()
@@ -67,7 +70,6 @@ impl Conductor<'_> {
                 true => "the node was allowed to exit then",
                 false => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
             };
-            let message = lines[..lines.len().min(if lines[0].ends_with(':') { 2 } else { 1 })].join(" ");
             if !is_excused {
                 self.nodes[node].supervised.entry(process.clone()).or_default().crash = Some(message.clone());
             }
@@ -117,13 +119,14 @@ impl Conductor<'_> {
     /// Notes the first thread of a program whose death is no violation.
     fn note_dead_thread(&mut self, node: usize, hit: &Hit) {
         let beginning = format!("a thread of {} died on ", hit.process);
-        let advice = match hit.is_forbidden {
-            _ if hit.is_of_connection => "a connection error is no violation",
-            true => "the node was being stopped",
-            false => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
+        let advice = match hit.excuse {
+            Some(Excuse::LostConnection) => "a connection error is no violation",
+            Some(Excuse::UnreadableTrace) => "its trace is unreadable, so it may be a connection error",
+            None if hit.is_forbidden => "the node was being stopped",
+            None => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
         };
         if !self.report.notes.iter().any(|note| note.starts_with(&beginning) && note.ends_with(advice)) {
-            let message = &hit.lines[0];
+            let message = hit.message();
             self.report.notes.push(format!("{beginning}{}: {message}; {advice}", self.name(node)));
         }
     }

@@ -76,6 +76,7 @@ impl Conductor<'_> {
         {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
             self.explain(node, format!("exited by itself ({how}){why}"));
+            self.drop_fatal_error(node, daemon.as_deref());
             self.cut_short_for_exit(node);
         }
         self.note_crash_in_join(node, status, &how);

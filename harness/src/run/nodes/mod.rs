@@ -5,6 +5,7 @@ mod crashes;
 mod excuses;
 mod groups;
 mod lifecycle;
+mod logged_errors;
 pub(super) mod offers;
 mod outputs;
 mod publishers;

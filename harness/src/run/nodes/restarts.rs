@@ -110,6 +110,7 @@ impl Conductor<'_> {
         }
         if let Some(crash) = state.crash.take() {
             value["crash"] = crash.into();
+            self.drop_fatal_error(node, Some(&daemon));
             // Withdraw the earlier note, which says that the logged crash is no violation.
             self.report.notes.retain(|note| !note.starts_with(&format!("the log of {daemon} shows a crash on ")));
         }

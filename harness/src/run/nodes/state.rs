@@ -16,6 +16,7 @@ use temblor_workloads::plan::Plan;
 
 use crate::run::order::{Life, Order};
 use crate::run::requests::late::TimedOut;
+use crate::store::logged_errors::LoggedError;
 
 /// One node of the cluster.
 #[derive(Debug, Default)]
@@ -58,6 +59,8 @@ pub struct ClusterNode {
     pub(in crate::run) logged_crash: Option<usize>,
     /// The latest log line about a bad dereference since a disk error. It is a memory error if its program now exits.
     pub(in crate::run) dereference: Option<super::excuses::Dereference>,
+    /// The latest programming error in its logs, with the time in ns.
+    pub(in crate::run) last_logged_error: Option<(LoggedError, u64)>,
     /// The last disk fault after which the node stopped.
     pub stopped_after: Option<u32>,
     /// When the last error of its disk ended, in ns, if the system claims to recover from that.

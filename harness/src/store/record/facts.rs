@@ -16,6 +16,7 @@ use crate::host::files::read_within;
 use crate::store::excused_exits::{ExcusedExits, Stop};
 use crate::store::folder::RunFolder;
 use crate::store::load_failures::LoadFailures;
+use crate::store::logged_errors::LoggedErrors;
 
 /// The name of the file in a run folder.
 pub(crate) const RUN_FILE: &str = "run.json";
@@ -224,6 +225,8 @@ pub(crate) struct ReachedFacts {
     pub always_evaluated: Option<u64>,
     #[serde(skip_serializing_if = "LoadFailures::is_empty")]
     pub load_failures: LoadFailures,
+    #[serde(skip_serializing_if = "LoggedErrors::is_empty")]
+    pub logged_errors: LoggedErrors,
     #[serde(skip_serializing_if = "ExcusedExits::is_empty")]
     pub excused_exits: ExcusedExits,
     /// The exits of daemons under their restart policies.

@@ -1,20 +1,19 @@
 //! Matches log lines against the keys `forbidden` and `allowed` of a daemon or an adapter.
 //!
-//! The log watcher passes each new line to [`Forbidden::hit`]. The usual crash messages of runtimes always match, but count
-//! as forbidden only if `forbidden` lists `<crashes>`.
+//! The log watcher passes each new line to [`Forbidden::hit`], and each stack trace to [`Forbidden::hit_in_trace`]. The
+//! usual crash messages of runtimes always match, but count as forbidden only if `forbidden` lists `<crashes>`.
 
 use toml::Spanned;
 
-use super::dead_threads::{Trace, is_heading};
 use super::memory_errors::{self, MemoryReport};
 use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
-use crate::store::crash_texts::{CRASH_TEXTS, Meaning, found_in};
+use crate::store::crash_texts::{CRASH_TEXTS, Meaning, Runtime, found_in};
+use crate::store::logged_errors::LoggedError;
+use crate::store::stack_traces::{Diagnosis, EXCERPT_LINES, Heading, Trace, is_socket_error};
 
 /// The placeholder in `forbidden` that stands for the crashes in [`CRASH_TEXTS`].
 const WORD: &str = "<crashes>";
-/// How many log lines of a hit go to the history.
-const LINES: usize = 6;
 /// How many characters of each line go to the history.
 const WIDTH: usize = 300;
 
@@ -44,24 +43,38 @@ pub(crate) struct Hit {
     pub lines: Vec<String>,
     /// Whether the description forbids the text. Otherwise it only looks like a crash.
     pub is_forbidden: bool,
-    /// Whether the line shows a thread that ended with its connection, which is not a crash.
-    pub is_of_connection: bool,
+    /// Why the death of a thread is not a crash.
+    pub excuse: Option<Excuse>,
     /// What the line says about a memory error.
     pub memory: Option<MemoryReport>,
+}
+
+/// Why a dead thread is not a crash. Many programs let a thread end with its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Excuse {
+    LostConnection,
+    /// Its trace was cut short, or is in a logger's own form, so it may be about a connection.
+    UnreadableTrace,
 }
 
 impl Hit {
     /// The `process` of a line in the adapter's log.
     pub const ADAPTER: &str = "adapter";
 
+    /// The line, with the next one if that has its message.
+    pub fn message(&self) -> String {
+        let count = if self.lines[0].ends_with(':') { 2 } else { 1 };
+        self.lines[..count.min(self.lines.len())].join(" ")
+    }
+
     /// Whether a thread has died of an exception.
     pub fn is_of_thread(&self) -> bool {
-        self.meaning == Some(Meaning::DeadThread)
+        matches!(self.meaning, Some(Meaning::DeadThread(_)))
     }
 
     /// Whether its text is one of `<crashes>`.
     pub fn is_crash(&self) -> bool {
-        matches!(self.meaning, Some(Meaning::Crash | Meaning::DeadThread))
+        matches!(self.meaning, Some(Meaning::Crash | Meaning::DeadThread(_)))
     }
 }
 
@@ -109,57 +122,119 @@ impl Forbidden {
     /// The hit in the first of these lines, if there is one. The other lines are the rest of the log.
     pub(super) fn hit(&self, lines: &[&str]) -> Option<Hit> {
         let line = *lines.first()?;
-        let own = self.texts.iter().find(|text| line.contains(*text));
+        let own = self.own_text_in(line);
         let known = match own {
             Some(own) => CRASH_TEXTS.iter().find(|known| known.text == *own && known.matches(line)),
-            None => Some(found_in(line).find(|known| known.meaning != Meaning::DeadThread || begins_trace(lines))?),
+            None => Some(found_in(line).find(|known| !matches!(known.meaning, Meaning::DeadThread(_)))?),
         };
         let meaning = known.map(|known| known.meaning);
-        let is_dead_thread = own.is_none() && meaning == Some(Meaning::DeadThread);
-        let trace = is_dead_thread.then(|| Trace::of(lines));
-        // A line that ends with a colon, as in a Rust panic, has its message in the next line.
-        let is_continued = line.ends_with(':');
 
-        let mut excerpt: Vec<String> = lines.iter().copied().take(LINES).map(str::to_owned).collect();
-        // Python names the exception at the end of the trace, which the excerpt may not reach.
-        if let Some(exception) =
-            trace.as_ref().and_then(Trace::exception).filter(|exception| !line.ends_with(exception))
-        {
-            excerpt[0] = format!("{}: {exception}", line.trim_end_matches(':'));
-        }
-        let message_lines = if is_continued { 2 } else { 1 };
-        if excerpt.iter().take(message_lines).any(|line| self.is_allowed(line)) {
+        // A line that ends with a colon, as in a Rust panic, has its message in the next line.
+        let excerpt = Vec::from_iter(lines.iter().take(EXCERPT_LINES).map(|line| (*line).to_owned()));
+        let message_start = usize::from(line.ends_with(':') && excerpt.len() > 1);
+        let message = &excerpt[..=message_start];
+        if message.iter().any(|line| self.is_allowed(line)) {
             return None;
         }
-        let message = &excerpt[usize::from(is_continued && !is_dead_thread && excerpt.len() > 1)..];
+
+        let is_panic = own.is_none() && known.is_some_and(|known| known.is_panic);
+        let parts = [&excerpt[message_start..], &excerpt];
         Some(Hit {
-            memory: [message, &excerpt].into_iter().find_map(|lines| memory_errors::report(lines, is_dead_thread)),
+            memory: parts.into_iter().find_map(|lines| memory_errors::report(lines, false)),
             process: self.process.clone(),
             text: own.or(known.map(|known| &known.text))?.clone(),
             meaning,
             lines: excerpt.iter().map(|line| printable(line)).collect(),
-            is_forbidden: own.is_some()
-                || self.forbids_crashes && matches!(meaning, Some(Meaning::Crash | Meaning::DeadThread)),
+            is_forbidden: own.is_some() || self.forbids_crashes && meaning == Some(Meaning::Crash),
             forbids_crashes: self.forbids_crashes,
-            is_of_connection: trace.is_some_and(|trace| trace.may_be_of_connection() || is_unreadable(&trace, line)),
+            excuse: (is_panic && is_socket_error(&message.join(" "))).then_some(Excuse::LostConnection),
         })
+    }
+
+    /// The crash that a stack trace shows, unless one of its lines was a hit by itself.
+    pub(super) fn hit_in_trace(&self, trace: &Trace) -> Option<Hit> {
+        match &trace.heading {
+            Some(heading) => self.dead_thread(heading, trace),
+            // Behind a launcher's prefix, only the stack shows where Go's message begins.
+            None if trace.runtime == Runtime::Go && !self.is_decided(&trace.excerpt[0]) => {
+                self.hit(&[trace.exception()?]).filter(Hit::is_crash)
+            }
+            None => None,
+        }
+    }
+
+    /// The programming error in a stack trace about which no rule decides.
+    pub(super) fn logged_error(&self, trace: &Trace) -> Option<LoggedError> {
+        let Diagnosis::ProgrammingError { exception, sign } = trace.diagnosis()? else { return None };
+        let lines = [&trace.excerpt[0], &exception.text];
+        if trace.heading.is_some() || lines.iter().any(|line| self.is_allowed(line) || self.is_decided(line)) {
+            return None;
+        }
+        // The description may already follow the advice.
+        if self.own_text_in(sign).is_some() {
+            return None;
+        }
+
+        Some(LoggedError {
+            process: self.process.clone(),
+            error: printable(&exception.text),
+            place: exception.place.as_deref().map(printable),
+            forbidden: sign.to_owned(),
+            count: 1,
+        })
+    }
+
+    fn dead_thread(&self, heading: &Heading, trace: &Trace) -> Option<Hit> {
+        let excuse = match trace.diagnosis() {
+            Some(Diagnosis::LostConnection(_)) => Some(Excuse::LostConnection),
+            // Early releases of Python 3.12 report it like a failed callback when a server cancels a handler.
+            Some(Diagnosis::Other(exception))
+                if heading.known.followed_by.is_some() && exception.type_name() == "CancelledError" =>
+            {
+                return None;
+            }
+            Some(_) => None,
+            // No logger writes this heading, so it needs no trace.
+            None if heading.line.starts_with("Exception in thread ") && !trace.is_cut_short() => None,
+            None => Some(Excuse::UnreadableTrace),
+        };
+
+        // Python names the exception at the end of the trace, which the excerpt may not reach.
+        let mut excerpt = trace.excerpt.clone();
+        if let Some(exception) = trace.exception().filter(|exception| !heading.line.ends_with(exception)) {
+            excerpt[0] = format!("{}: {exception}", heading.line.trim_end_matches(':'));
+        }
+        let message_lines = if heading.line.ends_with(':') { 2 } else { 1 };
+        if self.own_text_in(&heading.line).is_some()
+            || excerpt.iter().take(message_lines).any(|line| self.is_allowed(line))
+        {
+            return None;
+        }
+
+        Some(Hit {
+            memory: memory_errors::report(&excerpt, true),
+            process: self.process.clone(),
+            text: heading.known.text.clone(),
+            meaning: Some(heading.known.meaning),
+            lines: excerpt.iter().map(|line| printable(line)).collect(),
+            is_forbidden: self.forbids_crashes,
+            forbids_crashes: self.forbids_crashes,
+            excuse,
+        })
+    }
+
+    /// Whether a line has a forbidden text, or that of a crash.
+    fn is_decided(&self, line: &str) -> bool {
+        self.own_text_in(line).is_some() || found_in(line).any(|known| known.meaning == Meaning::Crash)
+    }
+
+    fn own_text_in(&self, line: &str) -> Option<&String> {
+        self.texts.iter().find(|text| line.contains(*text))
     }
 
     fn is_allowed(&self, line: &str) -> bool {
         self.allowed.iter().any(|text| line.contains(text))
     }
-}
-
-/// Whether the first of these lines begins the trace of a dead thread.
-fn begins_trace(lines: &[&str]) -> bool {
-    // Several children may die at once, so their headings can follow each other.
-    let has_traceback = lines.iter().find(|line| !is_heading(line)).is_some_and(|line| line.starts_with("Traceback "));
-    is_heading(lines[0]) && (has_traceback || !lines[0].starts_with("Process "))
-}
-
-/// Whether a logger has written a trace in a form of its own, so that it may be about a connection.
-fn is_unreadable(trace: &Trace<'_>, heading: &str) -> bool {
-    trace.exception().is_none() && !heading.starts_with("Exception in thread ")
 }
 
 /// The first [`WIDTH`] characters of a line, with spaces for control characters.

@@ -5,17 +5,18 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use toml::Spanned;
 
-use super::dead_threads::{Trace, heading_starts};
 use super::forbidden::{Forbidden, Hit};
 use super::placeholders::Words;
 use super::process::Process;
 use super::tail::Tail;
 use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
 use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::logged_errors::LoggedError;
+use crate::store::stack_traces::{Trace, TraceReader};
 use crate::testbed::disk::served::ServedDisk;
 
 /// How much of a line a fault can wait for, in characters.
@@ -24,8 +25,6 @@ const LINE_MAX: usize = 2_000;
 const PIECE: u64 = 1 << 20;
 /// No runtime has an output buffer this small, in bytes. So a shorter piece of a log was flushed on purpose.
 const BUFFER_MIN: usize = 1_000;
-/// How long the causes of an exception may take to follow it.
-const TRACE_WAIT: Duration = Duration::from_millis(100);
 
 /// A watcher of one log. It reports the program's claims to lead, and whatever else the description looks for.
 #[derive(Debug)]
@@ -42,8 +41,7 @@ pub struct Claims {
     is_unbuffered: bool,
     /// The number of lines before the read position.
     lines: u64,
-    /// When the watcher began to wait for the rest of a stack trace.
-    waiting_since: Option<Instant>,
+    traces: TraceReader,
 }
 
 /// A claim to lead, with the term if known.
@@ -58,6 +56,8 @@ pub(crate) enum Sign {
     Event(String),
     /// A text that is forbidden, or that looks like a crash.
     Hit(Hit),
+    /// The stack trace of a programming error that is no crash.
+    Error(LoggedError),
     /// The beginning of any line that is not about a message.
     Line(String),
     /// The file was replaced, perhaps before all of it was read.
@@ -101,7 +101,7 @@ impl Claims {
             last: None,
             is_unbuffered: false,
             lines: 0,
-            waiting_since: None,
+            traces: TraceReader::default(),
         }
     }
 
@@ -149,6 +149,7 @@ impl Claims {
     pub(crate) fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.tail.skip(disk);
         self.reader.reset();
+        self.traces = TraceReader::default();
         if !self.reader.is_empty() {
             self.lines = self.tail.count_lines(disk);
         }
@@ -165,6 +166,11 @@ impl Claims {
 
     /// Reads the new lines, and returns what they show.
     pub(crate) fn signs(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Vec<Sign> {
+        self.signs_at(extent, disk, Instant::now())
+    }
+
+    /// Like [`Self::signs`], with the time by which the waits for stack traces are measured.
+    pub(super) fn signs_at(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant) -> Vec<Sign> {
         let mut signs = Vec::new();
         if self.tail.follow_replacement(disk) {
             signs.push(Sign::Rotated);
@@ -176,12 +182,24 @@ impl Claims {
         while self.tail.at < length
             && let Some(text) = self.next_piece(extent, disk)
         {
-            self.search(&text, extent, &mut signs);
+            self.search(&text, extent, now, &mut signs);
             if extent == Extent::Piece {
                 break;
             }
         }
+
+        let traces = if extent == Extent::Piece { self.traces.take_finished(now) } else { self.traces.take_all() };
+        signs.extend(self.signs_of_traces(&traces));
         signs
+    }
+
+    fn signs_of_traces(&self, traces: &[Trace]) -> Vec<Sign> {
+        let Some(forbidden) = &self.forbidden else { return Vec::new() };
+        let sign = |trace| match forbidden.hit_in_trace(trace) {
+            Some(hit) => Some(Sign::Hit(hit)),
+            None => forbidden.logged_error(trace).map(Sign::Error),
+        };
+        traces.iter().filter_map(sign).collect()
     }
 
     /// Reads the next piece of the log, and advances past the part that is ready to be searched. Returns that part.
@@ -191,13 +209,6 @@ impl Claims {
         let mut end = after_last_newline(&bytes);
         let may_continue = extent == Extent::Piece || is_full;
         if may_continue && let Some(start) = self.line_awaiting_message(&bytes[..end]) {
-            end = start;
-        }
-        if extent == Extent::Piece
-            && !is_full
-            && self.forbidden.is_some()
-            && let Some(start) = self.wait_for_trace(&bytes[..end])
-        {
             end = start;
         }
         // A line that is longer than one read is taken in parts.
@@ -221,26 +232,8 @@ impl Claims {
         if forbidden.may_match(&String::from_utf8_lossy(&bytes[start..])) { Some(start) } else { None }
     }
 
-    /// Returns where a stack trace starts that may still be growing, until the wait for it times out. Runtimes write a
-    /// trace in many pieces.
-    fn wait_for_trace(&mut self, bytes: &[u8]) -> Option<usize> {
-        let starts = heading_starts(bytes);
-        let since = self.waiting_since.take();
-        let last_start = *starts.last()?;
-        let since = since.unwrap_or_else(Instant::now);
-        let text = String::from_utf8_lossy(&bytes[last_start..]);
-        let is_unfinished = Trace::of(&Vec::from_iter(text.lines())).is_unfinished;
-        let timeout = if is_unfinished { 20 * TRACE_WAIT } else { TRACE_WAIT };
-        if since.elapsed() >= timeout {
-            return None;
-        }
-        self.waiting_since = Some(since);
-        // The traces of two threads may be interleaved, so everything from the first trace on has to wait.
-        starts.first().copied()
-    }
-
     /// Adds the signs in a piece of the log to `signs`.
-    fn search(&mut self, text: &str, extent: Extent, signs: &mut Vec<Sign>) {
+    fn search(&mut self, text: &str, extent: Extent, now: Instant, signs: &mut Vec<Sign>) {
         let raw_lines = Vec::from_iter(text.lines());
         let text = &*without_colours(text);
         let lines = Vec::from_iter(text.lines());
@@ -265,7 +258,12 @@ impl Claims {
                 }
             }
             if self.last.is_some_and(|last| line.contains(last)) {
+                let traces = self.traces.take_all();
+                signs.extend(self.signs_of_traces(&traces));
                 self.forbidden = None;
+            }
+            if self.forbidden.is_some() {
+                self.traces.read(line, now);
             }
             if may_have_hit
                 && let Some(forbidden) = &self.forbidden

@@ -265,6 +265,7 @@ impl<'a> Runs<'a> {
         // These are printed with the totals, and would otherwise appear twice.
         if let Some(reached) = &mut run.reached {
             reached.load_failures = Default::default();
+            reached.logged_errors = Default::default();
             reached.excused_exits = Default::default();
         }
         self.shown = Some(run);

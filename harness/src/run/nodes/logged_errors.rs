@@ -1,0 +1,32 @@
+//! Collects the programming errors in a run's logs, apart from those that a failure of the run already shows.
+
+use super::excuses::FATAL_WITHIN_NS;
+use crate::run::conductor::Conductor;
+use crate::store::logged_errors::{LoggedError, LoggedErrors};
+use crate::systems::daemons::Hit;
+
+impl Conductor<'_> {
+    pub(in crate::run) fn take_logged_error(&mut self, now_ns: u64, node: usize, error: LoggedError) {
+        self.set_time(now_ns);
+        // The latest error is held back, because its program may be dying of it.
+        if let Some((earlier, _)) = self.nodes[node].last_logged_error.replace((error, now_ns)) {
+            self.logged_errors.add(earlier);
+        }
+    }
+
+    /// Drops the error that a program logged right before an exit that is a violation. The witness quotes it.
+    pub(super) fn drop_fatal_error(&mut self, node: usize, daemon: Option<&str>) {
+        let now_ns = self.now_ns;
+        self.nodes[node].last_logged_error.take_if(|(error, logged_ns)| {
+            error.process == daemon.unwrap_or(Hit::ADAPTER) && now_ns.saturating_sub(*logged_ns) <= FATAL_WITHIN_NS
+        });
+    }
+
+    pub(in crate::run) fn all_logged_errors(&self) -> LoggedErrors {
+        let mut all = self.logged_errors.clone();
+        for (error, _) in self.nodes.iter().filter_map(|node| node.last_logged_error.as_ref()) {
+            all.add(error.clone());
+        }
+        all
+    }
+}
