@@ -83,6 +83,9 @@ pub(crate) struct ExpectedFailure {
     pub variant: Option<String>,
     /// A text in the reason of a run without a verdict. Such an entry matches no violation.
     pub undecided: Option<String>,
+    /// `false` for a crash that leaves its node serving, so that it excuses no outage.
+    #[serde(rename = "causes-outage")]
+    pub causes_outage: Option<bool>,
 }
 
 impl Default for SearchTable {
@@ -133,12 +136,14 @@ impl ExpectedFailure {
     /// Checks that each says enough, so that it can't hide every other failure.
     pub(crate) fn check(all: &[Spanned<Self>]) -> Result<(), Mistake> {
         for entry in all {
-            let Self { name, property, shape, witness, log, variant, undecided } = entry.get_ref();
+            let Self { name, property, shape, witness, log, variant, undecided, causes_outage } = entry.get_ref();
             let is_blank = |text: &String| text.trim_matches([' ', '*']).is_empty() || text.contains('\n');
             if [name, property, shape, witness, log, variant, undecided].into_iter().flatten().any(is_blank) {
                 return Err(Mistake::at(entry, "each string in an expected failure must be a single, non-empty line"));
             }
-            if undecided.is_some() && [property, shape, witness, log, variant].into_iter().any(Option::is_some) {
+            let has_other_keys =
+                [property, shape, witness, log, variant].into_iter().any(Option::is_some) || causes_outage.is_some();
+            if undecided.is_some() && has_other_keys {
                 return Err(Mistake::at(
                     entry,
                     "`undecided` matches runs without a violation, so it only goes with `name`",

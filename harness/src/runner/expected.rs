@@ -88,6 +88,7 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], judged: &'v TypedVerdict, 
             sorted.met.insert(entry.label(), 1);
             // An expected crash begins an outage. A node that has only logged a line that the user forbids is still up.
             if ["survives", "recovers"].contains(&&*property.property)
+                && entry.causes_outage != Some(false)
                 && !crash((property, witness)).is_some_and(|crash| crash.is_only_logged)
             {
                 outage.add((property, witness));
@@ -129,7 +130,11 @@ fn matches_entry(
         && entry.shape.as_ref().is_none_or(|shape| shapes(violation).contains(shape))
         && entry.witness.as_ref().is_none_or(|text| {
             sentences(violation).iter().any(|sentence| contains(sentence, text))
-                || read_crash().is_some_and(|crash| contains(&crash.in_sentence(&witness.sentence), text))
+                || read_crash().is_some_and(|crash| {
+                    // The sentence may quote only the beginning of a long error.
+                    contains(&crash.in_sentence(&witness.sentence), text)
+                        || crash.error.is_some_and(|error| contains(&error, text))
+                })
         })
 }
 

@@ -35,6 +35,7 @@ mod stupid;
 mod test_verdicts;
 mod untested;
 pub mod upgrades;
+mod weaknesses;
 mod worklists;
 
 use serde_json::{Value, json};

@@ -24,11 +24,13 @@ use crate::host::text::counted;
 use crate::report::summary;
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::execution::{ExecutedRun, block_on, die_of_panics, open};
+use crate::runner::expected::sort;
 use crate::runner::sources::generator;
 use crate::store::diff::Difference;
 use crate::store::folder::RunFolder;
 use crate::store::history::options;
 use crate::store::record::RunRecord;
+use crate::systems::daemons::Real;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::{System, upgrade};
@@ -214,6 +216,10 @@ pub struct FinishedRun {
     promising: Option<String>,
     /// The promises that its system is known to break.
     breaks: Vec<String>,
+    /// Why a run that holds may not show what its system or variant is meant to break.
+    unbroken: Option<String>,
+    /// The expected failures that it has, even if they fail the command.
+    known_failures: Vec<String>,
     /// Whether the user expects some of its violations.
     has_expected_failure: bool,
 }
@@ -254,7 +260,35 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     let own = system.real().filter(|real| real.is_own() && args.judge.require.is_none());
     let promising =
         own.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
-    Ok(FinishedRun { record, exit, notes, cost, reached, promising, breaks, has_expected_failure: false })
+    let unbroken = settings.launch.real.as_deref().and_then(unbroken_promises);
+    let met = sort(&system.expected_failures(), &record.judged, record.path()).met;
+    let known_failures = met.into_iter().filter(|(_, count)| *count > 0).map(|(label, _)| label).collect();
+    Ok(FinishedRun {
+        record,
+        exit,
+        notes,
+        cost,
+        reached,
+        promising,
+        breaks,
+        unbroken,
+        known_failures,
+        has_expected_failure: false,
+    })
+}
+
+/// What to say if a system that is meant to fail has held.
+fn unbroken_promises(real: &Real) -> Option<String> {
+    if let Some(text) = real.missing_weakness() {
+        return Some(text);
+    }
+    let names = real.broken_by_variant();
+    (!names.is_empty()).then(|| {
+        format!(
+            "this variant is meant to break {}; another seed, a longer run or another version may show it",
+            names.join(", ")
+        )
+    })
 }
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.

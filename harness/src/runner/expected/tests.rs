@@ -7,6 +7,7 @@ use serde_json::json;
 use super::sort;
 use crate::config::search::ExpectedFailure;
 use crate::store::record::examples::{Example, Op, nemesis, request};
+use crate::systems::daemons::Real;
 
 const BROADCAST: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
 const NONE: [&str; 0] = [];
@@ -192,4 +193,34 @@ fn it_explains_an_outage_only_until_its_node_has_restarted_and_served() {
     let kill = vec![nemesis("invoke", "kill", json!({ "id": 1, "class": "kill", "node": "n1" }))];
     let after = [crash("n1"), start.clone(), served, kill, exit("n1", "signal 9"), start, heal(), refused];
     assert_eq!(unexpected_in(&Example::of_three_stores(after.concat())), ["recovers"]);
+}
+
+#[test]
+fn debians_zookeeper_is_excused_for_its_known_bug_and_for_nothing_else() {
+    let zookeeper = Real::find("zookeeper", None).unwrap().unwrap();
+    let entries = Vec::from_iter(zookeeper.description.expected.iter().map(toml::Spanned::get_ref));
+    let unexpected = |thread: &str, exception: &str, later: Vec<Op>| {
+        let heading = "ERROR org.apache.zookeeper.server.ZooKeeperCriticalThread - Severe unrecoverable error";
+        let lines = [format!("[{thread}] {heading}, from thread : {thread}: {exception}"), exception.to_owned()];
+        let value = json!({ "process": "zookeeper", "text": "Severe", "lines": lines, "crash": true });
+
+        let example = Example::of_three_stores([vec![(json!("n1"), "info", "forbidden-line", value)], later].concat());
+        let run = &example.record;
+        std::fs::create_dir_all(run.path().join("nodes")).unwrap();
+        let others = sort(&entries, &run.judged, run.path()).others;
+        Vec::from_iter(others.iter().map(|(judged, _)| judged.property.clone()))
+    };
+    let null = |field: &str| {
+        format!(
+            r#"java.lang.NullPointerException: Cannot invoke "java.net.Socket.isClosed()" because "{field}" is null"#
+        )
+    };
+    let known = null("this.learner.sock");
+    let hangs = vec![nemesis("invoke", "restart", json!({ "of": 1, "node": "n1" }))];
+
+    assert_eq!(unexpected("SyncThread:2", &known, Vec::new()), NONE);
+    assert_eq!(unexpected("SyncThread:2", &known, hangs), ["recovers"]);
+    assert_eq!(unexpected("SyncThread:2", &null("this.leader.sock"), Vec::new()), ["survives"]);
+    assert_eq!(unexpected("SyncThread:2", "java.lang.NullPointerException", Vec::new()), ["survives"]);
+    assert_eq!(unexpected("CommitProcessor:2", &known, Vec::new()), ["survives"]);
 }

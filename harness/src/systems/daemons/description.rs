@@ -60,6 +60,8 @@ pub struct Description {
     pub(super) min_version: Option<Bound>,
     /// The newest supported version of the system.
     pub(super) max_version: Option<Bound>,
+    /// The first version that keeps the promises in `breaks`.
+    pub(super) fixed_in: Option<Bound>,
     /// The modules that the description's Python scripts import.
     #[serde(default)]
     pub(super) python_modules: Vec<Spanned<String>>,

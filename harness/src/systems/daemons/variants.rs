@@ -232,6 +232,10 @@ fn fill(value: &mut Value, key: &str, words: &Words) {
 /// same name, and other tests to the existing tests.
 fn merge(table: &mut Table, changes: &Table, environment: Environment) {
     extend_node_commands(table, changes);
+    // `fixed-in` is about the `breaks` beside it.
+    if changes.contains_key("breaks") {
+        table.remove("fixed-in");
+    }
     for (key, change) in changes {
         match (table.get_mut(key), change) {
             (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new, environment),

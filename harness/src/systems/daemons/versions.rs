@@ -26,6 +26,29 @@ impl Real {
         environment
     }
 
+    /// Says that the installed version can't show what `breaks` lists, if it has reached `fixed-in`.
+    pub(crate) fn missing_weakness(&self) -> Option<String> {
+        let fixed_in = self.description.fixed_in.as_ref()?;
+        let found = numbers(self.identity()["version"].as_str()?);
+        if found.is_empty() || compare(&found, fixed_in).is_lt() {
+            return None;
+        }
+
+        let broken = self.description.breaks.join(", ");
+        let (found, fixed_in) = (dotted(&found), dotted(&fixed_in.0));
+        Some(format!(
+            "version {found} does not have the bug that breaks {broken} here, which was fixed in {fixed_in}; to see it, \
+             choose an older version with --bin"
+        ))
+    }
+
+    /// The promises that the selected variant is meant to break, as opposed to those that the system always may.
+    pub(crate) fn broken_by_variant(&self) -> &[String] {
+        let description = &self.description;
+        let variant = description.selection.base.as_ref().and_then(|name| description.variant.get(name));
+        if variant.is_some_and(|changes| changes.contains_key("breaks")) { &description.breaks } else { &[] }
+    }
+
     /// Why the installed version is unsuitable; `None` if it fits or is unknown. The text follows the name of the system.
     pub(crate) fn wrong_version(&self) -> Option<String> {
         let least = &self.description.min_version;
@@ -87,6 +110,22 @@ mod tests {
                 environment.get("ETCD_COMPACTION_BATCH_LIMIT").map(String::as_str),
                 has_new_names.then_some("5")
             );
+        }
+    }
+
+    #[test]
+    fn nats_lacks_the_bug_of_its_votes_from_the_version_that_fixed_it() {
+        for (variant, version, lacks_it) in [
+            ("unsynced-votes", "nats-server: v2.9.10", false),
+            ("unsynced-votes", "nats-server: v2.10.22", false),
+            ("unsynced-votes", "nats-server: v2.10.23", true),
+            ("unsynced-votes", "nats-server: v2.15.1", true),
+            ("unsynced-votes", "nightly", false),
+            ("many-pending", "nats-server: v2.15.1", false),
+        ] {
+            let nats = Real::find("nats", Some(variant)).unwrap().unwrap();
+            nats.identity.set(serde_json::json!({ "version": version })).unwrap();
+            assert_eq!(nats.missing_weakness().is_some(), lacks_it, "{variant} in {version}");
         }
     }
 

@@ -108,6 +108,9 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         if !known.is_empty() {
             note(&format!("known: the description lists {} under `breaks`", known.join(", ")));
         }
+        for label in &run.known_failures {
+            note(&wrap(&format!("known: the description expects this failure in searches: {label}"), 7));
+        }
         note(&format!("why:   temblor explain {}", quoted_path(path)));
     } else {
         advise(args, run);
@@ -115,8 +118,11 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
     Ok(())
 }
 
-/// The next command, if one makes sense.
+/// Says why a system that is meant to fail has held, and names the next command if one makes sense.
 pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
+    if let Some(text) = run.unbroken.as_ref().filter(|_| run.exit == Exit::Clean) {
+        note(&wrap(&format!("note:  {text}"), 7));
+    }
     if let Some(command) = next(args, run.record.verdict()).filter(|_| run.exit == Exit::Clean) {
         note(&format!("next:  {command}"));
     }
@@ -148,6 +154,7 @@ pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
     }
     reached.and_then(Reached::idle_kinds).iter().for_each(|line| note(&wrap(line, 2)));
     reached.iter().for_each(|reached| reached.load_failures.text().lines().for_each(note));
+    reached.iter().for_each(|reached| reached.logged_errors.text().lines().for_each(note));
     reached.iter().for_each(|reached| reached.excused_exits.text(Path::new("")).lines().for_each(note));
 }
 

@@ -54,6 +54,10 @@ impl Description {
             return refused("m(in|ax)-version", "this needs `version`, the command that prints the version");
         }
 
+        if self.fixed_in.is_some() && (self.version.is_empty() || self.breaks.is_empty()) {
+            return refused("fixed-in", "this needs `breaks`, and `version`, the command that prints the version");
+        }
+
         if let Some(module) = self.python_modules.iter().find(|module| !is_top_level_module(module.get_ref())) {
             return Err(Mistake::at(module, "use the top-level module name, without dots"));
         }
