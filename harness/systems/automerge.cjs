@@ -17,7 +17,8 @@ const NOT_SUPPORTED = 10;
 
 // temblor adds the description's `path`, or the directory of --bin, to PATH.
 const dist = process.env.PATH.split(":").find((folder) => fs.existsSync(path.join(folder, "automerge.wasm")));
-const Automerge = require(path.dirname(dist));
+// The slim build takes its WebAssembly from us, so the file that runs is the one that --bin names and the run records.
+const Automerge = require(path.join(dist, "cjs/slim.cjs"));
 
 /** Sends each change to each peer until that acknowledges it. It keeps no order. */
 class Transport {
@@ -153,6 +154,8 @@ function write(src, dest, body) {
 }
 
 async function serve(peers, deliversOnReceipt) {
+  await Automerge.initializeWasm(fs.readFileSync(path.join(dist, "automerge.wasm")));
+
   let replica;
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const { src, dest, body } = JSON.parse(line);

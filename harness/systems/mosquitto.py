@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 import threading
+import time
 from typing import Any
 
 from adapter import TIMEOUT, Refused, observer, serve
@@ -16,6 +17,7 @@ from paho.mqtt import client as mqtt  # type: ignore[import-untyped]
 TOPICS = 3
 AT_LEAST_ONCE = 1
 KEEPALIVE_S = 5
+POLL_S = 0.002
 
 
 class Client:
@@ -53,9 +55,13 @@ class Client:
 
         if sent.rc != mqtt.MQTT_ERR_SUCCESS:
             raise ConnectionError("paho sends it once it has reconnected")
-        sent.wait_for_publish(TIMEOUT)
-        if not sent.is_published():
-            raise TimeoutError("the broker has not acknowledged it")
+
+        # Before paho 1.6, `wait_for_publish` has no timeout.
+        deadline = time.monotonic() + TIMEOUT
+        while not sent.is_published():
+            if time.monotonic() > deadline:
+                raise TimeoutError("the broker has not acknowledged it")
+            time.sleep(POLL_S)
 
 
 if __name__ == "__main__":

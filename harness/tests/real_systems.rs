@@ -102,6 +102,9 @@ pub fn trials() -> Vec<Trial> {
     let more = more.map(|(name, case)| Trial::needing(&needs("toy"), name, case));
     let of_groups = [
         Trial::needing(&needs("automerge"), "automerge holds a change back until its causes are there", holds_back),
+        Trial::needing(&needs("automerge"), "automerge can be chosen by its library", chosen_library),
+        Trial::needing(&needs("mosquitto"), "mosquitto works with the paho of Ubuntu 22.04", old_paho),
+        Trial::needing(&needs("mosquitto"), "mosquitto names its version if it fails to start", failed_start),
         Trial::needing(&needs("corosync"), "corosync keeps its order under faults, without agreement", keeps_order),
         Trial::needing(
             &needs("mosquitto"),
@@ -166,6 +169,44 @@ fn overflows() {
         temblor.write_plan(&format!("mosquitto {flags} --time-limit 4s"), &json!({ "faults": [kill] }));
         let variant = flags.trim_end_matches(" --settle 3s");
         assert_says(&ends(&temblor, &format!("run mosquitto {variant} --plan plan.json"), code), words);
+    }
+}
+
+fn chosen_library() {
+    let temblor = Temblor::new();
+    let packages = "node_modules/@automerge/automerge";
+    let copy = format!("cp -R ~/.temblor/automerge/{packages} own || cp -R /opt/temblor-automerge/{packages} own");
+    temblor.shell(&format!("{copy}; chmod 644 own/dist/automerge.wasm")).expect(0);
+    temblor.shell(r#"sed -i 's/"version": "[^"]*"/"version": "3.99.0"/' own/package.json"#).expect(0);
+
+    let words = "run automerge --bin automerge.wasm=own/dist/automerge.wasm --nemesis none --time-limit 2s --seed 1";
+    ends(&temblor, words, 0);
+    assert!(temblor.read("results/latest/run.json").contains("3.99.0"));
+}
+
+fn old_paho() {
+    // In paho 1.5, `wait_for_publish` takes no argument.
+    let temblor = Temblor::new();
+    let patch = "from paho.mqtt.client import MQTTMessageInfo as Info\n\
+                 wait = Info.wait_for_publish\n\
+                 Info.wait_for_publish = lambda self: wait(self)\n";
+    temblor.run("new system old --like mosquitto --folder old").expect(0);
+    let adapter = temblor.read("old/mosquitto.py");
+    temblor.write("old/mosquitto.py", adapter.replace("\nTOPICS = ", &format!("\n{patch}TOPICS = ")));
+
+    let ended = ends(&temblor, "run old/old.toml --nemesis none --time-limit 2s --seed 1", 0);
+    assert_says(&ended, "0 refused, 0 unknown");
+}
+
+fn failed_start() {
+    let temblor = Temblor::new();
+    temblor
+        .write("mosquitto", "#!/bin/sh\n[ $1 = -h ] && exec echo mosquitto version 9.1\necho Unknown option\nexit 3\n");
+    temblor.shell("chmod +x mosquitto").expect(0);
+
+    for flags in ["--time-limit 1s", "--for 1m"] {
+        let ended = temblor.run(&format!("run mosquitto --bin ./mosquitto --seed 1 {flags}")).expect(4);
+        assert_says(&ended, "this is mosquitto version 9.1; if its version is the cause, choose another with --bin");
     }
 }
 

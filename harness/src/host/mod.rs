@@ -1,5 +1,6 @@
 //! The machine on which temblor runs: terminal, files, clock, exit codes, and the containment of processes.
 
+pub(crate) mod apparmor;
 mod cgroup;
 pub mod clock;
 pub mod containment;

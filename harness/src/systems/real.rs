@@ -10,7 +10,9 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::path::{PathBuf, absolute};
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf, absolute};
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -371,7 +373,7 @@ pub(super) fn chosen_files(
 
         // `located` fails unless the file is executable. Otherwise a search in PATH would pass over it and find the
         // installed program.
-        if real.description.programs.contains(&name) {
+        if real.description.programs.contains(&name) && !is_library(&name, &file) {
             located(&file)?;
         }
         // This fails if the description lists no such program.
@@ -379,6 +381,14 @@ pub(super) fn chosen_files(
         files.push((name, file));
     }
     Ok(files)
+}
+
+/// Whether a file such as `store.jar` or `automerge.wasm` is loaded by another program, and so need not be executable.
+fn is_library(name: &str, file: &Path) -> bool {
+    let mut start = [0; 4];
+    let is_program = File::open(file).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+        && (start.starts_with(b"#!") || start == *b"\x7fELF" && !name.contains(".so"));
+    name.contains('.') && !is_program
 }
 
 /// Replaces programs of a real system with these files. Fails if no command would run one of them.

@@ -24,7 +24,22 @@ impl ProcessExecutor<'_> {
                 self.describe_trouble(*node, trouble, &mut notes);
             }
         }
+
+        // The hints follow the first note, because a search shows only the first few.
+        if let Some((node, _)) = self.troubles.first() {
+            notes.splice(1..1, self.hints_on_host(*node));
+        }
         notes
+    }
+
+    /// What on this host may have caused the trouble of a node.
+    fn hints_on_host(&self, node: usize) -> Vec<String> {
+        let Some(real) = &self.launch_of(node).real else { return Vec::new() };
+        let mut hints = real.confinement_hints();
+        if hints.is_empty() && self.conductor.has_failed_start() {
+            hints.extend(real.version_hint());
+        }
+        hints
     }
 
     /// Adds the notes on a trouble that `node` was the first to have.

@@ -308,7 +308,7 @@ impl Conductor<'_> {
         // The last attempt of a `Settled` command must pass. Nothing must pass on a cluster that has failed to start,
         // which a script may still look at.
         test.judges |= test.when == When::Settled && self.own_tests.turns.is_last_attempt;
-        test.judges &= !self.scripts.has_failed_start;
+        test.judges &= !self.phases.has_failed_start;
 
         if test.when == When::Script {
             // Show the user the addresses of the ready nodes.

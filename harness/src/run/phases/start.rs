@@ -167,6 +167,10 @@ impl Conductor<'_> {
         (self.phases.is_starting() || is_untouched || is_untested) && is_early && !self.nodes[node].is_expelled
     }
 
+    pub(crate) fn has_failed_start(&self) -> bool {
+        self.phases.has_failed_start
+    }
+
     /// Records a failed start, and ends the run. If the user's script runs in place of a plan, the run goes on, so that
     /// the script can look for the cause.
     pub(in crate::run) fn never_started(&mut self, node: usize, what: &str) {
@@ -178,9 +182,9 @@ impl Conductor<'_> {
             value["unstarted"] = true.into();
         }
         self.recorder.nemesis(Type::Info, "interrupted", &value);
+        self.phases.has_failed_start = true;
 
         if self.is_scripted() {
-            self.scripts.has_failed_start = true;
             self.orders.push(Command::News(format!("the cluster failed to start: {} {what}", self.name(node))));
             return self.begin_main_phase();
         }

@@ -66,6 +66,8 @@ pub(in crate::run) struct Phases {
     pub(super) daemons_ready_ns: u64,
     /// What went wrong with a restarted daemon whose node never got ready.
     pub(super) unready_daemon: Option<String>,
+    /// Whether the cluster has failed to start. A user's script runs anyway.
+    pub has_failed_start: bool,
 }
 
 impl Phases {
@@ -94,6 +96,7 @@ impl Phases {
             restart_lateness: None,
             daemons_ready_ns: 0,
             unready_daemon: None,
+            has_failed_start: false,
         }
     }
 

@@ -108,8 +108,6 @@ pub(super) struct Scripts {
     waits: Vec<(u64, Wait)>,
     /// Until when no fault of the plan begins, in ns.
     pub quiet_until_ns: u64,
-    /// Whether the script runs though the cluster has failed to start.
-    pub has_failed_start: bool,
     /// The client operations that scripts add to the history.
     recording: Recording,
     messages: Messages,

@@ -37,6 +37,7 @@ mod replicas;
 mod restart;
 mod roles;
 mod site;
+mod start_hints;
 mod tail;
 pub(crate) mod test_commands;
 mod upgrades;

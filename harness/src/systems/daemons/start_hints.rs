@@ -1,0 +1,43 @@
+//! Names what on this host may keep a real system from starting, although its description works elsewhere.
+
+use std::collections::BTreeSet;
+
+use super::Real;
+use super::programs::file_name;
+use crate::host::apparmor::Profile;
+use crate::host::text::quoted_path;
+
+impl Real {
+    /// Notes on the first program that an AppArmor profile confines, with the ways out.
+    pub(crate) fn confinement_hints(&self) -> Vec<String> {
+        let description = &self.description;
+        let started = self.commands().filter_map(|command| command.first());
+        let mut tried = BTreeSet::new();
+
+        for name in description.programs.iter().chain(started).filter(|name| tried.insert(file_name(name))) {
+            let Some(file) = self.located(name) else { continue };
+            let Some(profile) = Profile::of(&file) else { continue };
+            let path = quoted_path(&file);
+
+            let mut hints = vec![
+                format!("the AppArmor profile {} confines {path}, and may deny it the node's files", profile.name),
+                format!("to lift it until the next boot: {}", profile.unloading_command()),
+            ];
+            if description.programs.contains(name) {
+                hints.push(format!("or run a copy, without root: cp {path} . and add --bin ./{}", file_name(name)));
+            }
+            return hints;
+        }
+        Vec::new()
+    }
+
+    /// A note on the version of a bundled system, whose description was written without knowing it.
+    pub(crate) fn version_hint(&self) -> Option<String> {
+        if self.is_own() {
+            return None;
+        }
+        let identity = self.identity();
+        let version = identity["version"].as_str()?;
+        Some(format!("this is {version}; if its version is the cause, choose another with --bin"))
+    }
+}
