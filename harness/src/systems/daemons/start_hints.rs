@@ -19,12 +19,12 @@ impl Real {
             let Some(profile) = Profile::of(&file) else { continue };
             let path = quoted_path(&file);
 
-            let mut hints = vec![
-                format!("the AppArmor profile {} confines {path}, and may deny it the node's files", profile.name),
-                format!("to lift it until the next boot: {}", profile.unloading_command()),
-            ];
+            // The command is a note of its own, so that it is not wrapped.
+            let cause =
+                format!("the AppArmor profile {} confines {path}, and may deny it the node's files", profile.name);
+            let mut hints = vec![format!("{cause}; to lift that:"), profile.unloading_command()];
             if description.programs.contains(name) {
-                hints.push(format!("or run a copy, without root: cp {path} . and add --bin ./{}", file_name(name)));
+                hints.push("without root, copy the program and pass the copy to --bin".to_owned());
             }
             return hints;
         }
