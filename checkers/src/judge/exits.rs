@@ -162,13 +162,14 @@ impl Judge {
     pub(super) fn forbidden_line(&mut self, node: Node, value: &Value) -> Option<ReportContent> {
         let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(LINES).map(quoted);
         let lines = Vec::from_iter(lines);
+        let whole = value["lines"][0].as_str().unwrap_or_default().to_owned();
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
         let members = &self.ledger.members;
         if let Some(fault) = self.io_error_without_excuse(node)
             && value["memory_error"] == true
         {
             let what = format!("has a memory error in the log of {daemon} after {fault}: {}", lines.first()?);
-            return Some(ReportContent::Logged(what, lines));
+            return Some(ReportContent::Logged(what, lines, whole));
         }
 
         let is_joining = members.is_changing(node) && !members.has_left(node);
@@ -187,7 +188,7 @@ impl Judge {
         // `crash` marks a line that also matches one of the user's forbidden patterns.
         let is_only_memory_error = value["memory_error"] == true && value["crash"] != true;
         let what = if is_only_memory_error { "a memory error" } else { "a forbidden line" };
-        Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines))
+        Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines, whole))
     }
 
     /// Whether forbidden lines in this daemon's log are tolerated now.

@@ -91,8 +91,8 @@ pub enum ReportContent {
     /// The node's delivery log is inconsistent.
     LogError(LogError),
     /// The node printed a text that the user has forbidden, and no fault explains it. Holds the sentence to show after
-    /// the node's name, and the printed lines.
-    Logged(String, Vec<String>),
+    /// the node's name, the printed lines as they are quoted, and the first one in full.
+    Logged(String, Vec<String>, String),
     /// The node broke the protocol, and no fault explains this. The text follows the node's name.
     Misbehaved(Misbehaviour, String),
     /// The node printed this line, which is not a message.

@@ -46,13 +46,15 @@ pub fn survives() -> Box<dyn Property> {
 impl Property for Survives {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let mut lines = Vec::new();
+        let mut whole_line = "";
         let (shape, what) = match &report.what {
             ReportContent::Exited(ExitCause::Kill, ..) => return,
             ReportContent::Exited(ExitCause::Itself, status, None) => ("exit", format!("exited by itself ({status})")),
             ReportContent::Exited(ExitCause::Itself, status, Some(daemon)) => {
                 ("exit", format!("stopped because its daemon {daemon} exited by itself ({status})"))
             }
-            ReportContent::Logged(what, logged) => {
+            ReportContent::Logged(what, logged, whole) => {
+                whole_line = whole;
                 lines.clone_from(logged);
                 ("forbidden-line", what.clone())
             }
@@ -64,7 +66,7 @@ impl Property for Survives {
         match &report.what {
             ReportContent::Exited(_, status, _) => details.status = Some(status.clone()),
             ReportContent::Nonsense(line) => details.message = Some(line.clone()),
-            ReportContent::Logged(_, quoted) => {
+            ReportContent::Logged(_, quoted, _) => {
                 details.message = quoted.first().map(|line| line.trim_matches('"').to_owned());
             }
             _ => {}
@@ -84,7 +86,7 @@ impl Property for Survives {
             self.failed.push((report.node, what.clone()));
         } else if !lines.is_empty() && self.later_lines.len() < KEPT {
             // A line that repeats must not crowd out the witness of another one.
-            let text = without_ids(&what);
+            let text = without_ids(&format!("{what} {whole_line}"));
             if self.later_lines.contains(&text) {
                 return self.tally.count_more(None, 1);
             }

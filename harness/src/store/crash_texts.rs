@@ -24,6 +24,8 @@ pub(crate) struct CrashText {
     pub is_panic: bool,
     /// A text that the runtime logs after this heading, and that programs with the same words don't.
     pub followed_by: Option<&'static str>,
+    /// A part of the first frame below this heading, if other threads can log a trace between the two.
+    pub first_frame: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,17 +72,19 @@ pub(crate) static CRASH_TEXTS: LazyLock<Vec<CrashText>> =
 pub(crate) static DEAD_THREADS: LazyLock<Vec<CrashText>> = LazyLock::new(|| {
     vec![
         // Java has this one too.
-        text("Exception in thread ", LineStart, DeadThread(Python)),
+        text("Exception in thread ", LineStart, DeadThread(Python)).first_frame("bootstrap_inner"),
         // multiprocessing
-        text("Process ", LineStart, DeadThread(Python)),
+        text("Process ", LineStart, DeadThread(Python)).first_frame("multiprocessing/process.py"),
         // asyncio: a task, the handler of a stream since 3.12, a protocol, and a callback or a timer.
         text("Task exception was never retrieved", Anywhere, DeadThread(Python)),
         text("Unhandled exception in client_connected_cb", Anywhere, DeadThread(Python)),
         text("Fatal error: protocol.", Anywhere, DeadThread(Python)),
         CrashText { followed_by: Some("handle: <"), ..text("Exception in callback ", Anywhere, DeadThread(Python)) },
         // socketserver, in its new and its old words.
-        text("Exception occurred during processing of request", Anywhere, DeadThread(Python)),
-        text("Exception happened during processing of request", Anywhere, DeadThread(Python)),
+        text("Exception occurred during processing of request", Anywhere, DeadThread(Python))
+            .first_frame("socketserver.py"),
+        text("Exception happened during processing of request", Anywhere, DeadThread(Python))
+            .first_frame("socketserver.py"),
         // ZooKeeper's ordinary and critical threads have handlers of their own.
         text("Exception occurred from thread ", Anywhere, DeadThread(Java)),
         text("Severe unrecoverable error, from thread", Anywhere, DeadThread(Java)),
@@ -229,6 +233,7 @@ fn text(text: &str, position: Position, meaning: Meaning) -> CrashText {
         is_message: false,
         is_panic: false,
         followed_by: None,
+        first_frame: None,
     }
 }
 
@@ -254,6 +259,10 @@ impl CrashText {
 
     fn panic(self) -> Self {
         Self { is_panic: true, ..self }
+    }
+
+    fn first_frame(self, part: &'static str) -> Self {
+        Self { first_frame: Some(part), ..self }
     }
 
     fn memory(self) -> Self {

@@ -218,9 +218,9 @@ pub struct FinishedRun {
     breaks: Vec<String>,
     /// Why a run that holds may not show what its system or variant is meant to break.
     unbroken: Option<String>,
-    /// The expected failures that it has, even if they fail the command.
+    /// The labels of its violations, if all of them are expected. They still fail a single run.
     known_failures: Vec<String>,
-    /// Whether the user expects some of its violations.
+    /// Whether the user expects some of its violations, but not all.
     has_expected_failure: bool,
 }
 
@@ -261,8 +261,10 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     let promising =
         own.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
     let unbroken = settings.launch.real.as_deref().and_then(unbroken_promises);
-    let met = sort(&system.expected_failures(), &record.judged, record.path()).met;
-    let known_failures = met.into_iter().filter(|(_, count)| *count > 0).map(|(label, _)| label).collect();
+    let sorted = sort(&system.expected_failures(), &record.judged, record.path());
+    let met = sorted.met.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.clone());
+    let known_failures = if sorted.are_all_expected() { met.collect() } else { Vec::new() };
+    let has_expected_failure = known_failures.is_empty() && sorted.met.values().any(|count| *count > 0);
     Ok(FinishedRun {
         record,
         exit,
@@ -273,7 +275,7 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
         breaks,
         unbroken,
         known_failures,
-        has_expected_failure: false,
+        has_expected_failure,
     })
 }
 

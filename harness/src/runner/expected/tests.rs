@@ -199,12 +199,14 @@ fn it_explains_an_outage_only_until_its_node_has_restarted_and_served() {
 fn debians_zookeeper_is_excused_for_its_known_bug_and_for_nothing_else() {
     let zookeeper = Real::find("zookeeper", None).unwrap().unwrap();
     let entries = Vec::from_iter(zookeeper.description.expected.iter().map(toml::Spanned::get_ref));
-    let unexpected = |thread: &str, exception: &str, later: Vec<Op>| {
+    let died = |thread: &str, exception: &str| {
         let heading = "ERROR org.apache.zookeeper.server.ZooKeeperCriticalThread - Severe unrecoverable error";
         let lines = [format!("[{thread}] {heading}, from thread : {thread}: {exception}"), exception.to_owned()];
         let value = json!({ "process": "zookeeper", "text": "Severe", "lines": lines, "crash": true });
-
-        let example = Example::of_three_stores([vec![(json!("n1"), "info", "forbidden-line", value)], later].concat());
+        (json!("n1"), "info", "forbidden-line", value)
+    };
+    let unexpected = |ops: &[Op]| {
+        let example = Example::of_three_stores(ops.to_vec());
         let run = &example.record;
         std::fs::create_dir_all(run.path().join("nodes")).unwrap();
         let others = sort(&entries, &run.judged, run.path()).others;
@@ -215,12 +217,13 @@ fn debians_zookeeper_is_excused_for_its_known_bug_and_for_nothing_else() {
             r#"java.lang.NullPointerException: Cannot invoke "java.net.Socket.isClosed()" because "{field}" is null"#
         )
     };
-    let known = null("this.learner.sock");
-    let hangs = vec![nemesis("invoke", "restart", json!({ "of": 1, "node": "n1" }))];
+    let known = died("SyncThread:2", &null("this.learner.sock"));
+    let similar = died("SyncThread:2", &null("this.leader.sock"));
+    let hangs = nemesis("invoke", "restart", json!({ "of": 1, "node": "n1" }));
 
-    assert_eq!(unexpected("SyncThread:2", &known, Vec::new()), NONE);
-    assert_eq!(unexpected("SyncThread:2", &known, hangs), ["recovers"]);
-    assert_eq!(unexpected("SyncThread:2", &null("this.leader.sock"), Vec::new()), ["survives"]);
-    assert_eq!(unexpected("SyncThread:2", "java.lang.NullPointerException", Vec::new()), ["survives"]);
-    assert_eq!(unexpected("CommitProcessor:2", &known, Vec::new()), ["survives"]);
+    assert_eq!(unexpected(&[known.clone(), known.clone()]), NONE);
+    assert_eq!(unexpected(&[known.clone(), hangs]), ["recovers"]);
+    assert_eq!(unexpected(&[known.clone(), known, similar]), ["survives"]);
+    assert_eq!(unexpected(&[died("SyncThread:2", "java.lang.NullPointerException")]), ["survives"]);
+    assert_eq!(unexpected(&[died("CommitProcessor:2", &null("this.learner.sock"))]), ["survives"]);
 }

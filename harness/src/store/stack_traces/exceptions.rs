@@ -47,13 +47,16 @@ pub(super) const GO_PANIC_FILE: &str = "runtime/panic.go";
 /// How Node.js reports a failed `fetch`.
 const FETCH_FAILURES: [&str; 2] = ["TypeError: fetch failed", "TypeError: terminated"];
 /// Socket exceptions whose texts don't mention a connection.
-const SOCKET_EXCEPTIONS: [&str; 6] = [
+const SOCKET_EXCEPTIONS: [&str; 9] = [
     "EOFError",
     "EOFException",
     "ClosedChannelException",
     "AsynchronousCloseException",
     "IncompleteRead",
     "socket.gaierror",
+    "Premature EOF",
+    "anyio.EndOfStream",
+    "BrokenResourceError",
 ];
 /// How the kernel and Go describe the failure of a socket, in lower case.
 const SOCKET_ERRORS: [&str; 10] = [
@@ -78,7 +81,7 @@ pub(crate) struct Exception {
     pub text: String,
     /// Where it was raised: `store.py:12`.
     pub place: Option<String>,
-    /// The next lines of its message, each after a line break.
+    /// The next lines of its message, each after a line break; for Go, the record that it is from.
     pub(super) details: String,
     /// Whether it was merely being handled when the exception before it in the chain was raised.
     pub(super) is_context: bool,
@@ -92,7 +95,7 @@ pub(crate) enum Diagnosis<'a> {
     /// `sign` is a text that the log has for every error of this type.
     ProgrammingError {
         exception: &'a Exception,
-        sign: &'static str,
+        sign: &'a str,
     },
     LostConnection(&'a Exception),
     Other(&'a Exception),
@@ -105,7 +108,7 @@ impl Exception {
 
     /// Its type, without the module.
     pub fn type_name(&self) -> &str {
-        let path = self.text.split([':', ' ']).next().unwrap_or_default();
+        let path = self.text.split(|c: char| !c.is_alphanumeric() && !"._<>$".contains(c)).next().unwrap_or_default();
         path.rsplit('.').next().unwrap_or(path)
     }
 }
@@ -165,6 +168,10 @@ fn diagnose_one(exception: &Exception) -> Option<Diagnosis<'_>> {
         return Some(Diagnosis::ProgrammingError { exception, sign });
     }
 
+    // The message of this type quotes data, which may speak of connections.
+    if exception.type_name() == "ValueError" {
+        return None;
+    }
     if SOCKET_EXCEPTIONS.iter().any(|name| text.contains(name)) {
         return Some(Diagnosis::LostConnection(exception));
     }
@@ -177,10 +184,32 @@ fn diagnose_one(exception: &Exception) -> Option<Diagnosis<'_>> {
 
 /// Go has no assertions, so any panic of a program's own counts as one.
 fn diagnose_panic(exception: &Exception) -> Diagnosis<'_> {
-    match go_error(&exception.text) {
-        None if is_socket_error(&exception.text) => Diagnosis::LostConnection(exception),
-        sign => Diagnosis::ProgrammingError { exception, sign: sign.unwrap_or(GO_PANIC_FILE) },
+    let Exception { text, details, .. } = exception;
+    if let Some(sign) = go_error(text).or_else(|| go_error(details)) {
+        return Diagnosis::ProgrammingError { exception, sign };
     }
+
+    let value = text.rsplit(": ").next().unwrap_or(text);
+    if is_socket_error(text) || is_socket_error(details) || REQUEST_ERRORS.contains(&&*value.to_lowercase()) {
+        return Diagnosis::LostConnection(exception);
+    }
+
+    // Numbers vary, and a logger may escape quotes.
+    let pieces = value.split(|c: char| c.is_numeric() || c.is_control() || "\"\\<>&".contains(c)).map(str::trim);
+    let words = pieces.filter(|piece| piece.contains(char::is_alphabetic)).max_by_key(|piece| piece.len());
+    Diagnosis::ProgrammingError { exception, sign: words.unwrap_or(GO_PANIC_FILE) }
+}
+
+/// The programming error that a line names, with its message if that follows. Source code does not count.
+pub(super) fn programming_error_in(line: &str) -> Option<&str> {
+    let text_of = |name: &'static str| {
+        let (before, after) = line.split_once(name)?;
+        if after.starts_with(['(', ')', ',']) || before.contains("except ") || before.ends_with("raise ") {
+            return None;
+        }
+        Some(if after.starts_with(": ") { &line[before.len()..] } else { name })
+    };
+    PROGRAMMING_ERRORS.into_iter().find_map(text_of)
 }
 
 /// The error of Go's runtime that a line mentions.

@@ -12,6 +12,7 @@
 use super::exceptions::{Exception, GO_PANIC_FILE, go_error};
 use super::{Line, Trace, file_name, prefix};
 use crate::store::crash_texts::Runtime;
+use crate::store::error_line;
 
 /// What the runtime and `net/http` put before the message of a panic.
 const TITLES: [&str; 3] = ["panic: ", "fatal error: ", ": panic serving "];
@@ -111,11 +112,14 @@ impl GoParser {
     }
 }
 
-/// Lets a panic in a line of JSON be quoted with the fields before its stack, since any of them may be its message.
-pub(super) fn quote_record(trace: &mut Trace, record: &str) {
-    if let Some(panic) = trace.chain.first_mut().filter(|panic| go_error(&panic.text).is_none()) {
-        record.split("goroutine ").next().unwrap_or(record).clone_into(&mut panic.text);
+/// Takes the message of a panic from the fields of a record, which may come before or after the stack.
+pub(super) fn take_message_from(record: &str, trace: &mut Trace) {
+    let Some(panic) = trace.chain.first_mut() else { return };
+    if go_error(&panic.text).is_none() {
+        let message = error_line::read(&[record], 0).message;
+        message.split("goroutine ").next().unwrap_or_default().trim_end_matches("\\n").clone_into(&mut panic.text);
     }
+    record.clone_into(&mut panic.details);
 }
 
 /// What stands before `goroutine 7 [running]:`, and the text after the bracket.

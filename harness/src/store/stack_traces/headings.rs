@@ -1,11 +1,11 @@
 //! Holds the headings of dead threads until their traces begin. Threads that die together get their traces in order.
 
-use super::{Line, Trace, prefix};
+use super::{Line, THREADS_MAX, Trace, prefix};
 use crate::store::crash_texts::{CrashText, DEAD_THREADS, Meaning, Position, Runtime};
 
-/// A trace begins within so many lines of its heading.
+/// The most unrelated lines between a heading and its trace.
 const REACH: u64 = 50;
-/// A heading that programs also write themselves is dropped after so many unrelated lines.
+/// The same for a heading whose words programs also log themselves.
 const DOUBTFUL_REACH: u64 = 2;
 
 /// The line with which a runtime announces the trace of a thread, a task or a child that has died.
@@ -30,6 +30,8 @@ struct Pending {
     stands_alone: bool,
     /// The lines since the heading that were neither headings nor parts of a traceback.
     unrelated_lines: u64,
+    /// Whether parts of a traceback have followed. Its own may be among them, garbled by other threads.
+    has_seen_traceback: bool,
 }
 
 impl Headings {
@@ -38,70 +40,74 @@ impl Headings {
         {
             latest.awaited.take_if(|awaited| line.text.contains(*awaited));
         }
-        for pending in self.within_reach(line) {
+        for pending in self.recent() {
             // Only the excerpt grows, or a busy log would keep the heading waiting.
             pending.trace.extend(Line { read_at: pending.trace.last_read, ..line });
         }
-        self.0.extend(DEAD_THREADS.iter().find_map(|known| Pending::find(known, line)));
+
+        if let Some(known) = DEAD_THREADS.iter().find(|known| line.text.contains(&known.text)) {
+            // Threads that die together may write into one line.
+            let starts = line.text.match_indices(&known.text).take(THREADS_MAX);
+            self.0.extend(starts.filter_map(|(start, _)| Pending::new(known, line, start)));
+        }
     }
 
     /// Records that a line is no part of a traceback.
     pub fn pass_over(&mut self, line: Line<'_>) {
-        if self.0.last().is_none_or(|latest| latest.trace.first_line < line.number) {
-            self.within_reach(line).iter_mut().for_each(|pending| pending.unrelated_lines += 1);
+        if self.0.last().is_some_and(|latest| latest.trace.first_line < line.number) {
+            self.recent().iter_mut().for_each(|pending| pending.unrelated_lines += 1);
         }
+    }
+
+    /// Records that a line is a part of a traceback.
+    pub fn see_traceback(&mut self) {
+        self.recent().iter_mut().for_each(|pending| pending.has_seen_traceback = true);
     }
 
     /// The trace that begins at this line, under the oldest heading that fits. `prefix` is what its lines begin with.
     pub fn claim(&mut self, runtime: Runtime, line: Line<'_>, prefix: &str) -> Option<Trace> {
-        let fits = |pending: &Pending| {
+        let trace = self.remove_first(|pending| {
             pending.trace.runtime == runtime
                 && pending.awaited.is_none()
-                && (pending.stands_alone || pending.unrelated_lines <= DOUBTFUL_REACH)
+                && pending.unrelated_lines <= if pending.stands_alone { REACH } else { DOUBTFUL_REACH }
                 && pending.prefix.as_ref().is_none_or(|own| prefix::is_same(own, prefix))
-        };
-        let candidates = self.within_reach(line);
-        let from_end = candidates.len() - candidates.iter().position(fits)?;
+        })?;
+        Some(Trace { last_read: line.read_at, is_incomplete: false, ..trace })
+    }
 
-        let mut trace = self.0.remove(self.0.len() - from_end).trace;
-        trace.last_read = line.read_at;
-        trace.is_incomplete = false;
-        Some(trace)
+    /// The oldest heading whose traces have this first frame. The frame proves it, wherever in its line the heading was.
+    pub fn claim_by_frame(&mut self, frame: &str) -> Option<Trace> {
+        self.remove_first(|pending| pending.trace.runtime == Runtime::Python && pending.trace.awaits_frame(frame))
     }
 
     /// The heading in this line, which also has the trace.
     pub fn claim_in(&mut self, line: Line<'_>) -> Option<Heading> {
-        let pending = self.0.pop_if(|pending| pending.trace.first_line == line.number && pending.is_certain())?;
-        pending.trace.heading
+        self.remove_first(|pending| pending.trace.first_line == line.number && pending.is_certain())?.heading
     }
 
     /// Removes the headings that are due. Returns those that mean something without a trace.
     pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         let due = self.0.extract_if(.., |pending| is_due(&pending.trace));
-        let alone = due.filter(|pending| pending.is_certain() && pending.stands_alone);
-
-        // If other lines have followed, the trace is not missing, but in a form of its own.
-        alone
-            .map(|Pending { trace, .. }| Trace {
-                is_incomplete: trace.is_incomplete && trace.last_line == trace.first_line,
-                ..trace
-            })
-            .collect()
+        due.filter(|pending| pending.is_certain() && pending.stands_alone).map(Pending::without_trace).collect()
     }
 
-    fn within_reach(&mut self, line: Line<'_>) -> &mut [Pending] {
-        let first = self.0.partition_point(|pending| pending.trace.first_line + REACH < line.number);
+    fn remove_first(&mut self, fits: impl Fn(&Pending) -> bool) -> Option<Trace> {
+        let first = self.0.len().saturating_sub(THREADS_MAX);
+        let at = first + self.0[first..].iter().position(fits)?;
+        Some(self.0.remove(at).trace)
+    }
+
+    fn recent(&mut self) -> &mut [Pending] {
+        let first = self.0.len().saturating_sub(THREADS_MAX);
         &mut self.0[first..]
     }
 }
 
 impl Pending {
-    fn find(known: &'static CrashText, line: Line<'_>) -> Option<Self> {
+    /// `start` is the position of the known text in the line.
+    fn new(known: &'static CrashText, line: Line<'_>, start: usize) -> Option<Self> {
         let Meaning::DeadThread(runtime) = known.meaning else { return None };
-        if !line.text.contains(&known.text) {
-            return None;
-        }
-        let (before, after) = line.text.split_once(&known.text)?;
+        let (before, after) = (&line.text[..start], &line.text[start + known.text.len()..]);
         // Of the many lines with this word, only `Process Worker-1:` is a heading.
         let is_of_child = known.text == "Process ";
         if is_of_child && !after.ends_with(':') {
@@ -122,10 +128,17 @@ impl Pending {
             awaited: known.followed_by.filter(|awaited| !after.contains(awaited)),
             stands_alone: !is_of_child,
             unrelated_lines: 0,
+            has_seen_traceback: false,
         })
     }
 
     fn is_certain(&self) -> bool {
         self.prefix.is_none() && self.awaited.is_none()
+    }
+
+    /// If only unrelated lines have followed, the trace is not missing, but in a form of its own.
+    fn without_trace(self) -> Trace {
+        let is_last_line = self.trace.last_line == self.trace.first_line;
+        Trace { is_incomplete: self.has_seen_traceback || self.trace.is_incomplete && is_last_line, ..self.trace }
     }
 }

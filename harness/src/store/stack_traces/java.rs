@@ -9,6 +9,7 @@ use crate::store::crash_texts::Runtime;
 
 const OF_THREAD: &str = "Exception in thread \"";
 const CAUSES: [&str; 2] = ["Caused by: ", "[cause]: "];
+const SUPPRESSED: &str = "\tSuppressed: ";
 /// The most lines between two parts of a trace: a long message, or what other threads log meanwhile.
 const GAP_MAX: u64 = 20;
 /// The most causes that are kept.
@@ -27,6 +28,8 @@ pub(super) struct JavaParser {
     is_in_message: bool,
     /// Whether the frames are those of a suppressed exception, which says nothing about the failure.
     is_suppressed: bool,
+    /// The tabs before the first suppressed exception of the last trace. Its causes have at least as many.
+    suppressed_tabs: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -51,9 +54,11 @@ impl JavaParser {
                 self.begin(before, line.read_at, headings);
             }
             self.candidate = None;
-            self.is_suppressed = before.ends_with('\t');
+            self.is_suppressed = self.suppressed_tabs.is_some_and(|tabs| trailing_tabs(before) >= tabs);
             self.add_cause(line, exception);
-        } else if line.text.contains("\tSuppressed: ") {
+        } else if line.text.contains(SUPPRESSED) {
+            let before = line.text.split(SUPPRESSED).next().unwrap_or_default();
+            self.suppressed_tabs.get_or_insert(trailing_tabs(before) + 1);
             self.is_suppressed = true;
         } else if let Some(start) = exception_start(line.text) {
             self.read_exception(line, start, headings);
@@ -95,6 +100,7 @@ impl JavaParser {
         self.last_line = Some(number);
         self.is_in_message = true;
         self.is_suppressed = false;
+        self.suppressed_tabs = None;
     }
 
     fn add_cause(&mut self, line: Line<'_>, exception: &str) {
@@ -143,9 +149,13 @@ fn place_in(frame: &str) -> Option<String> {
 
 /// Where an exception starts in a line. Loggers may put their own words before it.
 fn exception_start(line: &str) -> Option<usize> {
+    // Another thread may have logged between the heading and the exception.
     if line.contains(OF_THREAD) {
-        let (_, exception) = line.split_once(OF_THREAD)?.1.split_once("\" ")?;
-        return Some(line.len() - exception.len());
+        let (_, exception) = line.rsplit_once(OF_THREAD)?.1.split_once("\" ")?;
+        let name = exception.split(": ").next().unwrap_or(exception);
+        let is_class =
+            name.chars().all(is_of_name) && name.contains(char::is_uppercase) && name.contains(char::is_lowercase);
+        return is_class.then_some(line.len() - exception.len());
     }
 
     // At the start of a line, any class with a package will do.
@@ -163,6 +173,10 @@ fn exception_start(line: &str) -> Option<usize> {
         |end: &usize| *end == line.len() || [": ", " ["].iter().any(|next| line[*end..].starts_with(next));
     let end = ends.filter(is_end_of_name).min()?;
     Some(line[..end].trim_end_matches(is_of_name).len())
+}
+
+fn trailing_tabs(text: &str) -> usize {
+    text.len() - text.trim_end_matches('\t').len()
 }
 
 fn is_of_name(c: char) -> bool {

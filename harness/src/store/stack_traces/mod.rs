@@ -9,6 +9,7 @@ mod headings;
 mod java;
 mod prefix;
 mod python;
+mod traceback;
 
 use std::time::{Duration, Instant};
 
@@ -28,6 +29,8 @@ pub(crate) const EXCERPT_LINES: usize = 6;
 const WAIT: Duration = Duration::from_millis(100);
 /// The same for the rest of a trace that is visibly incomplete.
 const WAIT_IF_INCOMPLETE: Duration = Duration::from_secs(2);
+/// How many threads may write their traces at the same time.
+const THREADS_MAX: usize = 256;
 /// One of these is in each line that has a whole trace with escaped line breaks.
 const ESCAPED_SIGNS: [&str; 5] = ["Traceback (", "\\tat ", "\\n    at ", "goroutine ", "\\n\\t"];
 
@@ -92,11 +95,12 @@ impl TraceReader {
     }
 
     fn parse(&mut self, line: Line<'_>) {
-        if !self.python.read(line, &mut self.headings) {
-            self.headings.pass_over(line);
-            self.java.read(line, &mut self.headings);
-            self.go.read(line);
+        if self.python.read(line, &mut self.headings) {
+            return self.headings.see_traceback();
         }
+        self.headings.pass_over(line);
+        self.java.read(line, &mut self.headings);
+        self.go.read(line);
     }
 
     /// Reads the traces in a line of JSON or logfmt. Returns whether it has any.
@@ -113,7 +117,7 @@ impl TraceReader {
         let known = self.escaped.len();
         for mut trace in inner.take_all() {
             if trace.runtime == Runtime::Go {
-                go::quote_record(&mut trace, line.text);
+                go::take_message_from(line.text, &mut trace);
             }
             trace.heading = self.headings.claim_in(line);
             trace.excerpt = vec![line.text.to_owned()];
@@ -158,6 +162,11 @@ impl Trace {
         self.last_line = line.number;
     }
 
+    /// Whether its heading is one whose traces begin with this frame.
+    fn awaits_frame(&self, frame: &str) -> bool {
+        self.heading.as_ref().is_some_and(|heading| heading.known.first_frame == Some(frame))
+    }
+
     /// What went wrong; `None` if the trace is incomplete or could not be read.
     pub fn diagnosis(&self) -> Option<Diagnosis<'_>> {
         if self.is_incomplete {
@@ -166,8 +175,8 @@ impl Trace {
         exceptions::diagnose(&self.chain, self.runtime)
     }
 
-    /// Whether the log ended, or fell silent, in the middle of the trace.
-    pub fn is_cut_short(&self) -> bool {
+    /// Whether a part of the trace is missing, or was garbled by other threads.
+    pub fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }
 

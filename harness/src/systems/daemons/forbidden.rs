@@ -53,7 +53,7 @@ pub(crate) struct Hit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excuse {
     LostConnection,
-    /// Its trace was cut short, or is in a logger's own form, so it may be about a connection.
+    /// Its trace is cut short, garbled or in a logger's own form, so it may be about a connection.
     UnreadableTrace,
 }
 
@@ -179,7 +179,7 @@ impl Forbidden {
             process: self.process.clone(),
             error: printable(&exception.text),
             place: exception.place.as_deref().map(printable),
-            forbidden: sign.to_owned(),
+            forbidden: printable(sign),
             count: 1,
         })
     }
@@ -195,7 +195,7 @@ impl Forbidden {
             }
             Some(_) => None,
             // No logger writes this heading, so it needs no trace.
-            None if heading.line.starts_with("Exception in thread ") && !trace.is_cut_short() => None,
+            None if heading.line.starts_with("Exception in thread ") && !trace.is_incomplete() => None,
             None => Some(Excuse::UnreadableTrace),
         };
 

@@ -229,7 +229,6 @@ impl<'a> Runs<'a> {
         let undecided =
             if is_expected { sorted.undecided.map(|why| Undecided::beside_violations(why, system)) } else { None };
         let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
-        run.has_expected_failure = sorted.met.values().any(|count| *count > 0);
         run.reached.get_or_insert_default().expected = sorted.met;
 
         // Unexpected witnesses go first, because only the first few are shown.

@@ -123,8 +123,10 @@ fn a_trace_may_have_carriage_returns_and_colours() {
 
 #[test]
 fn a_trace_may_have_a_launchers_prefix_on_each_line() {
-    let prefixed = |(at, line): (usize, &str)| format!("12:00:{} store.1 | {line}\n", 95 + at);
-    check(&recorded(), |log| vec![log.lines().enumerate().map(prefixed).collect()]);
+    for separator in [" store.1 | ", "\t"] {
+        let prefixed = |(at, line): (usize, &str)| format!("12:00:{}{separator}{line}\n", 95 + at);
+        check(&recorded(), |log| vec![log.lines().enumerate().map(prefixed).collect()]);
+    }
 }
 
 #[test]
@@ -145,6 +147,18 @@ fn two_threads_that_die_together_are_both_judged() {
         let mixed = first.lines().zip(second.lines()).map(|(one, other)| format!("{one}\n{other}\n"));
         let findings = Findings::of([&*String::from_iter(mixed)], &crashes());
         assert_eq!((findings.meaning(), findings.hits.len()), (meaning, 2));
+    }
+}
+
+#[test]
+fn many_threads_may_print_their_headings_before_any_trace() {
+    let log = recorded_case("python-3.15: lost connection: thread:reset");
+    let (heading, trace) = log.split_at(log.find("Traceback").unwrap());
+    let bug = trace.replace("ConnectionResetError: [Errno 104] Connection reset by peer", "KeyError: 'term'");
+
+    for (last, meaning) in [(trace, "lost connection"), (&bug, "crash")] {
+        let findings = Findings::of([&*heading.repeat(50), &trace.repeat(49), last], &crashes());
+        assert_eq!((findings.meaning(), findings.hits.len()), (meaning, 50));
     }
 }
 
