@@ -8,7 +8,7 @@ use crate::host::text::{harmless, wrap};
 /// How many different errors are listed.
 const KEPT: usize = 20;
 
-/// Those of one run, or of many.
+/// The logged errors of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoggedErrors(Vec<LoggedError>);
 

@@ -46,8 +46,8 @@ const GO_ERRORS: [&str; 10] = [
 pub(super) const GO_PANIC_FILE: &str = "runtime/panic.go";
 /// How Node.js reports a failed `fetch`.
 const FETCH_FAILURES: [&str; 2] = ["TypeError: fetch failed", "TypeError: terminated"];
-/// Socket exceptions whose texts don't mention a connection.
-const SOCKET_EXCEPTIONS: [&str; 9] = [
+/// Parts of exceptions about a peer that is gone or out of reach, beyond those that [`FailureKind`] knows from tests.
+const CONNECTION_EXCEPTIONS: [&str; 11] = [
     "EOFError",
     "EOFException",
     "ClosedChannelException",
@@ -57,6 +57,8 @@ const SOCKET_EXCEPTIONS: [&str; 9] = [
     "Premature EOF",
     "anyio.EndOfStream",
     "BrokenResourceError",
+    "not responding",
+    "retry deadline",
 ];
 /// How the kernel and Go describe the failure of a socket, in lower case.
 const SOCKET_ERRORS: [&str; 10] = [
@@ -172,10 +174,11 @@ fn diagnose_one(exception: &Exception) -> Option<Diagnosis<'_>> {
     if exception.type_name() == "ValueError" {
         return None;
     }
-    if SOCKET_EXCEPTIONS.iter().any(|name| text.contains(name)) {
+    if CONNECTION_EXCEPTIONS.iter().any(|name| text.contains(name)) || exception.type_name().ends_with("Timeout") {
         return Some(Diagnosis::LostConnection(exception));
     }
-    match FailureKind::of(&format!("{text}{}", exception.details), "", false) {
+    // The type tells that this was thrown, whatever its own name.
+    match FailureKind::of(&format!("{text}{}", exception.details), "ThrownError", false) {
         FailureKind::Connection => Some(Diagnosis::LostConnection(exception)),
         FailureKind::Assertion => Some(Diagnosis::Other(exception)),
         FailureKind::Error => None,
