@@ -19,6 +19,8 @@ const NOT_SUPPORTED = 10;
 const dist = process.env.PATH.split(":").find((folder) => fs.existsSync(path.join(folder, "automerge.wasm")));
 // The slim build takes its WebAssembly from us, so the file that runs is the one that --bin names and the run records.
 const Automerge = require(path.join(dist, "cjs/slim.cjs"));
+// That build needs the global of browsers, which Node.js only has since version 19.
+globalThis.crypto ??= require("node:crypto").webcrypto;
 
 /** Sends each change to each peer until that acknowledges it. It keeps no order. */
 class Transport {

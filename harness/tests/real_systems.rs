@@ -206,7 +206,7 @@ fn failed_start() {
 
     for flags in ["--time-limit 1s", "--for 1m"] {
         let ended = temblor.run(&format!("run mosquitto --bin ./mosquitto --seed 1 {flags}")).expect(4);
-        assert_says(&ended, "this is mosquitto version 9.1; if its version is the cause, choose another with --bin");
+        assert_says(&ended, r#"is "mosquitto version 9.1"; if that is the cause, choose another with --bin"#);
     }
 }
 

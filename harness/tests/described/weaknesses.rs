@@ -5,7 +5,7 @@ use crate::command::Temblor;
 use crate::runner::Need;
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
-const LACKS: &str = "version 2.4.1 does not have the bug that breaks linearizable here, which was fixed in 2.4";
+const LACKS: &str = "version 2.4.1 does not have the bug that breaks linearizable: it was fixed in 2.4";
 const MEANT: &str = "this variant is meant to break linearizable";
 
 fn weak_store(version: &str) -> Temblor {

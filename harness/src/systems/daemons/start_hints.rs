@@ -38,6 +38,6 @@ impl Real {
         }
         let identity = self.identity();
         let version = identity["version"].as_str()?;
-        Some(format!("this is {version}; if its version is the cause, choose another with --bin"))
+        Some(format!("the installed version is \"{version}\"; if that is the cause, choose another with --bin"))
     }
 }

@@ -37,7 +37,7 @@ impl Real {
         let broken = self.description.breaks.join(", ");
         let (found, fixed_in) = (dotted(&found), dotted(&fixed_in.0));
         Some(format!(
-            "version {found} does not have the bug that breaks {broken} here, which was fixed in {fixed_in}; to see it, \
+            "version {found} does not have the bug that breaks {broken}: it was fixed in {fixed_in}; to see it, \
              choose an older version with --bin"
         ))
     }

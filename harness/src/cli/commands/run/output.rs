@@ -109,7 +109,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
             note(&format!("known: the description lists {} under `breaks`", known.join(", ")));
         }
         for label in &run.known_failures {
-            note(&wrap(&format!("known: the description expects this failure in searches: {label}"), 7));
+            note(&format!("known: {}", wrap(&format!("searches expect this failure: {label}"), 7)));
         }
         note(&format!("why:   temblor explain {}", quoted_path(path)));
     } else {
@@ -121,7 +121,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
 /// Says why a system that is meant to fail has held, and names the next command if one makes sense.
 pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
     if let Some(text) = run.unbroken.as_ref().filter(|_| run.exit == Exit::Clean) {
-        note(&wrap(&format!("note:  {text}"), 7));
+        note(&format!("note:  {}", wrap(text, 7)));
     }
     if let Some(command) = next(args, run.record.verdict()).filter(|_| run.exit == Exit::Clean) {
         note(&format!("next:  {command}"));
