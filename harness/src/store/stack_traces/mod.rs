@@ -74,7 +74,7 @@ struct Line<'a> {
 impl TraceReader {
     pub fn read(&mut self, text: &str, now: Instant) {
         self.lines += 1;
-        let line = Line { text, number: self.lines, read_at: now };
+        let line = Line { text: text.trim_end(), number: self.lines, read_at: now };
 
         self.headings.read(line);
         if !self.read_escaped(line) {

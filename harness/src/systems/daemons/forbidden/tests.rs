@@ -117,8 +117,8 @@ fn a_trace_may_arrive_line_by_line() {
 }
 
 #[test]
-fn a_trace_may_have_carriage_returns_and_colours() {
-    check(&recorded(), |log| vec![log.lines().map(|line| format!("\x1b[35m{line}\x1b[0m\r\n")).collect()]);
+fn a_trace_may_have_carriage_returns_padding_and_colours() {
+    check(&recorded(), |log| vec![log.lines().map(|line| format!("\x1b[35m{line}  \x1b[0m\r\n")).collect()]);
 }
 
 #[test]
