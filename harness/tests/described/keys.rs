@@ -31,7 +31,7 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
 /// crashes, recovery, searches, versions and own tests have them; those of images have the first thirteen.
-const OF_COMMANDS: [&str; 39] = [
+const OF_COMMANDS: [&str; 40] = [
     "localhost",
     "tmpfs",
     "init",
@@ -67,6 +67,7 @@ const OF_COMMANDS: [&str; 39] = [
     "expected",
     "min-version",
     "max-version",
+    "fixed-in",
     "python-modules",
     "test",
     "antithesis",
